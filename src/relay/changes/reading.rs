@@ -186,7 +186,12 @@ impl Reading<'_, '_> {
         let mut window = Window::new(self.log, tables, self.progress.read(), until);
         let mut open: Option<(LogPosition, Position)> = None;
         loop {
-            let next = status.alive_during(window.next()).await?;
+            let next = if window.has_to_ask() {
+                self.turn().await?;
+                status.alive_during(window.next()).await?
+            } else {
+                window.next().await?
+            };
             let commit = next.as_ref().map(|(_, change)| change.place.commit);
             if let Some((ended, position)) = open
                 && commit != Some(ended)
@@ -194,7 +199,6 @@ impl Reading<'_, '_> {
                 self.delivery.commit(position.commit_lsn())?;
                 self.progress.sent(ended);
                 open = None;
-                self.turn().await?;
                 if self.stop.is_requested() {
                     return Ok(());
                 }

@@ -50,10 +50,15 @@ impl<'w> Window<'w> {
         Self { log, parts }
     }
 
+    /// Whether the server has to be asked for the next change.
+    pub(super) fn has_to_ask(&self) -> bool {
+        self.parts.iter().any(Part::has_to_ask)
+    }
+
     /// The next change, and the change table that has it.
     pub(super) async fn next(&mut self) -> Result<Option<(RelationId, Change)>, SqlServerError> {
-        for part in &mut self.parts {
-            part.fetch(self.log).await?;
+        for part in self.parts.iter_mut().filter(|part| part.has_to_ask()) {
+            Box::pin(part.fetch(self.log)).await?;
         }
         let place = |part: &Part<'_>| part.changes.front().map(|change| change.place);
         let parts = self
@@ -66,6 +71,10 @@ impl<'w> Window<'w> {
 }
 
 impl Part<'_> {
+    fn has_to_ask(&self) -> bool {
+        !self.is_done && self.changes.is_empty()
+    }
+
     /// A window can take days while the broker is away. Cleanup moves a change table's beginning before it deletes, so
     /// whoever asks for that after reading knows whether the rows were complete.
     async fn was_not_overtaken(&self, log: &ChangeLog) -> Result<(), SqlServerError> {
@@ -81,9 +90,6 @@ impl Part<'_> {
     }
 
     async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
-        if self.is_done || !self.changes.is_empty() {
-            return Ok(());
-        }
         let most = self.fetch_size.rows();
         let fetching = log.inserted(self.instance, self.relation, self.fetched, self.until, most);
         let changes = fetching.await?;

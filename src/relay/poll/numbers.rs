@@ -30,6 +30,14 @@ impl Numbers {
     }
 
     pub(super) fn insert(&mut self, number: i64) {
+        // Nearly always the next one.
+        if let Some(mut last) = self.runs.last_entry()
+            && last.get().checked_add(1) == Some(number)
+        {
+            last.insert(number);
+            self.count += 1;
+            return;
+        }
         if self.contains(number) {
             return;
         }

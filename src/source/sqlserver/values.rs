@@ -1,5 +1,3 @@
-use std::fmt::Write;
-
 use tiberius::time::{Date, Time};
 use tiberius::{ColumnData, Row};
 use time::Month;
@@ -75,7 +73,7 @@ fn text(value: ColumnData<'static>) -> Option<String> {
         ColumnData::F64(value) => value?.to_string(),
         ColumnData::Bit(value) => if value? { "t" } else { "f" }.to_owned(),
         ColumnData::String(value) => value?.into_owned(),
-        ColumnData::Guid(value) => value?.to_string().to_uppercase(),
+        ColumnData::Guid(value) => format!("{:X}", value?),
         ColumnData::Binary(value) => hex(&value?),
         ColumnData::Numeric(value) => {
             let value = value?;
@@ -126,10 +124,8 @@ fn text(value: ColumnData<'static>) -> Option<String> {
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(2 + 2 * bytes.len());
     text.push_str("\\x");
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
     text
 }
 
