@@ -25,13 +25,12 @@ def rank(value):
 
 
 class Query:
-    """`where` says whether a document belongs to the result, `order` what it is sorted by. `flags` are names and values of
-    properties that all documents of the result have."""
+    """`where` says whether a document belongs to the result, `order` what it is sorted by."""
 
     def __init__(self, text, parameters):
         self.tokens = [(match.lastgroup, match[match.lastgroup]) for match in TOKEN.finditer(text)]
         self.at, self.parameters, self.counts = 0, parameters, False
-        self.order, self.descends, self.where, self.flags = None, False, lambda _: True, []
+        self.order, self.descends, self.where = None, False, lambda _: True
         self.expect("select")
         if self.take("value"):
             for part in ("count", "(", "1", ")"):
@@ -49,9 +48,6 @@ class Query:
             self.descends = bool(self.take("desc")) or (self.take("asc") and False)
         if self.at < len(self.tokens):
             self.wrong()
-        if not {"or", "not"} & {word.lower() for _, word in self.tokens}:
-            flags = re.findall(rf"""\b{self.alias}(?:\.(\w+)|\["([^"\\]+)"])\s*=\s*(true|false)\b""", text)
-            self.flags = [(name or quoted, value == "true") for name, quoted, value in flags]
 
     def peek(self):
         return self.tokens[self.at] if self.at < len(self.tokens) else (None, "the end")

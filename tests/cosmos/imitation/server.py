@@ -149,8 +149,10 @@ class Server:
             """All, or those that a query finds."""
             query = parse(request.query.get("query", "select * from c"))
             ranges = [one for container in self.containers.values() for one in container.ranges]
-            found = [it for one in ranges for it in one.candidates(query) if query.where(it) is True]
-            return web.Response(text=str(len(found)) if query.counts else "\n".join(json.dumps(it) for it in found))
+            found = [one.index(query).documents.values() for one in ranges]
+            if query.counts:
+                return web.Response(text=str(sum(map(len, found))))
+            return web.Response(text="\n".join(json.dumps(it) for documents in found for it in documents))
 
         @routes.post("/imitation/documents")
         async def _load(request):

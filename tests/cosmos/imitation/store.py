@@ -2,18 +2,22 @@
 import base64
 import copy
 import hashlib
+import heapq
 import json
 import struct
 import uuid
 from dataclasses import dataclass, field
+from itertools import islice
 from operator import itemgetter
 
 from .errors import Refused
-from .query import UNDEFINED, parse, rank
+from .index import Index
+from .query import UNDEFINED, parse
 
 LARGEST = 2 * 1024 * 1024
 MOST_OPERATIONS = 100
 MOST_PATCHES = 10
+MOST_INDEXES = 10
 
 
 @dataclass
@@ -27,8 +31,8 @@ class Range:
     writes: int = 0
     documents: dict = field(default_factory=dict)
     """By partition key and id."""
-    flags: dict = field(default_factory=dict)
-    """The same once more for each property that is true or false, by its name and value."""
+    indexes: dict = field(default_factory=dict)
+    """Of the latest queries."""
 
     def as_json(self):
         def edge(number):
@@ -42,30 +46,22 @@ class Range:
 
     def put(self, place, document):
         """Replaces what is in this place; with `None` nothing is there any more."""
-        for name, value in self.documents.pop(place, {}).items():
-            if isinstance(value, bool):
-                del self.flags[name, value][place]
-        if document is None:
-            return
-        self.documents[place] = document
-        for name, value in document.items():
-            if isinstance(value, bool):
-                self.flags.setdefault((name, value), {})[place] = document
+        before = self.documents.pop(place, None)
+        if document:
+            self.documents[place] = document
+        for index in self.indexes.values():
+            index.replace(before, document)
 
-    def candidates(self, query):
-        """All documents that a query can find, and perhaps others."""
-        sets = [self.flags.get(flag, {}) for flag in query.flags]
-        return min(sets, key=len, default=self.documents).values()
+    def index(self, query):
+        self.indexes[query] = self.indexes.pop(query, None) or Index(query, self.documents.values())
+        if len(self.indexes) > MOST_INDEXES:
+            del self.indexes[next(iter(self.indexes))]
+        return self.indexes[query]
 
 
 def key_text(key):
     """Of a partition key, which is a list of the values that the document has under the container's paths."""
     return json.dumps(key)
-
-
-def serial(document):
-    """Grows from document to document."""
-    return struct.unpack("<Q", base64.b64decode(document["_rid"], b"+-")[8:])[0]
 
 
 class Container:
@@ -199,21 +195,15 @@ class Container:
 
     def query(self, ranges, key, query, most, continuation):
         """A page, and where the next one begins."""
-        def place(document):
-            return rank(query.order(document) if query.order else 0), serial(document)
-
-        found = [document for one in ranges for document in one.candidates(query)
-                 if query.where(document) is True and not self.is_expired(document)]
-        if key is not UNDEFINED:
-            found = [document for document in found if self.key(document) == key]
-        if query.counts:
-            return [len(found)], None
-        found = [(place(document), document) for document in found]
+        last = None
         if continuation:
             rank_of_last, serial_of_last = json.loads(base64.b64decode(continuation))
-            after = tuple(rank_of_last), serial_of_last
-            found = [it for it in found if (it[0] < after if query.descends else it[0] > after)]
-        found.sort(key=itemgetter(0), reverse=query.descends)
+            last = tuple(rank_of_last), serial_of_last
+        found = heapq.merge(*(one.index(query).after(last) for one in ranges), key=itemgetter(0), reverse=query.descends)
+        found = (it for it in found if not self.is_expired(it[1]) and (key is UNDEFINED or self.key(it[1]) == key))
+        if query.counts:
+            return [sum(1 for _ in found)], None
+        found = list(islice(found, most + 1))
         page = found[:most]
         more = base64.b64encode(json.dumps(page[-1][0]).encode()).decode() if len(found) > most else None
         return [document for _, document in page], more
