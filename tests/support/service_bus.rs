@@ -1,8 +1,10 @@
 //! An imitation of Azure Service Bus (`tests/servicebus`), and what came to it.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, MutexGuard};
 
 use serde_json::{Value, json};
 
@@ -14,9 +16,17 @@ pub struct ServiceBus {
     process: Child,
     pub connection: String,
     control: String,
-    log: PathBuf,
+    log: Mutex<Log>,
     /// The authority that signed its certificate, where it speaks TLS.
     pub authority: Option<String>,
+}
+
+/// The imitation's log, as far as it is read.
+struct Log {
+    file: BufReader<File>,
+    /// The last one can be on its way.
+    line: Vec<u8>,
+    taken: Vec<Taken>,
 }
 
 /// A message that the service took, in its order.
@@ -56,7 +66,11 @@ impl ServiceBus {
             process,
             connection,
             control,
-            log,
+            log: Mutex::new(Log {
+                file: BufReader::new(File::open(log).expect("the imitation's log")),
+                line: Vec::new(),
+                taken: Vec::new(),
+            }),
             authority,
         }
     }
@@ -139,15 +153,21 @@ impl ServiceBus {
 
     /// How many messages were taken so far.
     pub fn count(&self) -> usize {
-        let log = std::fs::read(&self.log).expect("read what was taken");
-        log.iter().filter(|byte| **byte == b'\n').count()
+        self.log().taken.len()
     }
 
     pub fn taken(&self) -> Vec<Taken> {
-        let log = std::fs::read_to_string(&self.log).expect("read what was taken");
-        // The last line can be on its way.
-        let lines = log.split_inclusive('\n').filter(|it| it.ends_with('\n'));
-        lines.map(Taken::of_log).collect()
+        self.log().taken.clone()
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log> {
+        let mut log = self.log.lock().expect("no panic");
+        let Log { file, line, taken } = &mut *log;
+        while file.read_until(b'\n', line).expect("read the log") > 0 && line.ends_with(b"\n") {
+            taken.push(Taken::of_log(str::from_utf8(line).expect("text")));
+            line.clear();
+        }
+        log
     }
 
     /// So many messages as Microsoft's client reads them from a queue, or a topic's subscription.
