@@ -146,7 +146,14 @@ async fn every_state_is_called_what_it_is() {
     open.batch_execute("COMMIT").await.expect("it ends");
     outboxd.says("Streaming ").await;
 
-    // The same, and much is written meanwhile.
+    let mut second = setup.spawn();
+    let stands_by = says("state", "standby");
+    album
+        .take("stand-by", &second, &[">stand-by<"], stands_by)
+        .await;
+    assert_eq!(second.stop().await, 0, "{}", second.log());
+
+    // A transaction is open again, and much is written meanwhile.
     open.batch_execute("BEGIN; INSERT INTO other VALUES (2)")
         .await
         .expect("it begins");
