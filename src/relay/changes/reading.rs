@@ -199,6 +199,10 @@ impl Reading<'_, '_> {
                 self.delivery.commit(position.commit_lsn())?;
                 self.progress.sent(ended);
                 open = None;
+                // A slow broker takes long over one fetch.
+                if Instant::now() >= self.store_again {
+                    self.turn().await?;
+                }
                 if self.stop.is_requested() {
                     return Ok(());
                 }
