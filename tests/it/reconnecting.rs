@@ -125,9 +125,7 @@ async fn five_hundred_reconnects_leave_nothing_behind_and_never_take_a_third_ses
     let name = database.name.clone();
     let watching = tokio::spawn(async move {
         let mut most = 0_i64;
-        let mut looks = tokio::time::interval(std::time::Duration::from_millis(10));
         while ended.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Empty) {
-            looks.tick().await;
             let sessions = watcher
                 .query_one(
                     "SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND application_name = 'outboxd'",
