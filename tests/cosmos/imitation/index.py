@@ -1,4 +1,4 @@
-"""What a query finds, kept in its order: a page of a long backlog costs no more than one of a short backlog."""
+"""What a query finds, kept in its order: documents are not filtered and sorted again for each page."""
 import base64
 import struct
 from bisect import bisect_left, bisect_right, insort
