@@ -30,5 +30,6 @@ pub mod relay;
 pub mod router;
 pub mod sink;
 pub mod source;
+mod tls;
 pub mod token;
 pub mod translate;

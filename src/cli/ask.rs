@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use ureq::Agent;
 
+use crate::tls;
+
 /// How long a running process may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -15,6 +17,7 @@ pub(super) fn ask(url: &str) -> Result<(u16, String), ureq::Error> {
         .timeout_global(Some(PATIENCE))
         .http_status_as_error(false)
         .proxy(None)
+        .tls_config(tls::http_config())
         .build()
         .into();
     let mut answer = agent.get(url).call()?;

@@ -1,10 +1,9 @@
-use std::sync::Arc;
 use std::time::Duration;
 
 use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::TokenError;
+use crate::tls;
 
 /// How long an answer may take altogether.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -38,21 +37,13 @@ pub(super) fn agent() -> Agent {
 /// system trusts (`SSL_CERT_FILE`). An answer may take so long; so many connections are kept for the next
 /// questions.
 pub(crate) fn agent_for(patience: Duration, connections: usize) -> Agent {
-    let found = rustls_native_certs::load_native_certs();
-    let certificates = found.certs.iter();
-    let certificates: Vec<Certificate<'static>> = certificates
-        .map(|certificate| Certificate::from_der(certificate).to_owned())
-        .collect();
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::Specific(Arc::new(certificates)))
-        .build();
     Agent::config_builder()
         .timeout_global(Some(patience))
         .max_idle_connections(connections)
         .max_idle_connections_per_host(connections)
         .http_status_as_error(false)
         .max_redirects(0)
-        .tls_config(tls)
+        .tls_config(tls::http_config())
         .build()
         .into()
 }
@@ -64,6 +55,7 @@ pub(super) fn local_agent() -> Agent {
         .http_status_as_error(false)
         .max_redirects(0)
         .proxy(None)
+        .tls_config(tls::http_config())
         .build()
         .into()
 }

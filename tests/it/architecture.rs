@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Whom each module of the crate may import. Nothing else is allowed.
-const ARROWS: [(&str, &[&str]); 11] = [
+const ARROWS: [(&str, &[&str]); 12] = [
     ("model", &[]),
-    ("token", &["model"]),
-    ("source", &["model", "token"]),
+    ("tls", &[]),
+    ("token", &["model", "tls"]),
+    ("source", &["model", "tls", "token"]),
     ("router", &["model"]),
     ("convert", &["model"]),
-    ("sink", &["model", "token"]),
+    ("sink", &["model", "tls", "token"]),
     ("translate", &["model", "router", "convert"]),
     (
         "config",
@@ -34,7 +35,7 @@ const ARROWS: [(&str, &[&str]); 11] = [
     (
         "cli",
         &[
-            "model", "source", "router", "convert", "sink", "config", "ops", "relay",
+            "model", "tls", "source", "router", "convert", "sink", "config", "ops", "relay",
         ],
     ),
 ];

@@ -11,7 +11,6 @@ use fe2o3_amqp::types::definitions::SenderSettleMode;
 use fe2o3_amqp::{Connection, Sender, Session};
 use fe2o3_amqp_cbs::client::CbsClient;
 use openssl::ssl::{SslConnector, SslMethod, SslVersion};
-use openssl::x509::X509;
 use openssl::x509::store::X509StoreBuilder;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -213,11 +212,9 @@ impl Namespace {
     /// Trusts whom this system trusts (`SSL_CERT_FILE`).
     async fn encrypt(&self, socket: TcpStream) -> io::Result<SslStream<TcpStream>> {
         let mut trusted = X509StoreBuilder::new()?;
-        for certificate in rustls_native_certs::load_native_certs().certs {
+        for certificate in crate::tls::system_roots() {
             // One unusable certificate among the system's is no reason to stop.
-            if let Ok(certificate) = X509::from_der(&certificate) {
-                let _ = trusted.add_cert(certificate);
-            }
+            let _ = trusted.add_cert(certificate);
         }
         let mut builder = SslConnector::builder(SslMethod::tls_client())?;
         builder.set_min_proto_version(Some(SslVersion::TLS1_2))?;

@@ -136,12 +136,7 @@ fn no_setup(error: ErrorStack) -> SourceError {
 /// The certificates of the authorities to trust.
 fn authorities(options: &TlsOptions) -> Result<Vec<X509>, SourceError> {
     let Authorities::File(path) = &options.authorities else {
-        let found = rustls_native_certs::load_native_certs().certs;
-        // One unusable certificate among the system's is no reason to stop.
-        let found: Vec<X509> = found
-            .iter()
-            .filter_map(|certificate| X509::from_der(certificate).ok())
-            .collect();
+        let found = crate::tls::system_roots();
         if found.is_empty() {
             return Err(SourceError::Tls(
                 "database.sslmode asks to check the server's certificate, but this system has no certificate authorities; install ca-certificates or set database.sslrootcert".to_owned(),
