@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::json;
 
-use crate::polling::Publishers;
+use crate::poll::Publishers;
 use crate::sqlserver::polling_from;
 use crate::sqlserver::server::TestServer;
 use crate::support::eventually;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::event_hubs::{KEY, Namespace};
+use crate::sinks::event_hubs::{KEY, Namespace};
 use crate::support::cosmos::{self, Cosmos};
 use crate::support::outboxd::Setup;
 use crate::support::polled::Polled;

@@ -1,7 +1,7 @@
 //! Debezium Server's file for Azure Event Hubs, against a broker that lets in as a namespace does.
 
-use crate::connectors::{folder, of_file};
-use crate::kafka_tls::certificates;
+use crate::config::connectors::{folder, of_file};
+use crate::sinks::kafka_tls::certificates;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use crate::skip::UNSENDABLE;
+use crate::commands::skip::UNSENDABLE;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::{OwnKafka, Services};

@@ -6,7 +6,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 
 use super::{Direction, Effect, LinkFault, SERVER, TRACE, World};
-use crate::chaos::schedule::Gap;
+use crate::log::chaos::schedule::Gap;
 use crate::support::missing;
 
 /// How long outboxd may take to find out what is missing, or to send it.

@@ -18,7 +18,7 @@ use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{OwnKafka, OwnPostgres, Services};
 
-const PAGE: &str = include_str!("../../../src/ops/page.html");
+const PAGE: &str = include_str!("../../../../src/ops/page.html");
 
 async fn overview(outboxd: &Outboxd) -> Value {
     let (_, overview) = outboxd.get("/overview").await;

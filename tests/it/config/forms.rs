@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::connectors::as_it_stands;
-use crate::golden::case::{Case, WORKER};
-use crate::golden::{compare, side_by_side};
+use crate::config::connectors::as_it_stands;
+use crate::log::golden::case::{Case, WORKER};
+use crate::log::golden::{compare, side_by_side};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;

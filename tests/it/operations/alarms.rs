@@ -88,7 +88,7 @@ async fn write_log(database: &TestDatabase) {
 /// Every alert has a test here.
 #[test]
 fn no_alert_is_forgotten() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/alarms.rs");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/operations/alarms.rs");
     let source = std::fs::read_to_string(source).expect("this file");
     for line in hurried(&[]).lines() {
         if let Some(alert) = line.trim().strip_prefix("- alert: ") {

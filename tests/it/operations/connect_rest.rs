@@ -13,7 +13,8 @@ use crate::support::{eventually, http, topic};
 
 /// Runs the script that was written for Kafka Connect; what it printed.
 fn nurse(address: &str, arguments: &[&str]) -> String {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/connect_rest/nurse.sh");
+    let script =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/operations/connect_rest/nurse.sh");
     let output = Command::new(script)
         .arg(format!("http://{address}"))
         .args(arguments)

@@ -136,7 +136,7 @@ async fn what_it_prints_leads_to_an_event() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_configuration_of_the_readme_works_when_pasted() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let readme = include_str!("../../README.md");
+    let readme = include_str!("../../../README.md");
     let (_, pasted) = readme.split_once("```properties\n").expect("a file");
     let (pasted, _) = pasted.split_once("```").expect("its end");
     let file = scratch("pasted").join("connector.properties");

@@ -1,0 +1,37 @@
+//! Delivery from PostgreSQL's write-ahead log.
+
+mod acknowledging;
+pub(crate) mod chaos;
+mod cleaning;
+mod crashes;
+mod cutover;
+mod decoding;
+mod first_start;
+mod foundations;
+pub(crate) mod golden;
+mod heartbeats;
+mod held_up;
+mod idle_outbox;
+mod log_jumps;
+mod log_positions;
+mod memory;
+mod messages;
+mod other_tables;
+mod poison;
+mod positions;
+mod publication_changes;
+mod query_load;
+mod reconnecting;
+mod restarts;
+mod resuming;
+mod routing;
+mod schema_change;
+mod server_shutdown;
+mod silence;
+mod slot_creation;
+mod slot_options;
+mod snapshot;
+mod standbys;
+mod taking_over;
+mod text_forms;
+mod unseen_rows;
