@@ -240,6 +240,11 @@ impl Delivery {
         self.trouble.now()
     }
 
+    /// Replaces the known reason, until a record is acknowledged or a probe finds another.
+    pub(super) fn set_trouble(&self, why: String) {
+        self.trouble.set_reason(why);
+    }
+
     /// Everything before this is acknowledged.
     pub(super) fn confirmed(&self) -> ConfirmedLsn {
         self.window.confirmed()

@@ -93,8 +93,8 @@ impl BrokerHealth {
         oldest.filter(|event| event.since.elapsed() >= self.0.in_time)
     }
 
-    /// The brokers do not answer.
-    pub(crate) fn unreachable(&self, why: String) {
+    /// Nothing is delivered for this reason, such as brokers that do not answer.
+    pub(crate) fn set_reason(&self, why: String) {
         self.set(&mut self.state(), Some(why));
     }
 
@@ -155,7 +155,7 @@ mod tests {
     fn with_an_event_on_its_way_only_an_acknowledgement_ends_it() {
         let topic: Arc<str> = "t".into();
         let trouble = trouble(None);
-        trouble.unreachable("away".to_owned());
+        trouble.set_reason("away".to_owned());
         let old = ago(2 * IN_TIME);
         trouble.on_its_way(Some((&topic, old)), false);
         trouble.reachable();
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn with_nothing_on_its_way_an_answer_ends_it() {
         let trouble = trouble(None);
-        trouble.unreachable("away".to_owned());
+        trouble.set_reason("away".to_owned());
         trouble.reachable();
         assert_eq!(trouble.now(), None);
         assert_eq!(trouble.overdue(), None);

@@ -49,7 +49,7 @@ pub(crate) async fn watch_brokers(probe: Probe, trouble: BrokerHealth) {
             Err(_) => (Some("asking the brokers failed".to_owned()), false),
         };
         match why {
-            Some(why) => trouble.unreachable(why),
+            Some(why) => trouble.set_reason(why),
             None => ask_why_it_is_held_up(&probe, &trouble).await,
         }
         if !is_lost {

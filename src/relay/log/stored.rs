@@ -317,6 +317,8 @@ impl<'s, 'c> Sending<'s, 'c> {
                 }
             }
             RelayError::Event(error) if !error.is_of_the_event() => {
+                // Otherwise each retry would report the producer's reason, which names no event.
+                self.sender.delivery.set_trouble(error.to_string());
                 self.pause(error.to_string(), Pause::Long).await?;
                 self.sender.delivery.one_by_one(self.open.len());
             }
