@@ -18,6 +18,7 @@ mod shell_word;
 mod size;
 mod slot;
 mod table;
+mod test_hooks;
 mod transaction;
 mod type_oid;
 
@@ -47,4 +48,5 @@ pub use table::{
     ColumnFacts, PassedOver, TableFacts, TableFilter, TableFilterError, TableKind, TableSelection,
     TableWay, UnmatchedEntry, Way,
 };
+pub(crate) use test_hooks::{client_address, hurried};
 pub use transaction::{Begin, Timestamp, Xid};

@@ -2,8 +2,7 @@
 //! feature `failpoints`, which no release has, this is nothing at all.
 //!
 //! The variable `FAILPOINTS` says what happens: `after-enqueue=500*off->return` lets 500 passes
-//! go by and dies at the next one (see the crate `fail` for the language). `OUTBOXD_TEST_HURRY=5` makes
-//! intervals at which something is only looked at again five times shorter.
+//! go by and dies at the next one (see the crate `fail` for the language).
 
 /// Where the process may die, as by `kill -9`.
 #[derive(Debug, Clone, Copy)]
@@ -20,9 +19,6 @@ pub(super) enum Death {
 
 #[cfg(feature = "failpoints")]
 mod points {
-    use std::sync::LazyLock;
-    use std::time::Duration;
-
     use super::Death;
 
     /// For the life of the process; before any connector runs.
@@ -53,20 +49,10 @@ mod points {
     pub(crate) fn withholds_event() -> bool {
         is_reached("withhold-event")
     }
-
-    pub(crate) fn hurried(interval: Duration) -> Duration {
-        static HURRY: LazyLock<u32> = LazyLock::new(|| {
-            let text = std::env::var("OUTBOXD_TEST_HURRY").ok();
-            text.and_then(|text| text.parse().ok()).unwrap_or(1).max(1)
-        });
-        interval / *HURRY
-    }
 }
 
 #[cfg(not(feature = "failpoints"))]
 mod points {
-    use std::time::Duration;
-
     use super::Death;
 
     pub(crate) const fn arm() -> impl Sized {}
@@ -80,11 +66,7 @@ mod points {
     pub(crate) const fn withholds_event() -> bool {
         false
     }
-
-    pub(crate) const fn hurried(interval: Duration) -> Duration {
-        interval
-    }
 }
 
 pub(crate) use points::arm;
-pub(super) use points::{acknowledges_on_enqueue, hurried, may_die, withholds_event};
+pub(super) use points::{acknowledges_on_enqueue, may_die, withholds_event};

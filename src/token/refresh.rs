@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 
 use super::{Provider, Token, TokenError};
-use crate::model::Renewal;
+use crate::model::{Renewal, hurried};
 
 /// Tokens from one place, of which there is always one that is valid, once there was one: a new
 /// one is fetched after two thirds of the life of the one in use, and while that fails the old one
@@ -208,7 +208,7 @@ fn keep_fresh(shared: &Weak<Shared>, asked: &mpsc::Receiver<()>) {
                 if failures == 0 {
                     tracing::warn!("{error}. It is tried again and again.");
                 }
-                pause = Some(LONGEST_PAUSE.min(FIRST_PAUSE * 2_u32.pow(failures.min(5))));
+                pause = Some(retry_pause(failures));
                 failures += 1;
                 shared.held.send_modify(|held| {
                     held.error = Some(error);
@@ -217,6 +217,11 @@ fn keep_fresh(shared: &Weak<Shared>, asked: &mpsc::Receiver<()>) {
             }
         }
     }
+}
+
+/// The pause after a failed fetch that followed this many other failures.
+fn retry_pause(failures: u32) -> Duration {
+    hurried(LONGEST_PAUSE.min(FIRST_PAUSE * 2_u32.pow(failures.min(5))))
 }
 
 /// After 60 to 75 of a hundred parts of its life, so that many processes do not ask at once. The
@@ -263,6 +268,12 @@ mod tests {
         std::fs::write(file.path(), "now").unwrap();
         let token = tokens.get().await.unwrap();
         assert_eq!(token.secret.expose_secret(), "now");
+    }
+
+    #[test]
+    fn retry_pause_doubles_from_one_second_to_thirty() {
+        let pauses = [0, 1, 2, 3, 4, 5, 1000].map(retry_pause);
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30].map(Duration::from_secs));
     }
 
     #[test]

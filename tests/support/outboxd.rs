@@ -31,7 +31,13 @@ pub struct Setup {
 }
 
 const CONNECTOR: &str = "connector.json";
+const HURRY: &str = "OUTBOXD_TEST_HURRY";
 const OWN_BOOTSTRAP: &str = "producer.override.bootstrap.servers";
+
+/// The optimised program that `dev/check-memory` tests instead of the development build.
+pub fn release_binary() -> Option<PathBuf> {
+    std::env::var_os("OUTBOXD_TEST_RELEASE_BINARY").map(PathBuf::from)
+}
 
 impl Setup {
     /// The exercise's connector on this database, with topics named after it.
@@ -105,6 +111,11 @@ impl Setup {
         self.connector.insert(key.to_owned(), value.into());
     }
 
+    /// Runs with the intervals of production instead of the shortened ones.
+    pub fn use_real_timers(&mut self) {
+        self.environment.push((HURRY.to_owned(), "1".to_owned()));
+    }
+
     /// Reaches PostgreSQL through the proxy; without TLS, so that the proxy sees messages.
     pub fn database_behind(&mut self, proxy: &Proxy) {
         self.set("database.hostname", "127.0.0.1");
@@ -144,7 +155,8 @@ impl Setup {
             path
         };
         let connector = write(CONNECTOR, "test", &self.connector);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+        let program = release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into());
+        let mut command = Command::new(program);
         command.args(["--log-format", "text"]).args(words);
         if !self.environment_alone {
             command.arg(self.file.as_ref().unwrap_or(&connector));
@@ -162,8 +174,8 @@ impl Setup {
             command.arg("--worker").arg(file);
         }
         command.args(&self.arguments).stdin(Stdio::null());
-        // What is looked at every 10 or 30 s is looked at sooner, so that no test waits for that.
-        command.env("OUTBOXD_TEST_HURRY", "10");
+        // Periodic checks and retries come ten times sooner, so that no test waits for them.
+        command.env(HURRY, "10");
         command.envs(self.environment.iter().cloned());
         command
     }

@@ -10,6 +10,7 @@ use axum::routing::{post, put};
 
 use super::status::Status;
 use super::{Answer, Refused, at, missing, worker};
+use crate::model::client_address;
 use crate::ops::ConnectorStatus;
 use crate::ops::health::State;
 use crate::ops::http::{Endpoint, json};
@@ -97,7 +98,7 @@ async fn only_whom_may(
 ) -> Response {
     let refused =
         |message: &str| Refused(StatusCode::FORBIDDEN, message.to_owned()).into_response();
-    if !endpoint.verbs && !peer.ip().to_canonical().is_loopback() {
+    if !endpoint.verbs && !client_address(peer.ip()).to_canonical().is_loopback() {
         return refused(
             "only requests from the machine that outboxd runs on may pause, resume and restart; outboxd.http.verbs=true lets everybody who reaches this port",
         );

@@ -5,8 +5,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::SqlServerConfig;
 use crate::model::CaptureView;
+use crate::model::hurried;
 use crate::ops::{CaptureMetrics, ConnectorStatus};
-use crate::relay::failpoint::hurried;
 use crate::source::sqlserver::{ChangeLog, LogPosition, SqlServerError};
 
 /// The capture job brings something new every few seconds.

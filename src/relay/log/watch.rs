@@ -11,9 +11,9 @@ use super::gaps::Gaps;
 use super::stragglers::Stragglers;
 use crate::config::Config;
 use crate::model::RelationId;
+use crate::model::hurried;
 use crate::ops::ConnectorStatus;
 use crate::relay::error::ErrorChain;
-use crate::relay::failpoint::hurried;
 use crate::source::postgres::{
     Database, Server, SlotFacts, SourceError, TableFacts, lets_in, remember_slot_of_others,
 };

@@ -7,10 +7,10 @@ use super::pause::Pause;
 use super::unmarked::UnmarkedRows;
 use crate::config::{Instances, Polling};
 use crate::convert;
+use crate::model::hurried;
 use crate::model::{ErrorClass, RelationId, Timestamp};
 use crate::ops::QueueMetrics;
 use crate::relay::error::RelayError;
-use crate::relay::failpoint::hurried;
 use crate::source::postgres::{
     Backlog, FetchSize, Frontier, Queue, QueuedRow, Share, Sharing, Taken, Wanted,
 };

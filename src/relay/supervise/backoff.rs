@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::model::{ConfirmedLsn, Lsn};
+use crate::model::{ConfirmedLsn, Lsn, hurried};
 use crate::sink::Pause;
 
 /// Waiting times between attempts: doubled each time up to a cap, with jitter so that many
@@ -25,9 +25,9 @@ impl Backoff {
     pub(in crate::relay) fn next(&mut self, pause: Pause) -> Duration {
         let now = match pause {
             Pause::Short => self.next,
-            Pause::Long => self.next.max(Self::LONG),
+            Pause::Long => self.next.max(hurried(Self::LONG)),
         };
-        self.next = (now * 2).min(Self::CAP);
+        self.next = (now * 2).min(hurried(Self::CAP));
         // Between 75 and 100 per cent.
         now.mul_f64(0.75 + fastrand::f64() / 4.0)
     }
@@ -96,21 +96,28 @@ mod tests {
         assert!(headway.ended(confirmed(11)));
     }
 
+    /// Whether the wait is the nominal one, less up to a quarter of jitter.
+    fn is_about(wait: Duration, nominal_ms: u64) -> bool {
+        let nominal = Duration::from_millis(nominal_ms);
+        (nominal.mul_f64(0.75)..=nominal).contains(&wait)
+    }
+
     #[test]
     fn grows_to_the_cap_and_begins_anew() {
         let mut backoff = Backoff::new();
-        let waits: Vec<Duration> = (0..20).map(|_| backoff.next(Pause::Short)).collect();
-        assert!(waits.iter().all(|wait| *wait <= Backoff::CAP));
-        assert!(waits[19] >= Backoff::CAP.mul_f64(0.75));
-        assert!(waits[0] <= Backoff::FIRST && waits[3] > waits[0]);
+        let doubling = (0..10).map(|attempt| 50 << attempt);
+        for nominal_ms in doubling.chain([30_000; 10]) {
+            let wait = backoff.next(Pause::Short);
+            assert!(is_about(wait, nominal_ms), "{wait:?} for {nominal_ms} ms");
+        }
         backoff.reset();
-        assert!(backoff.next(Pause::Short) <= Backoff::FIRST);
+        assert!(is_about(backoff.next(Pause::Short), 50));
     }
 
     #[test]
     fn a_long_pause_is_long_from_the_first_time_on() {
         let mut backoff = Backoff::new();
-        assert!(backoff.next(Pause::Long) >= Backoff::LONG.mul_f64(0.75));
-        assert!(backoff.next(Pause::Short) > Backoff::LONG);
+        assert!(is_about(backoff.next(Pause::Long), 5_000));
+        assert!(is_about(backoff.next(Pause::Short), 10_000));
     }
 }

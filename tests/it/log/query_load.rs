@@ -32,7 +32,7 @@ async fn while_it_streams_the_outbox_is_not_asked_for_anything() {
     let database = TestDatabase::with_outbox(services).await;
     let mut setup = Setup::of(&database);
     // As often as it looks for its users.
-    setup.environment = vec![("OUTBOXD_TEST_HURRY".to_owned(), "1".to_owned())];
+    setup.use_real_timers();
     let _outboxd = setup.start().await;
     database.event("CLM-0", "{}").await;
     database.all_confirmed().await;

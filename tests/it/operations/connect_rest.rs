@@ -252,36 +252,35 @@ async fn answers_have_kafka_connects_shapes() {
 async fn orders_from_elsewhere_are_refused_unless_they_are_allowed() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::of(&database);
-    setup.set("outboxd.http.host", "0.0.0.0");
-    let mut outboxd = setup.start().await;
-    let port = outboxd.http_address().expect("it listens");
-    let port = port.rsplit_once(':').expect("a port").1.to_owned();
-    let Some(own) = own_address() else {
-        println!("this machine has no address but the loopback's: not tested");
-        return;
-    };
-    let elsewhere = format!("{own}:{port}");
     let pause = "/connectors/test/pause";
-    let (code, body) = http::request(&elsewhere, "PUT", pause, "").await;
-    assert_eq!(code, 403, "{body}");
-    assert!(body.contains("outboxd.http.verbs"), "{body}");
-    let (code, _) = http::request(&elsewhere, "GET", "/connectors/test/status", "").await;
-    assert_eq!(code, 200);
-    let here = format!("127.0.0.1:{port}");
+
+    let mut outboxd = setup.start().await;
+    let address = outboxd.listens_at().await;
+    let port = address.rsplit_once(':').expect("a port").1;
     // A page whose name was made to stand for this machine looks like ours.
     let page = format!("Host: evil.example:{port}\r\nOrigin: http://evil.example:{port}\r\n");
-    let (code, body) = http::request_with(&page, &here, "PUT", pause, "").await;
+    let (code, body) = http::request_with(&page, &address, "PUT", pause, "").await;
     assert_eq!(code, 403, "{body}");
-    assert_eq!(http::request(&here, "PUT", pause, "").await.0, 202);
+    outboxd.order("pause").await;
     outboxd.says("Paused.").await;
     outboxd.ready_becomes(503).await;
     assert_eq!(outboxd.stop().await, 0, "a paused one stops too");
 
+    setup.set("outboxd.http.host", "0.0.0.0");
+    let remote = ("OUTBOXD_TEST_REMOTE_CLIENTS".to_owned(), "1".to_owned());
+    setup.environment.push(remote);
+    let mut outboxd = setup.start().await;
+    let address = outboxd.listens_at().await.replace("0.0.0.0", "127.0.0.1");
+    let (code, body) = http::request(&address, "PUT", pause, "").await;
+    assert_eq!(code, 403, "{body}");
+    assert!(body.contains("outboxd.http.verbs"), "{body}");
+    let (code, _) = http::request(&address, "GET", "/connectors/test/status", "").await;
+    assert_eq!(code, 200);
+    assert_eq!(outboxd.stop().await, 0);
+
     setup.set("outboxd.http.verbs", "true");
     let mut outboxd = setup.start().await;
-    let port = outboxd.http_address().expect("it listens");
-    let elsewhere = format!("{own}:{}", port.rsplit_once(':').expect("a port").1);
-    assert_eq!(http::request(&elsewhere, "PUT", pause, "").await.0, 202);
+    outboxd.order("pause").await;
     outboxd.says("Paused.").await;
     assert_eq!(outboxd.metric("outboxd_paused").await, Some(1.0));
 }
@@ -306,12 +305,4 @@ async fn a_pause_that_is_taken_back_at_once_changes_nothing() {
     database.event("CLM-3", "{}").await;
     database.all_confirmed().await;
     assert_eq!(outboxd.has_ended(), None);
-}
-
-/// An address of this machine that is not the loopback's.
-fn own_address() -> Option<std::net::IpAddr> {
-    let output = Command::new("hostname").arg("-I").output().ok()?;
-    let all = String::from_utf8(output.stdout).ok()?;
-    let first = all.split_whitespace().next()?;
-    first.parse().ok()
 }

@@ -118,9 +118,7 @@ async fn the_youngest_transaction_of_a_quiet_server_keeps_its_order() {
     let mut setup = into_queue(&polled, "single", &bus);
     setup.set("outboxd.poll.interval.ms", "25");
     // Or the whole table would be looked at every second.
-    setup
-        .environment
-        .push(("OUTBOXD_TEST_HURRY".to_owned(), "1".to_owned()));
+    setup.use_real_timers();
     let insert = |key| {
         format!(
             "INSERT INTO outbox_messages (message_id, type, payload, partition_key) VALUES (gen_random_uuid(), 'T', '{{}}', '{key}')"

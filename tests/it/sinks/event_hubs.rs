@@ -162,6 +162,8 @@ impl Namespace {
     fn setup(&self, database: &TestDatabase, key: &str) -> Setup {
         let mut setup = Setup::of(database);
         self.receives_from(&mut setup, key);
+        // With shortened probe intervals no connection would ever be idle.
+        setup.use_real_timers();
         setup
     }
 
