@@ -82,19 +82,15 @@ java_build() { stat -Lc %Y-%s "$(command -v java)"; }
 # help: prints the header comment of the running script.
 help() { sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0"; }
 
-# free_port: a port nobody listens on, from below the range (32768 and up) that the kernel takes
-# for outgoing connections. Otherwise a client that keeps trying a stopped server can be given that
-# very port as its own, and the server cannot come back.
-free_port() {
-  perl -MIO::Socket::INET -e '
-    for (1 .. 1000) {
-      my $port = 15000 + int rand 17000;
-      next unless IO::Socket::INET->new(Listen => 1, LocalAddr => "127.0.0.1", LocalPort => $port);
-      print "$port\n";
-      exit;
-    }
-    die "no free port\n"'
+free_port() { "$DEV/free-port"; }
+
+# may_retry_start LOG: whether a new server failed only because another program took its port between
+# free_port and the start. True at most twice. This is the only failure that a test run retries.
+may_retry_start() {
+  grep -q 'Address already in use' "$1" && ((++START_RETRIES <= 2)) &&
+    say "the port was taken; starting again on another one"
 }
+START_RETRIES=0
 
 # runs PID TEXT: whether the process lives and its command line holds TEXT, so that a process that
 # got an old id by chance is never taken for ours.

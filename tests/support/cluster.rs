@@ -1,13 +1,12 @@
 //! Three brokers, each of them a controller too, so that leaders can change.
 
-use std::net::TcpListener;
 use std::time::Instant;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use super::services::{OwnKafka, scratch};
-use super::{PATIENCE, pause};
+use super::{PATIENCE, free_port, pause};
 
 pub struct OwnCluster {
     brokers: Vec<OwnKafka>,
@@ -19,10 +18,7 @@ impl OwnCluster {
     /// Records are on all brokers, and acknowledged when two have them.
     pub fn start() -> Self {
         // They have to know each other before any of them is there.
-        let ports: Vec<u16> = (0..Self::BROKERS)
-            .map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"))
-            .map(|listener| listener.local_addr().expect("an address").port())
-            .collect();
+        let ports: Vec<u16> = (0..Self::BROKERS).map(|_| free_port()).collect();
         let voters: Vec<String> = (1..)
             .zip(&ports)
             .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))

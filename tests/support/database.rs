@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use tokio_postgres::{Client, NoTls};
 
-use super::services::Services;
-use super::{PATIENCE, eventually, pause};
+use super::services::{Services, postgres_version};
+use super::{PATIENCE, eventually, pause, topic};
 
 /// The exercise's outbox table, as users create it.
 pub const OUTBOX: &str = include_str!("../../sql/outbox.sql");
@@ -18,7 +18,7 @@ pub async fn execute(session: &Client, sql: &str) {
         .unwrap_or_else(|error| panic!("{error:?}: {sql}"));
 }
 
-/// A fresh database with an outbox; it and its slot go away with the value.
+/// A fresh database with an outbox; it, its slot and its topics go away with the value.
 pub struct TestDatabase {
     pub services: Services,
     /// Names the database, the slot and the publication, and begins the topics' names.
@@ -36,9 +36,14 @@ impl TestDatabase {
 
     pub async fn empty(services: Services) -> Self {
         let name = format!("t_{}", uuid::Uuid::new_v4().simple());
+        // The default of newer versions writes the whole template to the WAL, for every slot to read.
+        let strategy = match postgres_version() {
+            ..15 => "",
+            _ => "STRATEGY FILE_COPY",
+        };
         connect(services.pg_port, "postgres")
             .await
-            .batch_execute(&format!("CREATE DATABASE {name}"))
+            .batch_execute(&format!("CREATE DATABASE {name} {strategy}"))
             .await
             .expect("create the database");
         let sql = connect(services.pg_port, &name).await;
@@ -177,6 +182,7 @@ pub async fn try_connect(port: u16, database: &str) -> Result<Client, tokio_post
 impl Drop for TestDatabase {
     fn drop(&mut self) {
         let (port, name) = (self.services.pg_port, self.name.clone());
+        let services = self.services.clone();
         // A slot left behind would make the server keep log for the rest of the run.
         let cleaning = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
@@ -184,6 +190,10 @@ impl Drop for TestDatabase {
                 .build()
                 .unwrap();
             runtime.block_on(async {
+                // outboxd probes a cluster with many topics less often, and every probe costs more.
+                if services.has_shared_kafka() {
+                    topic::delete_with_prefix(&services.kafka, &name).await;
+                }
                 // A server of the test's own may be gone already.
                 let Ok(server) = try_connect(port, "postgres").await else {
                     return;

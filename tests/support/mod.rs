@@ -9,6 +9,7 @@ pub mod connect;
 pub mod cosmos;
 pub mod database;
 pub mod http;
+pub mod memory;
 pub mod missing;
 pub mod other_reader;
 pub mod outboxd;
@@ -28,30 +29,30 @@ use std::time::{Duration, Instant};
 /// How long anything may take before a test gives up. Generous: a busy machine is no failure.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// For a program that cannot take a free port by itself: one that was free a moment ago.
+/// A port for a program that cannot choose its own. No other test of this run gets it.
 pub fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("its number").port()
+    services::dev("free-port", &[]).parse().expect("a port")
 }
 
 /// Asks until the answer is there; panics with `what` after [`PATIENCE`].
 pub async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let started = Instant::now();
     loop {
         if let Some(answer) = ask().await {
             return answer;
         }
-        assert!(
-            Instant::now() < deadline,
-            "waited {PATIENCE:?} in vain: {what}"
-        );
-        pause().await;
+        let waited = started.elapsed();
+        assert!(waited < PATIENCE, "waited {PATIENCE:?} in vain: {what}");
+        // Each check costs CPU in the test, in outboxd or in a server, so a long wait checks less often.
+        tokio::time::sleep((waited / 20).clamp(PAUSE, 5 * PAUSE)).await;
     }
 }
 
-/// The pause between two looks at a condition; nothing else ever waits for a time.
+/// The pause between two checks of a condition; nothing else ever waits for a time.
+const PAUSE: Duration = Duration::from_millis(20);
+
 async fn pause() {
-    tokio::time::sleep(Duration::from_millis(20)).await;
+    tokio::time::sleep(PAUSE).await;
 }
 
 /// What comes first of each, in order: without what came again.

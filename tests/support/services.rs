@@ -1,6 +1,7 @@
-//! PostgreSQL and Kafka. One of each serves the whole run (`dev/with-services`); a test that
-//! stops or halts a service starts its own.
+//! PostgreSQL and Kafka. All tests share one broker, and each test process borrows a database server
+//! from a pool. A test that stops, halts or reconfigures a server starts its own.
 
+mod pool;
 mod standby;
 
 use std::path::{Path, PathBuf};
@@ -22,11 +23,17 @@ pub struct Services {
 
 impl Services {
     pub fn shared() -> Self {
+        let server = pool::borrow_postgres();
         Self {
-            pg_port: variable("OUTBOXD_TEST_PG_PORT").parse().expect("a port"),
-            pg_ca: variable("OUTBOXD_TEST_PG_CA").into(),
+            pg_port: server.port,
+            pg_ca: server.ca.clone(),
             kafka: variable("OUTBOXD_TEST_KAFKA"),
         }
+    }
+
+    /// Whether the broker is the one that all tests share.
+    pub fn has_shared_kafka(&self) -> bool {
+        self.kafka == variable("OUTBOXD_TEST_KAFKA")
     }
 
     /// The same broker with another database server.
@@ -51,7 +58,7 @@ pub fn postgres_version() -> u32 {
 
 fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| {
-        panic!("{name} is not set: these tests need services; run them with `make test`, or put `dev/with-services` before the command")
+        panic!("{name} is not set: these tests need services; run them with `make it T=name`, or put `dev/with-services` before the command")
     })
 }
 
@@ -204,7 +211,6 @@ impl OwnPostgres {
 
     fn start_as(folder: PathBuf, arguments: &[&str], settings: &[&str]) -> Self {
         let port = dev_postgres(&folder, arguments, settings);
-        let port = port.parse().expect("a port");
         Self { folder, port }
     }
 
@@ -307,13 +313,13 @@ impl Drop for OwnPostgres {
     }
 }
 
-fn dev_postgres(folder: &Path, arguments: &[&str], settings: &[&str]) -> String {
+fn dev_postgres(folder: &Path, arguments: &[&str], settings: &[&str]) -> u16 {
     let mut all = vec!["start", folder.to_str().unwrap()];
     all.extend(arguments);
     for setting in settings {
         all.extend(["-c", setting]);
     }
-    dev("postgres", &all)
+    dev("postgres", &all).parse().expect("a port")
 }
 
 /// Whether all threads of the process are stopped.

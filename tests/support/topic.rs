@@ -130,6 +130,7 @@ impl Reader {
                 Instant::now() < deadline,
                 "topic {topic} does not come into being"
             );
+            std::thread::park_timeout(Duration::from_millis(20));
         };
         let mut assignment = TopicPartitionList::new();
         for partition in &partitions {
@@ -147,7 +148,7 @@ impl Reader {
 
     /// The sum of the partitions' ends. Asks again where the client does not know a partition's
     /// leader yet, as just after a broker was away.
-    fn end(&self) -> i64 {
+    pub fn end(&self) -> i64 {
         let deadline = Instant::now() + PATIENCE;
         let end_of = |partition: &i32| loop {
             match self
@@ -295,6 +296,20 @@ pub async fn delete(kafka: &str, topic: &str) {
         .expect("an answer");
     for result in results {
         result.expect("the topic is deleted");
+    }
+}
+
+/// Deletes the topics whose names start with `prefix`.
+pub async fn delete_with_prefix(kafka: &str, prefix: &str) {
+    let admin = admin(kafka);
+    let all = admin.inner().fetch_metadata(None, PATIENCE);
+    let all = all.expect("metadata");
+    let names = all.topics().iter().map(|topic| topic.name());
+    let names: Vec<&str> = names.filter(|name| name.starts_with(prefix)).collect();
+    if !names.is_empty() {
+        let options = AdminOptions::new();
+        let deleted = admin.delete_topics(&names, &options).await;
+        deleted.expect("an answer");
     }
 }
 
