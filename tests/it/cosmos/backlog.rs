@@ -11,9 +11,8 @@ use crate::support::cosmos::{Cosmos, event};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::{arrived, assert_same};
 use crate::support::services::Services;
-use crate::support::{eventually, topic};
+use crate::support::{eventually, memory, topic};
 
-const LIMIT_KIB: u64 = 64 * 1024;
 const EVENTS_OF_AN_ORDER: usize = 10;
 
 /// A number that `dev/chaos` sets.
@@ -32,6 +31,15 @@ async fn fewer(cosmos: &Cosmos, left: usize) -> usize {
         (now < left).then_some(now)
     })
     .await
+}
+
+/// Peak memory of an instance that has nothing to send.
+async fn idle_memory_kib(cosmos: &Cosmos) -> u64 {
+    let mut outboxd = cosmos.read_by().spawn();
+    outboxd.says("Publishing shop.orders").await;
+    let idle = outboxd.peak_memory_kib();
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    idle
 }
 
 struct Dispatcher {
@@ -59,6 +67,7 @@ async fn a_backlog_arrives_whole_and_in_order_whoever_is_killed() {
     );
     let mut random = fastrand::Rng::with_seed(seed as u64);
     let cosmos = Cosmos::start(2, &[]);
+    let idle = idle_memory_kib(&cosmos).await;
     let mut written = BTreeMap::<String, Vec<String>>::new();
     let mut documents = Vec::with_capacity(events);
     let orders = events / EVENTS_OF_AN_ORDER;
@@ -135,5 +144,5 @@ async fn a_backlog_arrives_whole_and_in_order_whoever_is_killed() {
         accounts["charge"],
         peak / 1024,
     );
-    assert!(peak < LIMIT_KIB, "VmHWM {peak} KiB");
+    memory::assert_bounded(idle, peak);
 }

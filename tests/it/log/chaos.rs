@@ -13,6 +13,7 @@ mod schedule;
 mod world;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use self::outcome::{Outcome, Sent};
@@ -93,12 +94,17 @@ impl Bench {
         let sampler = Sampler::start(&database, &world.topic, world::PARTITIONS);
 
         let begun = Instant::now();
-        let until = match self.gaps {
-            Gaps::Alone => begun + PATIENCE,
-            _ => begun + Duration::from_secs_f64(60.0 * self.minutes),
-        };
+        let schedule = Arc::new(Schedule {
+            until: match self.gaps {
+                Gaps::Alone => begun + PATIENCE,
+                _ => begun + Duration::from_secs_f64(60.0 * self.minutes),
+            },
+            required: self.required_faults(),
+            effective: AtomicUsize::new(0),
+        });
         let lanes = self.lanes(&mut random).into_iter();
-        let lanes = lanes.map(|lane| tokio::spawn(suffer(Arc::clone(&world), lane, until)));
+        let lanes =
+            lanes.map(|lane| tokio::spawn(suffer(Arc::clone(&world), lane, Arc::clone(&schedule))));
         let lanes: Vec<_> = lanes.collect();
         let mut faults = Vec::new();
         for lane in lanes {
@@ -148,6 +154,13 @@ impl Bench {
         }
     }
 
+    fn required_faults(&self) -> usize {
+        match self.gaps {
+            Gaps::Alone => GAPS,
+            _ => ENOUGH_FAULTS,
+        }
+    }
+
     /// What goes on at the same time.
     fn lanes(&self, random: &mut fastrand::Rng) -> Vec<Faults> {
         let relay = Lane::of_the_relay(random.fork(), self.brokers);
@@ -182,16 +195,34 @@ impl std::fmt::Display for Bench {
     }
 }
 
-/// One fault after the other until the time is over.
-async fn suffer(world: Arc<World>, lane: Faults, until: Instant) -> Vec<(String, Effect)> {
+/// Decides when the lanes end.
+struct Schedule {
+    until: Instant,
+    required: usize,
+    /// Faults that took effect, in all lanes.
+    effective: AtomicUsize,
+}
+
+impl Schedule {
+    /// A slow machine fits fewer faults into the time, so it continues until enough took effect.
+    fn is_over(&self) -> bool {
+        let has_enough = self.effective.load(Ordering::Relaxed) >= self.required;
+        Instant::now() >= self.until + if has_enough { Duration::ZERO } else { PATIENCE }
+    }
+}
+
+/// One fault after the other until the schedule is over.
+async fn suffer(world: Arc<World>, lane: Faults, schedule: Arc<Schedule>) -> Vec<(String, Effect)> {
     let mut suffered = Vec::new();
     for (rest, fault) in lane {
         tokio::time::sleep(rest).await;
-        if Instant::now() >= until {
+        if schedule.is_over() {
             break;
         }
         let effect = world.suffer(fault).await;
         println!("{fault:?}: {effect:?}");
+        let effective = usize::from(effect.is_ok());
+        schedule.effective.fetch_add(effective, Ordering::Relaxed);
         suffered.push((fault.kind(), effect));
     }
     suffered
@@ -199,10 +230,7 @@ async fn suffer(world: Arc<World>, lane: Faults, until: Instant) -> Vec<(String,
 
 /// Nothing may be wrong in the end.
 async fn passes(bench: Bench) -> Outcome {
-    let enough = match bench.gaps {
-        Gaps::Alone => GAPS,
-        _ => ENOUGH_FAULTS,
-    };
+    let enough = bench.required_faults();
     let outcome = bench.run().await;
     outcome.print();
     let wrong = outcome.wrong();

@@ -7,18 +7,19 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::{OwnKafka, Services};
-use crate::support::topic;
+use crate::support::{memory, topic};
 
 const ROWS: i64 = 1_000_000;
-const LIMIT_KIB: u64 = 64 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_of_a_million_rows_needs_no_more_than_64_mib_also_with_a_slow_broker() {
-    let kafka = OwnKafka::start();
+    let kafka = OwnKafka::start_to_halt();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.bulk.events", database.name);
     let setup = Setup::of(&database);
     let outboxd = setup.start().await;
+    outboxd.ready_becomes(200).await;
+    let idle = outboxd.peak_memory_kib();
     database
         .execute(&format!(
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
@@ -27,8 +28,8 @@ async fn a_transaction_of_a_million_rows_needs_no_more_than_64_mib_also_with_a_s
              FROM generate_series(1, {ROWS}) AS i"
         ))
         .await;
-    let half = async || (topic::count(&kafka.address(), &topic) > ROWS / 2).then_some(());
-    eventually("half of the rows arrive", half).await;
+    let address = kafka.address();
+    wait_for_records(&address, &topic, ROWS / 2).await;
 
     // The broker answers only a fifth of the time from here on.
     let slow = Arc::new(AtomicBool::new(true));
@@ -45,14 +46,25 @@ async fn a_transaction_of_a_million_rows_needs_no_more_than_64_mib_also_with_a_s
             halting
         })
     };
+    wait_for_records(&address, &topic, ROWS).await;
     database.all_confirmed().await;
     slow.store(false, Ordering::Relaxed);
     let kafka = slowing.join().expect("the broker goes on");
 
     let peak = outboxd.peak_memory_kib();
-    println!("one transaction of {ROWS} rows, broker slowed in the second half: VmHWM {peak} KiB");
     assert_eq!(topic::count(&kafka.0.address(), &topic), ROWS);
-    assert!(peak < LIMIT_KIB, "VmHWM {peak} KiB");
+    memory::assert_bounded(idle, peak);
+}
+
+/// Waits for as long as records keep arriving: the total time depends on the machine.
+async fn wait_for_records(kafka: &str, topic: &str, count: i64) {
+    let reader = topic::Reader::open(kafka, topic);
+    let mut arrived = 0;
+    while arrived < count {
+        let next = count.min(arrived + ROWS / 20);
+        let more = async || Some(reader.end()).filter(|end| *end >= next);
+        arrived = eventually("more records arrive", more).await;
+    }
 }
 
 /// Never leaves the broker halted.

@@ -175,7 +175,8 @@ async fn a_broker_that_stands_and_then_throttles() {
     let kafka = OwnKafka::start_to_halt();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::of(&database);
-    setup.set("producer.override.statistics.interval.ms", "500");
+    // The metric shows a throttled response for one interval, which must be longer than the scrape interval.
+    setup.set("producer.override.statistics.interval.ms", "2000");
     let outboxd = setup.start().await;
     let rules = hurried(&["oldest=2", "latency=1", "throttle=0.001"]);
     let prometheus = Prometheus::start(&outboxd.listens_at().await, &rules).await;
@@ -195,7 +196,8 @@ async fn a_broker_that_stands_and_then_throttles() {
     let writing = async {
         loop {
             database.event("CLM-1", &payload).await;
-            tokio::time::sleep(PACE).await;
+            // A backlog would go out in ever larger requests, with ever rarer responses.
+            database.all_confirmed().await;
         }
     };
     tokio::select! {

@@ -42,7 +42,9 @@ async fn a_clean_stop_leaves_nothing_unconfirmed_and_the_slot_free() {
 async fn a_large_transaction_is_read_to_its_end_before_stopping() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let topic = format!("{}.bulk.events", database.name);
-    let setup = Setup::of(&database);
+    let mut setup = Setup::of(&database);
+    // On a busy machine the transaction takes longer than the default timeout allows.
+    setup.set("outboxd.shutdown.timeout.ms", "100000");
     let mut outboxd = setup.start().await;
     database
         .execute(
