@@ -6,6 +6,7 @@ mod connect_rest;
 mod dashboard;
 mod faults;
 mod health;
+mod https;
 mod logs;
 mod metrics;
 mod page;

@@ -1,7 +1,6 @@
 //! The fault proxy does what its faults say, and outboxd works through it.
 
 use std::io;
-use std::time::Instant;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -183,14 +182,20 @@ async fn a_cut_inside_a_message_resets_both_ends() {
     assert_eq!(end, Some(io::ErrorKind::ConnectionReset));
 }
 
-#[tokio::test]
+/// The clock is paused, so it advances only by the proxy's own delays.
+#[tokio::test(start_paused = true)]
 async fn throttled_all_bytes_come_slowly() {
     let mut connection = Connection::new(Framing::Kafka).await;
     connection.proxy.set(Fault::Throttled(80_000));
-    let bytes = vec![7; 40_000];
-    let begun = Instant::now();
-    connection.server_says(&bytes).await;
-    println!("40,000 bytes at 80,000 a second took {:?}", begun.elapsed());
+    let sent = vec![7; 40_000];
+    let mut received = vec![0; sent.len()];
+    let started = tokio::time::Instant::now();
+    connection.server.write_all(&sent).await.unwrap();
+    connection.client.read_exact(&mut received).await.unwrap();
+    assert_eq!(received, sent);
+    // The timer rounds each delay up to a millisecond.
+    let delay = started.elapsed().as_millis();
+    assert!((500..550).contains(&delay), "{delay} ms");
 }
 
 #[tokio::test(flavor = "multi_thread")]

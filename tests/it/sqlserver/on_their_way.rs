@@ -1,5 +1,7 @@
 //! Events of change tables that are on their way to the broker when a session or a process ends.
 
+use serde_json::json;
+
 use super::changes::{Captured, reader};
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
@@ -81,8 +83,7 @@ async fn a_stop_waits_for_them_and_the_next_start_goes_on_behind_them() {
     let mut setup = sends_to(&bus, &captured);
     setup.set("outboxd.shutdown.timeout.ms", "60000");
     // What it stores now and then is not what the stop stores.
-    let slow = ("OUTBOXD_TEST_HURRY".to_owned(), "1".to_owned());
-    setup.environment.push(slow);
+    setup.use_real_timers();
     captured.submit(0..3);
     let mut outboxd = setup.spawn();
     eventually("the first ones arrive", async || {
@@ -108,6 +109,38 @@ async fn a_stop_waits_for_them_and_the_next_start_goes_on_behind_them() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(ids(&bus), captured.written);
     captured.model.knew_every_statement();
+}
+
+/// A crash repeats what follows the stored position, so it must not wait for the end of a fetch.
+#[tokio::test(flavor = "multi_thread")]
+async fn position_is_stored_every_second_behind_a_slow_broker() {
+    let mut captured = Captured::with_changes();
+    let bus = ServiceBus::start(&["--queue", "claims"]);
+    let mut setup = sends_to(&bus, &captured);
+    setup.use_real_timers();
+    // One event at a time, each acknowledged after more than a second. All come in one fetch.
+    setup.set("max.queue.size", "1");
+    let slow = json!({"fault": "delay-disposition", "seconds": 1.1, "count": 100});
+    bus.order("/faults", &slow).await;
+    let commits: Vec<_> = (0..8)
+        .map(|claim| {
+            captured.submit(claim..claim + 1);
+            captured.model.state().cdc.last
+        })
+        .collect();
+
+    let _outboxd = setup.spawn();
+    for (event, commit) in commits.iter().enumerate().take(3) {
+        // The next event's acknowledgement takes over a second, and the position is due by the one after it.
+        let later = &captured.written[event + 3];
+        eventually("the broker receives three more events", async || {
+            ids(&bus).contains(later).then_some(())
+        })
+        .await;
+        let positions = captured.model.state().cdc.positions.clone();
+        let stored = positions.and_then(|all| all.into_values().next());
+        assert!(stored >= Some(*commit), "event {event}: {stored:?}");
+    }
 }
 
 /// Each attempt would send them again if it did not know that the broker has them.
