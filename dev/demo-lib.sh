@@ -2,16 +2,17 @@
 # shellcheck shell=bash disable=SC2034 # what is set here is used elsewhere
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-# build CARGO_ARGUMENTS...: the programs that they name.
+# build CARGO_ARGUMENTS...: the programs that they name. With the tests' profile and features, so that
+# demos and tests share one build.
 build() {
   echo "Building (the first time takes some minutes) ..."
-  cargo build --release --features "${OUTBOXD_DEMO_FEATURES:-}" "$@"
+  cargo build --features failpoints "$@"
 }
 
 # The servers are there, and not to be started with this.
 if [[ -n "${OUTBOXD_TEST_DIR:-}" ]]; then
-  release="${CARGO_TARGET_DIR:-$(dirname "$DEV")/target}/release"
-  PATH="$release:$release/examples:$DEV:$PATH"
+  programs="${CARGO_TARGET_DIR:-$(dirname "$DEV")/target}/debug"
+  PATH="$programs:$programs/examples:$DEV:$PATH"
   # Metrics are not part of the demos; any free port does.
   export OUTBOXD_HTTP_PORT=0
   export PGHOST=localhost PGPORT="$OUTBOXD_TEST_PG_PORT" PGUSER=postgres PGPASSWORD=postgres
