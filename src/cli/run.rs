@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::sources::{LoadedAll, Sources};
 use super::{Exit, about, complain, events, monitor, version};
 use crate::config::ConfigErrors;
+use crate::convert::STACK_BYTES;
 use crate::ops::{self, About, ListenError, LogFormat, Monitor, Server};
 use crate::relay::{self, Company, RunError, Stop};
 
@@ -63,6 +64,7 @@ fn run(loaded: LoadedAll) -> anyhow::Result<()> {
     // else there is to do is little enough to share it.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .thread_stack_size(STACK_BYTES)
         .build()
         .context("cannot start the runtime")?;
     runtime.block_on(async {

@@ -92,7 +92,12 @@ fn the_help_names_every_variable_that_is_read() {
     let mut read = BTreeSet::new();
     variables_in(&project("src"), &mut read);
     // Those of the build and of the tests, and the name of a login.
-    for ours in ["OUTBOXD_COMMIT", "OUTBOXD_TEST_HURRY", "AWS_MSK_IAM"] {
+    for ours in [
+        "OUTBOXD_COMMIT",
+        "OUTBOXD_TEST_HURRY",
+        "OUTBOXD_TEST_REMOTE_CLIENTS",
+        "AWS_MSK_IAM",
+    ] {
         assert!(read.remove(ours), "{ours}");
     }
     assert!(read.len() > 15, "{read:?}");

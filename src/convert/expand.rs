@@ -77,6 +77,9 @@ pub enum WhyNot {
 /// Limits of Jackson's parser (`StreamReadConstraints`).
 const MOST_DEPTH: usize = 1000;
 const MOST_NUMBER_CHARACTERS: usize = 1000;
+/// The stack of a thread that converts events, the same as a main thread's on Linux. The deepest JSON needs
+/// about 4 MB in an unoptimised build, and a new thread has 2 MB by default.
+pub(crate) const STACK_BYTES: usize = 8 * 1024 * 1024;
 /// The name of the outermost struct.
 const ROOT: &str = "payload";
 

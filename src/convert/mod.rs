@@ -28,6 +28,7 @@ pub use column::{
 pub use data::Data;
 pub use decimal::Decimal;
 pub use encoder::{ConvertError, Encoder, Piece};
+pub(crate) use expand::STACK_BYTES;
 pub use expand::{EmptyArrays, Expansion, FieldNames, NullMembers, WhyNot};
 pub use literal::literal;
 pub use schema::{Field, Kind, Schema};

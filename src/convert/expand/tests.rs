@@ -135,6 +135,11 @@ fn what_has_no_structure_is_told() {
 
 #[test]
 fn depth_is_bounded_as_in_debezium() {
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+    thread.spawn(check_depth_limit).unwrap().join().unwrap();
+}
+
+fn check_depth_limit() {
     let nested = |depth: usize| format!("{}1{}", r#"{"a":"#.repeat(depth), "}".repeat(depth));
     assert_eq!(
         expanded(&nested(1000)).as_deref(),
