@@ -252,10 +252,11 @@ async fn answers_have_kafka_connects_shapes() {
 async fn orders_from_elsewhere_are_refused_unless_they_are_allowed() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::of(&database);
+    setup.set("outboxd.http.host", "0.0.0.0");
     let pause = "/connectors/test/pause";
 
     let mut outboxd = setup.start().await;
-    let address = outboxd.listens_at().await;
+    let address = outboxd.listens_at().await.replace("0.0.0.0", "127.0.0.1");
     let port = address.rsplit_once(':').expect("a port").1;
     // A page whose name was made to stand for this machine looks like ours.
     let page = format!("Host: evil.example:{port}\r\nOrigin: http://evil.example:{port}\r\n");
@@ -266,7 +267,6 @@ async fn orders_from_elsewhere_are_refused_unless_they_are_allowed() {
     outboxd.ready_becomes(503).await;
     assert_eq!(outboxd.stop().await, 0, "a paused one stops too");
 
-    setup.set("outboxd.http.host", "0.0.0.0");
     let remote = ("OUTBOXD_TEST_REMOTE_CLIENTS".to_owned(), "1".to_owned());
     setup.environment.push(remote);
     let mut outboxd = setup.start().await;
