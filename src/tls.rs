@@ -1,4 +1,4 @@
-//! The system's trusted CAs, for every TLS client that has no CA file of its own.
+//! The system's trusted CAs, for PostgreSQL, Service Bus and HTTPS.
 //!
 //! `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them. They are read on every call, so a new connection
 //! sees a CA that was installed after the start.

@@ -21,8 +21,7 @@ use super::log::findings::finding::{Finding, advice, sql};
 use super::replay::only_time_column;
 use super::translation;
 use crate::config::Config;
-use crate::model::hurried;
-use crate::model::{Column, Repeats};
+use crate::model::{Column, Repeats, hurried};
 use crate::ops::{ConnectorStatus, TableMetrics};
 use crate::sink::{KafkaOptions, SeenRecord, SinkOptions, TopicExtent, Window};
 use crate::source::postgres::{

@@ -13,7 +13,7 @@ use rdkafka::message::{Headers, Message, ToBytes};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::PATIENCE;
+use super::{PATIENCE, PAUSE};
 
 /// A record as it lies in Kafka.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl Reader {
                 Instant::now() < deadline,
                 "topic {topic} does not come into being"
             );
-            std::thread::park_timeout(Duration::from_millis(20));
+            std::thread::park_timeout(PAUSE);
         };
         let mut assignment = TopicPartitionList::new();
         for partition in &partitions {
@@ -158,7 +158,7 @@ impl Reader {
                 Ok((_, end)) => return end,
                 Err(error) => assert!(Instant::now() < deadline, "{}: {error}", self.topic),
             }
-            std::thread::park_timeout(Duration::from_millis(20));
+            std::thread::park_timeout(PAUSE);
         };
         self.partitions.iter().map(end_of).sum()
     }

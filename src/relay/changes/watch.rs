@@ -4,8 +4,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::config::SqlServerConfig;
-use crate::model::CaptureView;
-use crate::model::hurried;
+use crate::model::{CaptureView, hurried};
 use crate::ops::{CaptureMetrics, ConnectorStatus};
 use crate::source::sqlserver::{ChangeLog, LogPosition, SqlServerError};
 

@@ -10,8 +10,7 @@ use super::findings::{self, Finding, Shapes, SlotUse, Unfit, Warned};
 use super::gaps::Gaps;
 use super::stragglers::Stragglers;
 use crate::config::Config;
-use crate::model::RelationId;
-use crate::model::hurried;
+use crate::model::{RelationId, hurried};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::ErrorChain;
 use crate::source::postgres::{

@@ -7,8 +7,7 @@ use super::pause::Pause;
 use super::unmarked::UnmarkedRows;
 use crate::config::{Instances, Polling};
 use crate::convert;
-use crate::model::hurried;
-use crate::model::{ErrorClass, RelationId, Timestamp};
+use crate::model::{ErrorClass, RelationId, Timestamp, hurried};
 use crate::ops::QueueMetrics;
 use crate::relay::error::RelayError;
 use crate::source::postgres::{
