@@ -4,70 +4,70 @@
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
-build: ## the program, as target/release/outboxd
+build: ## builds target/release/outboxd
 	dev/install build
 	cargo build --release
 
-demo: ## the outbox pattern step by step, on a real PostgreSQL and Kafka; DEMO=polling or sqlserver-polling with Azure Service Bus, sqlserver-cdc with Kafka, cosmos from Azure Cosmos DB
+demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
 	@dev/demo $(DEMO)
 
-test: ## all tests, on a real PostgreSQL and Kafka; PG=all, PG=16 or PG="14 18" chooses the PostgreSQL
+test: ## runs all tests against real PostgreSQL and Kafka servers; PG=all, PG=16 or PG="14 18" selects the PostgreSQL versions
 	@dev/test $(PG)
 
-unit: ## unit tests whose names contain T=name; installs and starts nothing
+unit: ## runs the unit tests whose names contain T=name; installs and starts nothing
 	@dev/unit $(T)
 
-it: ## integration tests whose names contain T=name, such as T=commands::skip; PG=16 chooses the PostgreSQL; dev/it --help
+it: ## runs the integration tests whose names contain T=name, such as T=commands::skip; PG=16 selects the PostgreSQL version; see dev/it --help
 	@$(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it $(T)
 
 # As it is written: a password can have a $.
 test-sqlserver: export OUTBOXD_TEST_SQLSERVER := $(value URL)
 test-sqlserver: export OUTBOXD_TEST_SQLSERVER_DATABASE := $(value DATABASE)
-test-sqlserver: ## the tests for SQL Server on a real one: URL='Server=...;User ID=...;Password=...'; dev/test-sqlserver --help
+test-sqlserver: ## runs the SQL Server tests against a real server: URL='Server=...;User ID=...;Password=...'; see dev/test-sqlserver --help
 	@dev/test-sqlserver
 
-golden: ## the same bytes as Debezium's: compares with recordings of it; CASE=name for those that begin so
+golden: ## compares output byte for byte with recordings of Debezium; CASE=name selects cases by prefix
 	dev/install
 	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: --nocapture
 
-cutover: ## from the real Debezium to outboxd and back, under load; one of the tests, with what it saw
+cutover: ## tests switching from Debezium to outboxd and back under load, and prints the results
 	dev/install connect 17
 	dev/with-services cargo test --features failpoints --test it -- log::cutover:: --nocapture
 
-take-over: ## two instances take turns, and the time without delivery: stopped, killed and cut off, ROUNDS=20 times each
+take-over: ## measures the delivery gap when a standby takes over from a stopped, killed or disconnected instance, ROUNDS=20 times each
 	dev/install
 	@OUTBOXD_TEST_ROUNDS=$(or $(ROUNDS),20) dev/with-services cargo test --release --features failpoints --test it -- \
-	  --exact log::taking_over::the_one_that_stands_by_goes_on_however_the_other_ends --nocapture
+	  --exact log::takeover::standby_takes_over_after_stop_kill_or_network_partition --nocapture
 
-vectors: ## compares with java.util.regex and the Kafka client themselves, on fresh inputs; needs a JDK; SEED=n again
+vectors: ## compares with java.util.regex and the Java Kafka client on random inputs; requires a JDK; SEED=n repeats a run
 	dev/install
 	dev/vectors $(SEED)
 
-chaos: ## everything breaks under load, and nothing may be lost: SEED=n (or 1..20) MINUTES=m BROKERS=1|3 GAPS=1 SOURCE=poll|cosmos
+chaos: ## injects faults under load and checks that no event is lost: SEED=n (or 1..20) MINUTES=m BROKERS=1|3 GAPS=1 SOURCE=poll|cosmos
 	dev/install
 	@SEED="$(SEED)" MINUTES="$(MINUTES)" BROKERS="$(BROKERS)" GAPS="$(GAPS)" BREAK="$(BREAK)" SOURCE="$(SOURCE)" \
 		EVENTS="$(EVENTS)" KILLS="$(KILLS)" dev/chaos
 
-lint: ## format, clippy, Python, shell scripts, deployments and dependencies, without a warning
+lint: ## checks formatting, clippy, Python, shell scripts, deployments and dependencies; fails on any warning
 	@dev/lint
 
-fuzz: ## looks for inputs that break a parser; TARGET=name for one of them, MINUTES=10 for each
+fuzz: ## fuzzes the parsers for MINUTES=10 each; TARGET=name selects one
 	dev/install build
 	@dev/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
 
-bench: ## beside Debezium: throughput, CPU, memory, latency, crash (an hour); BENCH="--turns 1 --only drain" for a part, --help
+bench: ## benchmarks throughput, CPU, memory, latency and crash recovery against Debezium (about an hour); BENCH="--runs 1 --only drain" runs a subset, BENCH=--help lists the options
 	dev/install connect 17
 	dev/with-services cargo bench --bench compare -- $(BENCH)
 
-micro: ## what an event costs in each step, and how often memory is allocated for it
+micro: ## measures the time and allocations per event in each processing step
 	dev/install build
 	cargo bench --features micro --bench micro
 
-image: ## the container image outboxd, with docker, podman or buildah
+image: ## builds the outboxd container image with docker, podman or buildah
 	@dev/image build
 
-image-test: ## builds the image and delivers with it; prints its size and start-up time
+image-test: ## builds the image and tests delivery with it; prints its size and startup time
 	@dev/image-test
 
-release: ## programs for x86-64 and arm64 with an SBOM, packed into target/release-files
+release: ## builds x86-64 and arm64 packages with an SBOM in target/release-files
 	@dev/release

@@ -1,11 +1,12 @@
-//! What an event costs in the steps that are ours, and how much memory is allocated for it:
-//! `cargo bench --bench micro`. The allocations are told first, and are none.
+//! Microbenchmarks of the time and allocations per event in outboxd's own code.
+//!
+//! Run with `make micro`. Allocation counts are printed first and should be zero.
 
 #![allow(
     missing_docs,
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a benchmark fails by panicking, and prints what it measured; criterion's macros make functions without docs"
+    reason = "a benchmark fails by panicking and prints its results; criterion's macros generate undocumented functions"
 )]
 
 use std::alloc::System;
@@ -50,9 +51,9 @@ const JSON: Converter = Converter::Json {
     replace_nulls: true,
 };
 
-/// The row as pgoutput sends it (PostgreSQL documentation, "Logical Replication Message
+/// Encodes the row as pgoutput sends it (PostgreSQL documentation, "Logical Replication Message
 /// Formats", Insert).
-fn insert() -> Vec<u8> {
+fn insert_message() -> Vec<u8> {
     let mut message = b"I\0\0\x40\x01N".to_vec();
     message.extend(u16::try_from(VALUES.len()).unwrap().to_be_bytes());
     for value in VALUES {
@@ -63,7 +64,7 @@ fn insert() -> Vec<u8> {
     message
 }
 
-/// Everything that is made once for a table.
+/// State that is prepared once per table.
 struct Bench {
     router: Router,
     plan: Plan,
@@ -97,7 +98,7 @@ impl Bench {
             ..Options::default()
         });
         let encoder = |converter: &Converter, type_oid| {
-            let column_type = ColumnType::of(type_oid, -1);
+            let column_type = ColumnType::from_oid(type_oid, -1);
             let column = convert::Column::new(&column_type, true, None, &Modes::default());
             converter.encoder(&column.unwrap()).unwrap()
         };
@@ -111,7 +112,7 @@ impl Bench {
         }
     }
 
-    /// Topic, key, headers and value; how many bytes they have.
+    /// Computes the topic, key, headers and value, and returns their total size in bytes.
     fn translate(&mut self, row: &Row<'_>) -> usize {
         let arena = &mut self.arena;
         arena.clear();
@@ -144,8 +145,8 @@ fn window() -> AckWindow {
     })
 }
 
-/// One transaction of one event: in, acknowledged, confirmed.
-fn pass(window: &mut AckWindow, end: u64) {
+/// Enqueues, commits and acknowledges a transaction with one event.
+fn ack_transaction(window: &mut AckWindow, end: u64) {
     window.begin().unwrap();
     assert!(window.has_room(400));
     let sequence = window.enqueue(400).unwrap();
@@ -153,26 +154,26 @@ fn pass(window: &mut AckWindow, end: u64) {
     window.acknowledge(sequence).unwrap();
 }
 
-/// From the bytes of an insert to the record's, and through the window.
-fn whole(bench: &mut Bench, window: &mut AckWindow, message: &[u8], end: u64) {
+/// Decodes an insert message, translates it and passes it through the ack window.
+fn process_event(bench: &mut Bench, window: &mut AckWindow, message: &[u8], end: u64) {
     let Message::Insert { row, .. } = pgoutput::decode(message).unwrap() else {
-        unreachable!("it is an insert")
+        unreachable!("the message is an insert")
     };
     black_box(bench.translate(&row));
-    pass(window, end);
+    ack_transaction(window, end);
 }
 
-/// After the first few, which fill what is used again.
-fn tell_allocations() {
+/// Prints allocation counts, measured after a warm-up that fills the reusable buffers.
+fn print_allocations() {
     const EVENTS: u64 = 100_000;
     for (name, converter) in [("text", &Converter::String), ("JSON with schemas", &JSON)] {
-        let (mut bench, mut window, message) = (Bench::new(converter), window(), insert());
+        let (mut bench, mut window, message) = (Bench::new(converter), window(), insert_message());
         for end in 1..=1000 {
-            whole(&mut bench, &mut window, &message, end);
+            process_event(&mut bench, &mut window, &message, end);
         }
         let region = Region::new(ALLOCATOR);
         for end in 1001..=1000 + EVENTS {
-            whole(&mut bench, &mut window, &message, end);
+            process_event(&mut bench, &mut window, &message, end);
         }
         let change = region.change();
         println!(
@@ -182,10 +183,10 @@ fn tell_allocations() {
     }
 }
 
-fn steps(criterion: &mut Criterion) {
+fn bench_steps(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("event");
     group.throughput(Throughput::Elements(1));
-    let message = insert();
+    let message = insert_message();
     group.bench_function("decode", |b| {
         b.iter(|| pgoutput::decode(black_box(&message)))
     });
@@ -205,11 +206,11 @@ fn steps(criterion: &mut Criterion) {
     group.bench_function("route and convert, JSON with schemas", |b| {
         b.iter(|| json.translate(black_box(&row)));
     });
-    let (mut passed, mut end) = (window(), 0);
+    let (mut ack_window, mut end) = (window(), 0);
     group.bench_function("window, one at a time", |b| {
         b.iter(|| {
             end += 1;
-            pass(&mut passed, end);
+            ack_transaction(&mut ack_window, end);
         });
     });
     group.finish();
@@ -237,10 +238,10 @@ fn steps(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, steps);
+criterion_group!(benches, bench_steps);
 
 fn main() {
-    tell_allocations();
+    print_allocations();
     benches();
     Criterion::default().configure_from_args().final_summary();
 }

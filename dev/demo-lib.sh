@@ -5,7 +5,7 @@
 # build CARGO_ARGUMENTS...: the programs that they name. With the tests' profile and features, so that
 # demos and tests share one build.
 build() {
-  echo "Building (the first time takes some minutes) ..."
+  echo "Building (the first build takes a few minutes) ..."
   cargo build --features failpoints "$@"
 }
 
@@ -32,7 +32,7 @@ fail() {
   printf '\nFAILED: %s\n' "$1" >&2
   for log in "${logs[@]}"; do
     [[ -s "$log" ]] || continue
-    echo "The last lines of ${log##*/}:" >&2
+    echo "Last lines of ${log##*/}:" >&2
     tail -n 20 "$log" >&2
   done
   exit 1
@@ -87,7 +87,7 @@ start_service_bus() {
   echo "\$ dev/servicebus run ${topic[*]}"
   servicebus run --quiet --log "$stored" "${topic[@]}" >"$folder/servicebus" &
   is_there() { grep -q ^log: "$folder/servicebus"; }
-  await 30 is_there || fail "the imitation of Service Bus does not start."
+  await 30 is_there || fail "the mock Service Bus did not start."
   SERVICEBUS_CONNECTION="$(head -n 1 "$folder/servicebus")"
   export SERVICEBUS_CONNECTION
   control="$(sed -n 's/^control: //p' "$folder/servicebus")"

@@ -55,7 +55,7 @@ postgres_release() {
     16) echo 16.15.0 ;;
     17) echo 17.11.0 ;;
     18) echo 18.6.0 ;;
-    *) die "PostgreSQL versions are ${ALL_POSTGRES[*]}, not '$1'" ;;
+    *) die "unsupported PostgreSQL version '$1'; supported versions: ${ALL_POSTGRES[*]}" ;;
   esac
 }
 
@@ -88,7 +88,7 @@ free_port() { "$DEV/free-port"; }
 # free_port and the start. True at most twice. This is the only failure that a test run retries.
 may_retry_start() {
   grep -q 'Address already in use' "$1" && ((++START_RETRIES <= 2)) &&
-    say "the port was taken; starting again on another one"
+    say "the port is in use; retrying on another port"
 }
 START_RETRIES=0
 

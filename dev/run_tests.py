@@ -1,8 +1,8 @@
 """Runs a Rust test binary with one process per test. dev/it passes it to Cargo as the runner.
 
-libtest can neither order tests, nor limit a kind of them, nor time them on stable Rust.
-tests/it/plan.ini says which tests start first, which are CPU-bound, and which do not depend on the
-PostgreSQL version. Every test runs once: a failure is final.
+On stable Rust, libtest cannot order tests, limit concurrency by category, or time them.
+tests/it/plan.ini specifies which tests start first, which are CPU-bound, and which do not depend on the
+PostgreSQL version. Every test runs once; failures are not retried.
 """
 
 import argparse

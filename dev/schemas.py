@@ -82,7 +82,7 @@ def of_azure(resource):
     resource = dict(resource)
     version = resource.pop("apiVersion")
     if (resource["type"], version) != ("Microsoft.App/containerApps", AZURE):
-        yield f"there is no schema here for {resource['type']} {version}"
+        yield f"no schema is available for {resource['type']} {version}"
     yield from mistakes(schema_of(types.ContainerApp), resource)
 
 

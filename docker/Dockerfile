@@ -1,24 +1,24 @@
-# outboxd's image. Build it from the project's root with dev/image, or
+# The outboxd container image. Build it from the repository root with dev/image, or with:
 #
 #   docker build -f docker/Dockerfile -t outboxd .
 #
-# Nothing is written but to standard error and output: run it with a read-only root, without a
-# volume. The slot in PostgreSQL is the only state.
+# outboxd writes only to standard output and standard error, so it can run with a read-only root
+# filesystem and no volume. All state is stored in the source database.
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY src src
 COPY benches benches
-# Built in: what setup and runbook print.
+# Embedded in the binary for the setup and runbook commands.
 COPY sql sql
 COPY docs/runbooks docs/runbooks
-# What --version says; dev/image gives it.
+# The commit reported by --version. Set by dev/image.
 ARG OUTBOXD_COMMIT
-# zlib and OpenSSL (feature vendored) are compiled in: the binary needs libc only.
+# zlib and OpenSSL (feature vendored) are linked statically, so the binary needs only libc.
 ENV LIBZ_SYS_STATIC=1
-# The caches stay on the machine that builds and out of the image. Cargo goes by the time of files,
-# and the sources can be older than what was built of their last state: touched, they never are.
+# Cache mounts stay on the build host and out of the image. Cargo detects changes by modification time,
+# and changed sources can be older than the cached artifacts, so touch them to force a rebuild.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     touch src/lib.rs src/main.rs && \
@@ -30,19 +30,19 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     OUTBOXD_CACHE=/cache dev/sbom /outboxd.cdx.json
 
 FROM debian:bookworm-slim
-# The file alone: its package would bring OpenSSL's programs and libraries along.
+# Copy only the CA bundle: the ca-certificates package would pull in OpenSSL's tools and libraries.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /outboxd /usr/local/bin/
-# What is compiled in; scanners of images look for this ending.
+# The SBOM. Image scanners recognise it by its file extension.
 COPY --from=build /outboxd.cdx.json /usr/share/sbom/
-# A number, so that runAsNonRoot can be checked without looking into the image.
+# A numeric user id lets Kubernetes verify runAsNonRoot without inspecting the image.
 USER 65532:65532
-# The OpenSSL compiled in looks where it was built, not here.
+# The vendored OpenSSL defaults to a certificate path from its build environment.
 ENV SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
-# /metrics and /health are of no use on the container's own loopback.
+# Listen on all interfaces, so that /metrics and /health are reachable from outside the container.
 ENV OUTBOXD_HTTP_HOST=0.0.0.0
 EXPOSE 8080
-# The connectors: every *.json and *.properties in /etc/outboxd, or those OUTBOXD_CONFIG names (with
-# a : between two); OUTBOXD_WORKER names the Connect worker's file.
+# Runs every *.json and *.properties file in /etc/outboxd, or the colon-separated files in
+# OUTBOXD_CONFIG. OUTBOXD_WORKER specifies the Kafka Connect worker file.
 ENTRYPOINT ["outboxd"]
 CMD ["run"]

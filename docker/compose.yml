@@ -1,4 +1,4 @@
-# The exercise: an outbox in PostgreSQL, outboxd, Kafka, Prometheus with the alert rules, and Grafana.
+# An example stack: an outbox in PostgreSQL, outboxd, Kafka, Prometheus with the alert rules, and Grafana.
 #
 #   docker compose -f docker/compose.yml up --build --wait
 #   docker compose -f docker/compose.yml exec postgres psql -U postgres claims -c "
@@ -8,12 +8,12 @@
 #     --bootstrap-server kafka:9092 --topic claims.claim.events --from-beginning
 #
 # Status page: http://localhost:8080. Alerts: http://localhost:9090/alerts. Dashboard: http://localhost:3000/d/outboxd.
-# The passwords are for trying out.
+# The passwords are for local testing only.
 
 services:
   postgres:
     image: postgres:18
-    # The bound on WAL keeps a forgotten slot from filling the disk; at the bound the slot is lost.
+    # The WAL limit keeps an abandoned slot from filling the disk. A slot that exceeds it is invalidated.
     command: [postgres, -c, wal_level=logical, -c, max_slot_wal_keep_size=4GB]
     environment:
       POSTGRES_DB: claims
@@ -23,7 +23,7 @@ services:
       - ../sql:/sql:ro
       - ./postgres-init.sh:/docker-entrypoint-initdb.d/outbox.sh:ro
     healthcheck:
-      # Over TCP: while it initialises, the server answers on its socket only.
+      # Check over TCP: during initialisation, the server listens only on its Unix socket.
       test: [CMD, pg_isready, -h, 127.0.0.1, -U, postgres, -d, claims]
       interval: 2s
       retries: 30
@@ -50,7 +50,7 @@ services:
     build:
       context: ..
       dockerfile: docker/Dockerfile
-    # It waits for both by itself; this only keeps the log quiet.
+    # outboxd retries until both are available; this only avoids connection errors in the log.
     depends_on:
       postgres: { condition: service_healthy }
       kafka: { condition: service_healthy }
@@ -68,7 +68,7 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: [no-new-privileges:true]
-    # More than outboxd.shutdown.timeout.ms, within which what is in flight arrives.
+    # Must exceed outboxd.shutdown.timeout.ms (10 s), the time allowed to deliver in-flight events.
     stop_grace_period: 30s
     restart: unless-stopped
 
@@ -82,7 +82,7 @@ services:
   grafana:
     image: grafana/grafana:12.1.0
     environment:
-      # Everybody may look, without a login.
+      # Allow anonymous read-only access.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
     volumes:
       - ./grafana/provisioning:/etc/grafana/provisioning:ro

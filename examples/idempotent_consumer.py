@@ -1,16 +1,16 @@
-"""A consumer of Azure Service Bus on which a duplicate has no effect: a model to copy.
+"""An example of an idempotent Azure Service Bus consumer.
 
-Every message comes at least once. After a crash, the relay's or this consumer's, the last few can come
-again, each with the message id it had before. Three rules make that harmless:
+Delivery is at least once. If the relay or this consumer crashes, the last few messages can be redelivered
+with the same message ids. Three rules make duplicates harmless:
 
-1. The effect of a message and the mark "this id is done" are written in ONE database transaction.
-2. A message whose mark is already there is skipped.
-3. The message is completed only AFTER the transaction. A crash between the two brings it again, and
-   rule 2 skips it; the other order would lose it.
+1. Apply the message's changes and record its id in a single database transaction.
+2. Skip any message whose id is already recorded.
+3. Complete the message only after the transaction commits. A crash between the two steps causes a
+   redelivery, which rule 2 skips. In the opposite order, a crash would lose the message.
 
-The tables are in sql/processed-events.sql. `make demo DEMO=polling` runs this program, stops it between
-the transaction and the completion, and starts it again. It needs the packages azure-servicebus and psycopg,
-the connection string in SERVICEBUS_CONNECTION, and the database in PGHOST, PGDATABASE and so on.
+The tables are defined in sql/processed-events.sql. `make demo DEMO=polling` runs this program, crashes it
+between the commit and the completion, and restarts it. It requires the azure-servicebus and psycopg packages,
+a connection string in SERVICEBUS_CONNECTION, and the database settings in PGHOST, PGDATABASE and so on.
 """
 import argparse
 import json
@@ -23,7 +23,7 @@ from azure.servicebus import ServiceBusClient
 
 
 def process(database, message):
-    """Rules 1 and 2: whether the message was new."""
+    """Applies rules 1 and 2. Returns whether the message was new."""
     claim = json.loads(str(message), parse_float=Decimal)
     with database.transaction():
         marked = database.execute(
@@ -31,7 +31,7 @@ def process(database, message):
             [message.message_id])
         if marked.rowcount == 0:
             return False
-        # The effect. Yours goes here, in the same transaction.
+        # Put your business logic here, in the same transaction.
         if message.subject == "ClaimApproved":
             database.execute(
                 "INSERT INTO claim_totals (currency, claims, amount) VALUES (%s, 1, %s) "
@@ -42,10 +42,10 @@ def process(database, message):
 
 
 def main():
-    parser = argparse.ArgumentParser(description="Adds up the approved claims, each exactly once.")
-    parser.add_argument("--wait", type=float, default=5, help="end when nothing came for so many seconds")
+    parser = argparse.ArgumentParser(description="Sums the approved claims, counting each exactly once.")
+    parser.add_argument("--wait", type=float, default=5, help="exit after this many idle seconds")
     parser.add_argument("--crash-at", type=int, metavar="N",
-                        help="end at the N-th message at the worst moment: it is in the database, and not completed")
+                        help="crash after committing the Nth message to the database, before completing it")
     options = parser.parse_args()
 
     new = handled = 0
@@ -57,9 +57,9 @@ def main():
             if process(database, message):
                 new += 1
             else:
-                print(f"skipped {message.message_id}: done before, a duplicate")
+                print(f"skipped {message.message_id}: duplicate, already processed")
             if handled == options.crash_at:
-                sys.exit(f"crashed on purpose: {message.message_id} is in the database, and Service Bus does not know")
+                sys.exit(f"crashed on purpose: {message.message_id} was committed to the database but not completed")
             # Rule 3.
             messages.complete_message(message)
     print(f"{handled} messages, of which {new} were new")

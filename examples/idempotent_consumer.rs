@@ -1,28 +1,24 @@
-//! A consumer on which a duplicate has no effect: a model to copy.
+//! An example of an idempotent consumer, on which duplicates have no effect.
 //!
-//! The relay delivers every event at least once. After a crash, its own or the broker's or this
-//! consumer's, the last few events can come again, each with the `id` it had before. Three rules
-//! make that harmless:
+//! outboxd delivers every event at least once. After a crash of outboxd, the broker or this
+//! consumer, recent events can be redelivered with the same `id`. Three rules make that harmless:
 //!
-//! 1. The effect of an event and the mark "this id is done" are written in ONE database transaction.
-//!    Either both are there or neither.
-//! 2. An event whose mark is already there is skipped.
-//! 3. The Kafka offset is committed only AFTER the database transaction. A crash between the two brings
-//!    the event again (and rule 2 skips it); the other order would lose it.
+//! 1. Apply an event's effect and record its id as processed in ONE database transaction, so that
+//!    both are committed or neither is.
+//! 2. Skip an event whose id is already recorded.
+//! 3. Commit the Kafka offset only AFTER the database transaction. A crash between the two commits
+//!    redelivers the event, and rule 2 skips it. The opposite order would lose the event.
 //!
-//! The tables are in `sql/processed-events.sql`. This runs it beside a local database and broker:
+//! The tables are in `sql/processed-events.sql`. To run it against a local database and broker:
 //!
 //! ```text
 //! psql -h localhost -U postgres -f sql/processed-events.sql
 //! cargo run --example idempotent_consumer -- --postgres postgres://postgres:postgres@localhost/postgres
 //! ```
 //!
-//! `make demo` stops it between the two commits, and starts it again.
+//! `make demo` crashes the consumer between the two commits and restarts it.
 
-#![allow(
-    clippy::print_stdout,
-    reason = "a program for people to watch; printing is its purpose"
-)]
+#![allow(clippy::print_stdout, reason = "the example prints its progress")]
 
 use std::time::Duration;
 
@@ -34,7 +30,7 @@ use rdkafka::message::{BorrowedMessage, Headers, Message};
 use tokio_postgres::{Client, NoTls};
 use uuid::Uuid;
 
-/// Adds up the claims of a topic, each exactly once.
+/// Totals the claims in a topic, counting each exactly once.
 #[derive(Parser)]
 struct Args {
     /// Kafka brokers, as host:port, comma-separated.
@@ -46,19 +42,18 @@ struct Args {
     /// Topic to consume.
     #[arg(long, default_value = "claims.claim.events")]
     topic: String,
-    /// Database of the effect and the marks, as postgresql://user:password@host:port/database.
+    /// Database for the totals and processed ids, as postgresql://user:password@host:port/database.
     #[arg(long)]
     postgres: String,
-    /// Ends after so many events.
+    /// Exit after N events.
     #[arg(long, value_name = "N")]
     stop_after: Option<u64>,
-    /// Ends at the N-th event at the worst moment: effect and mark are in the database, and Kafka has
-    /// not been told.
+    /// Simulate a crash at the Nth event, after the database commit and before the offset commit.
     #[arg(long, value_name = "N")]
     crash_before_offset_commit: Option<u64>,
 }
 
-/// What became of an event.
+/// The result of handling an event.
 enum Outcome {
     Processed,
     Duplicate,
@@ -71,18 +66,18 @@ async fn main() -> anyhow::Result<()> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", &args.brokers)
         .set("group.id", &args.group)
-        // Rule 3: nobody but us says what is done.
+        // Rule 3: commit offsets manually.
         .set("enable.auto.commit", "false")
-        // A new group begins with the oldest event, so that it misses none.
+        // A new group starts at the oldest event, so that it misses none.
         .set("auto.offset.reset", "earliest")
         .create()
-        .context("the Kafka consumer could not be made")?;
+        .context("could not create the Kafka consumer")?;
     consumer
         .subscribe(&[&args.topic])
         .with_context(|| format!("could not subscribe to {}", args.topic))?;
 
     let mut handled = 0;
-    // Ctrl-C needs no care: whatever the moment, the rules hold.
+    // Ctrl-C needs no handling: the rules make it safe to exit at any point.
     while args.stop_after.is_none_or(|limit| handled < limit) {
         // Blocking is fine here: the database connection runs on another thread of the runtime.
         let Some(message) = consumer.poll(Duration::from_millis(500)) else {
@@ -90,35 +85,36 @@ async fn main() -> anyhow::Result<()> {
         };
         let message = message.context("could not read from Kafka")?;
         let id = event_id(&message)?;
-        let key = text(message.key()).unwrap_or("(no key)");
-        let processed = process(&mut database, &args.group, id, text(message.payload())).await;
+        let key = as_text(message.key()).unwrap_or("(no key)");
+        let processed = process(&mut database, &args.group, id, as_text(message.payload())).await;
         let outcome = processed.with_context(|| {
             let (partition, offset) = (message.partition(), message.offset());
             format!(
-                "event {id} of {key}, at partition {partition} offset {offset} of {}, has no effect here: it is no \
-                 claim with a currency and an amount, or its tables are missing (sql/processed-events.sql)",
+                "could not process event {id} with key {key} (topic {}, partition {partition}, \
+                 offset {offset}): it is not a claim with a currency and an amount, or the tables in \
+                 sql/processed-events.sql are missing",
                 args.topic
             )
         })?;
         match outcome {
             Outcome::Processed => println!("processed  {key}  event {id}"),
             Outcome::Duplicate => {
-                println!("skipped    {key}  event {id}: done before, a duplicate")
+                println!("skipped    {key}  event {id}: duplicate, already processed")
             }
         }
         handled += 1;
         if args.crash_before_offset_commit == Some(handled) {
-            bail!("crashed on purpose: {key} is in the database, its offset is not in Kafka");
+            bail!("crashed on purpose: {key} is in the database, but its offset is not committed");
         }
-        // One commit for each event is the simplest; one for each hundred is faster, and just as safe.
+        // Committing every offset is simplest. Committing every 100 is faster and equally safe.
         consumer
             .commit_message(&message, CommitMode::Sync)
-            .context("could not commit the offset; the event will come again")?;
+            .context("could not commit the offset; the event will be redelivered")?;
     }
     Ok(())
 }
 
-/// Rules 1 and 2: the mark and the effect of one event, in one transaction.
+/// Records the event's id and applies its effect in one transaction (rules 1 and 2).
 async fn process(
     database: &mut Client,
     consumer: &str,
@@ -126,8 +122,8 @@ async fn process(
     payload: Option<&str>,
 ) -> anyhow::Result<Outcome> {
     let transaction = database.transaction().await?;
-    // The primary key is the judge. A second consumer that is handed the same event at the same time
-    // waits here until the first one's transaction ends, and then sees its mark.
+    // The primary key detects duplicates. A second consumer that receives the same event
+    // concurrently blocks here until the first one's transaction ends, and then sees its row.
     let marked = transaction
         .execute(
             "INSERT INTO processed_events (consumer, event_id) VALUES ($1, $2::text::uuid)
@@ -138,8 +134,8 @@ async fn process(
     if marked == 0 {
         return Ok(Outcome::Duplicate);
     }
-    // The effect. Yours goes here, on the same transaction. An event without a payload has none here;
-    // one that is not a claim fails, and is neither marked nor passed over.
+    // Apply your own effect here, in the same transaction. An event without a payload has no
+    // effect. A payload that is not a claim fails, and its event is neither recorded nor skipped.
     transaction
         .execute(
             "INSERT INTO claim_totals (currency, claims, amount)
@@ -156,35 +152,35 @@ async fn process(
     Ok(Outcome::Processed)
 }
 
-/// The event's identity: the header `id`, which the relay fills with the outbox row's primary key.
+/// Returns the event id from the `id` header, which outboxd sets to the outbox row's primary key.
 fn event_id(message: &BorrowedMessage<'_>) -> anyhow::Result<Uuid> {
     message
         .headers()
         .and_then(|headers| headers.iter().find(|header| header.key == "id"))
-        .and_then(|header| text(header.value))
+        .and_then(|header| as_text(header.value))
         .and_then(|id| id.parse().ok())
         .with_context(|| {
             format!(
-                "the record at partition {} offset {} has no header \"id\" with a UUID: not an event of \
-                 an outbox",
+                "the record at partition {} offset {} has no \"id\" header with a UUID, so it is not an \
+                 outbox event",
                 message.partition(),
                 message.offset()
             )
         })
 }
 
-/// Bytes as text, where they are text.
-fn text(bytes: Option<&[u8]>) -> Option<&str> {
+/// Returns the bytes as a string if they are valid UTF-8.
+fn as_text(bytes: Option<&[u8]>) -> Option<&str> {
     std::str::from_utf8(bytes?).ok()
 }
 
-/// Connects to the database. Give it a TLS connector (tokio-postgres-rustls, say) where the way there
-/// is not this machine's own.
+/// Connects to the database. Use a TLS connector, such as tokio-postgres-rustls, for a remote
+/// server.
 async fn connect(url: &str) -> anyhow::Result<Client> {
     let (client, connection) = tokio_postgres::connect(url, NoTls)
         .await
         .context("could not connect to PostgreSQL")?;
-    // Ends with an error when the connection breaks; the next query then says so.
+    // The task fails if the connection breaks, and the next query reports the error.
     tokio::spawn(connection);
     Ok(client)
 }

@@ -1,18 +1,17 @@
--- Removes old rows of the outbox, a thousand in a transaction, so that no lock is held for long.
+-- Deletes old outbox rows in transactions of 1,000 rows, so that locks are held only briefly.
 --
 --   psql -d claims -v days=7 -f sql/cleanup.sql        default: older than 7 days
 --
--- Safe at any time, even while outboxd is stopped: events are read from the WAL, where the insert
--- stays until the slot has confirmed it, and not from the table. The deletes yield no events.
--- The rows still serve one purpose: if the slot is ever lost, they are what can be sent again. So
--- keep them for longer than the longest outage you plan for.
+-- Safe to run at any time, even while outboxd is stopped: events are read from the WAL, which retains
+-- each insert until it is confirmed. The deletes produce no events. If the slot is ever lost, however,
+-- events can only be resent from the table, so keep rows for longer than the longest expected outage.
 
 \if :{?days}
 \else
   \set days 7
 \endif
 
--- A DO block takes no variables of psql's.
+-- psql does not interpolate variables inside a DO block.
 SELECT set_config('outbox.keep_days', :'days', false) AS keep_days \gset
 
 DO $$

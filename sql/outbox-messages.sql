@@ -1,8 +1,8 @@
--- The transactional outbox for a polling publisher: a business table and, beside it, a table of messages.
+-- A transactional outbox for a polling publisher: a business table and a message table.
 --
--- A service writes both in one transaction. Either the claim and its message exist, or neither does.
--- outboxd asks the table for rows that are not processed, sends them, and writes into each when that
--- was. No logical replication is needed.
+-- A service writes to both in one transaction, so a claim and its message are committed together or
+-- not at all. outboxd polls the table for unprocessed rows, sends them, and marks each row with its
+-- delivery time. Logical replication is not required.
 
 CREATE TABLE IF NOT EXISTS public.claims (
     id         text PRIMARY KEY,
@@ -13,21 +13,21 @@ CREATE TABLE IF NOT EXISTS public.claims (
 );
 
 CREATE TABLE IF NOT EXISTS public.outbox_messages (
-    id               bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, -- the order in which they are sent
-    message_id       uuid NOT NULL UNIQUE,  -- the message's identity: consumers tell duplicates by it
-    type             text NOT NULL,         -- what happened, as the message's subject
-    payload          text NOT NULL,         -- the message's body
-    partition_key    text,                  -- messages of one key stay in order
+    id               bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, -- delivery order
+    message_id       uuid NOT NULL UNIQUE,  -- message id, used by consumers to detect duplicates
+    type             text NOT NULL,         -- event type, sent as the message subject
+    payload          text NOT NULL,         -- message body
+    partition_key    text,                  -- messages with the same key stay in order
     created_on_utc   timestamptz NOT NULL DEFAULT now(),
-    processed_on_utc timestamptz,           -- outboxd: when the broker had it
-    attempts         int NOT NULL DEFAULT 0, -- outboxd: how often the broker refused it
-    last_error       text                   -- outboxd: why
+    processed_on_utc timestamptz,           -- set by outboxd: delivery time
+    attempts         int NOT NULL DEFAULT 0, -- set by outboxd: number of rejections by the broker
+    last_error       text                   -- set by outboxd: reason for the last rejection
 );
 
--- What is not processed is found at once, however many rows there are.
+-- Keeps the query for pending rows fast, regardless of table size.
 CREATE INDEX IF NOT EXISTS ix_outbox_pending ON public.outbox_messages (id) WHERE processed_on_utc IS NULL;
 
--- What the service does when a claim is approved, in one transaction:
+-- Example: approve a claim and write its message in one transaction.
 --
 --   BEGIN;
 --   UPDATE claims SET status = 'approved' WHERE id = 'CLM-1';

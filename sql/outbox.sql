@@ -1,8 +1,9 @@
--- The transactional outbox: a business table and, beside it, a table of events.
+-- A transactional outbox: a business table and an event table.
 --
--- A service writes both in one transaction. Either the claim and its event exist, or neither does:
--- no event is lost when the broker is down, and none is sent for a claim that was rolled back.
--- outboxd reads the inserts from the write-ahead log (WAL); it never queries or polls this table.
+-- A service writes to both in one transaction, so a claim and its event are committed together or not
+-- at all. No event is lost when the broker is down, and none is sent for a claim that was rolled back.
+-- outboxd streams the inserts from the write-ahead log (WAL) instead of polling. It queries the table
+-- only for operations such as the initial snapshot, audit, replay and cleanup.
 
 CREATE TABLE IF NOT EXISTS public.claims (
     id         text PRIMARY KEY,
@@ -13,15 +14,15 @@ CREATE TABLE IF NOT EXISTS public.claims (
 );
 
 CREATE TABLE IF NOT EXISTS public.outbox (
-    id             uuid PRIMARY KEY,      -- the event's identity: consumers tell duplicates by it
-    aggregate_type text NOT NULL,         -- chooses the topic: claim -> claims.claim.events
-    aggregate_id   text NOT NULL,         -- the record's key: events of one claim stay in order
-    type           text NOT NULL,         -- what happened, as the header eventType
-    payload        jsonb,                 -- the record's value
+    id             uuid PRIMARY KEY,      -- event id, used by consumers to detect duplicates
+    aggregate_type text NOT NULL,         -- selects the topic: claim -> claims.claim.events
+    aggregate_id   text NOT NULL,         -- record key; events of one claim stay in order
+    type           text NOT NULL,         -- event type, sent as the eventType header
+    payload        jsonb,                 -- record value
     created_at     timestamptz NOT NULL DEFAULT now()
 );
 
--- What the service does for one claim, in one transaction:
+-- Example: submit a claim and write its event in one transaction.
 --
 --   BEGIN;
 --   INSERT INTO claims (id, amount, currency) VALUES ('CLM-1', 1250.50, 'USD');

@@ -1,16 +1,16 @@
--- What the outbox publishes. Run by the owner of the table, once:
+-- Creates the publication for the outbox. Run once, as the table owner:
 --
 --   psql -d claims -f sql/publication.sql
 --
--- outboxd makes such a publication itself where publication.autocreate.mode allows it and its role
--- owns the table and may CREATE in the database. Made here, the role needs neither.
+-- outboxd can create the publication itself if publication.autocreate.mode allows it, and its role owns
+-- the table and has the CREATE privilege on the database. With this script, the role needs neither.
 --
--- Inserts are the events. Updates are published only so that outboxd can say that one happened
--- (the router warns of it, or fails, as table.op.invalid.behavior tells it to); that needs the
--- primary key. Deletes and truncates stay out: cleaning the outbox is nobody's event.
+-- Only inserts produce events. Updates are published so that outboxd can report them (the router warns
+-- or fails, depending on table.op.invalid.behavior); this requires the primary key. Deletes and
+-- truncates are not published, because cleaning up the outbox should not produce events.
 --
--- Make it before the replication slot: the slot reads the publication as it was at each moment
--- of the WAL, and fails on a row that is older than the publication.
+-- Create the publication before the replication slot. Decoding uses the publication as it was at each
+-- WAL position, and fails on a row that was written before the publication existed.
 
 CREATE PUBLICATION claims_outbox_pub FOR TABLE public.outbox
     WITH (publish = 'insert, update');

@@ -1,11 +1,11 @@
--- The role that outboxd connects as: it may read the WAL and the outbox, and write nothing.
+-- Creates the role that outboxd connects as, with read-only access to the WAL and the outbox.
 --
--- Run by a superuser in the database of the outbox:
+-- Run as a superuser in the outbox database:
 --
 --   psql -d claims -v password=... -f sql/role.sql
 --
--- REPLICATION is what reading the WAL asks for. Managed services have their own words for it:
--- GRANT rds_replication TO debezium on Amazon RDS, ALTER ROLE by the server's admin on Azure.
+-- Reading the WAL requires the REPLICATION attribute. Managed services grant it differently: on Amazon
+-- RDS, run GRANT rds_replication TO debezium; on Azure, run ALTER ROLE as the server administrator.
 
 SELECT 'CREATE ROLE debezium'
 WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'debezium') \gexec

@@ -1,12 +1,12 @@
--- How far each logical replication slot is behind. For PostgreSQL 14 to 18.
+-- Shows the lag of each logical replication slot. Works on PostgreSQL 14 to 18.
 --
---   active       a reader (outboxd) is connected
---   wal_status   reserved or extended: well; unreserved: soon lost; lost: the slot is of no use any
---                more, events have to be sent again from the table
---   retained     WAL the server keeps on disk for this slot: it grows while the reader is away
---   unconfirmed  WAL written since the position that the reader confirmed last
---   safe         WAL that may still be written before the slot is lost; empty without the limit
---                max_slot_wal_keep_size, where a forgotten slot fills the disk instead
+--   active       whether a consumer (outboxd) is connected
+--   wal_status   reserved or extended: healthy; unreserved: about to be invalidated; lost: the slot is
+--                unusable, and events must be resent from the table
+--   retained     WAL kept on disk for this slot; grows while the consumer is disconnected
+--   unconfirmed  WAL written since the consumer's last confirmed position
+--   safe         WAL that can be written before the slot is invalidated; null if max_slot_wal_keep_size
+--                is not set, in which case an abandoned slot fills the disk instead
 
 SELECT slot_name,
        active,

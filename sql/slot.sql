@@ -1,13 +1,16 @@
--- The replication slot: the position in the WAL up to which events are delivered.
+-- Creates the replication slot, which tracks the WAL position up to which events have been delivered.
 --
 --   psql -d claims -f sql/slot.sql
 --
--- outboxd makes it at its first start; made here, events are kept from this moment on. Make it
--- after the publication. From now on the server keeps all WAL from the slot's position on: drop
--- a slot that nobody reads any more, and set max_slot_wal_keep_size to what the disk can spare.
+-- outboxd creates the slot on its first start; run this script to retain events before then. Create
+-- the publication first. The server retains all WAL from the slot's position, so drop unused slots and
+-- set max_slot_wal_keep_size according to the available disk space.
+--
+-- WARNING: outboxd takes no snapshot once the slot exists, regardless of snapshot.mode. If the outbox
+-- has rows that must be sent, skip this file and let `outboxd run` create the slot.
 
 SELECT pg_create_logical_replication_slot('claims_outbox_slot', 'pgoutput')
 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot');
 
--- So that outboxd knows a slot that is lost from one that was never made.
+-- Lets outboxd distinguish a lost slot from one that was never created.
 COMMENT ON PUBLICATION claims_outbox_pub IS 'outboxd slot=claims_outbox_slot';

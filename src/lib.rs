@@ -1,27 +1,30 @@
-//! outboxd delivers transactional outboxes: it tails PostgreSQL's write-ahead log through a
-//! logical replication slot, routes every outbox insert as Debezium's Outbox Event Router
-//! would, produces it to Kafka, and **moves the slot only after the broker acknowledged
-//! everything before it**.
+//! outboxd delivers transactional outboxes to message brokers.
+//!
+//! It reads events from PostgreSQL's write-ahead log or SQL Server's change tables, or by polling
+//! PostgreSQL, SQL Server or Azure Cosmos DB. It routes them like Debezium's Outbox Event Router,
+//! sends them to Kafka, Azure Event Hubs or Azure Service Bus, and **confirms an event to the
+//! database only after the broker has acknowledged it**.
 //!
 //! # Layout
-//! In the order data flows; positions flow back the same way.
+//! Modules are listed in data-flow order; acknowledgements flow in the opposite direction.
 //!
-//! - [`source`]: the log's changes as rows, and confirmed positions back to the server.
-//! - [`router`]: which row goes to which topic, under which key, with which headers.
-//! - [`convert`]: values as Kafka Connect's converters would write them.
-//! - [`translate`]: a row or a message to a record, with the help of both.
-//! - [`sink`]: records to the broker, and its acknowledgements back.
-//! - [`relay`]: ties them together; decides what may be confirmed.
-//! - [`token`]: access tokens, where there are no lasting passwords.
-//! - [`config`]: from files and flags to one typed configuration.
-//! - [`ops`]: what an operator watches.
-//! - [`cli`]: the commands.
-//! - [`model`]: the words all of them share.
+//! - [`source`]: reads rows from each database, and confirms positions or marks rows as processed.
+//! - [`router`]: selects the topic, key and headers for each row.
+//! - [`convert`]: serialises values like Kafka Connect's converters.
+//! - [`translate`]: turns a row or message into a record, using the router and the converters.
+//! - [`sink`]: sends records to the broker and reports acknowledgements.
+//! - [`relay`]: connects source and sink, and decides which positions can be confirmed.
+//! - [`token`]: obtains access tokens for passwordless authentication.
+//! - [`config`]: builds a typed configuration from files and flags.
+//! - [`ops`]: provides logging, metrics, health checks and the HTTP API.
+//! - [`cli`]: implements the commands.
+//! - [`model`]: defines the types shared by all modules.
 //!
-//! Who may import whom, and the delivery rules with the file that keeps each, stand in
-//! ARCHITECTURE.md; `tests/it/architecture.rs` holds the former.
+//! ARCHITECTURE.md describes the allowed dependencies between modules, which
+//! `tests/it/architecture.rs` enforces. It also maps each delivery rule to the implementing file.
 
 pub mod cli;
+mod compat;
 pub mod config;
 pub mod convert;
 pub mod model;

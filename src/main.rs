@@ -1,4 +1,4 @@
-//! The `outboxd` program; everything it does is in the library.
+//! The `outboxd` binary, a thin wrapper around the library.
 
 use std::process::ExitCode;
 

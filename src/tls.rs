@@ -1,17 +1,17 @@
-//! The system's trusted CAs, for PostgreSQL, Service Bus and HTTPS.
+//! Loads the system's trusted CAs for PostgreSQL, Service Bus and HTTPS connections.
 //!
-//! `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them. They are read on every call, so a new connection
-//! sees a CA that was installed after the start.
+//! `SSL_CERT_FILE` and `SSL_CERT_DIR` override the system store. Certificates are loaded on every
+//! call, so new connections pick up a CA that was installed after startup.
 
 use openssl::x509::X509;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 
-/// The system's CA certificates, DER-encoded.
+/// Loads the system's CA certificates in DER encoding.
 fn load_system_roots() -> Vec<impl AsRef<[u8]>> {
     rustls_native_certs::load_native_certs().certs
 }
 
-/// The system's CA certificates. Those that OpenSSL cannot parse are skipped.
+/// Returns the system's CA certificates, skipping any that OpenSSL cannot parse.
 pub(crate) fn system_roots() -> Vec<X509> {
     load_system_roots()
         .iter()
@@ -19,8 +19,8 @@ pub(crate) fn system_roots() -> Vec<X509> {
         .collect()
 }
 
-/// TLS settings for an HTTP agent. Every agent needs them: ureq's default provider is not compiled
-/// in, and an agent that selects it panics on an `https` URL.
+/// Returns the TLS settings for an HTTP agent. Every agent must use them, because ureq's default
+/// provider is not compiled in and an agent that selects it panics on an `https` URL.
 pub(crate) fn http_config() -> TlsConfig {
     let roots = load_system_roots();
     let roots = roots

@@ -1,29 +1,29 @@
-//! What there is to deliver.
+//! Backlogs for the throughput benchmark.
 
 use tokio_postgres::Client;
 
-use crate::stage::Stage;
 use crate::support::database::execute;
+use crate::testbed::Testbed;
 
-/// The tables and what fills them.
+/// The benchmark's tables and the procedure that fills them.
 pub const SCHEMA: &str = include_str!("backlog.sql");
 
-/// Events that are there before anybody reads them.
+/// The size and transaction layout of a backlog.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub struct BacklogShape {
     pub name: &'static str,
-    pub says: &'static str,
+    pub description: &'static str,
     pub events: u64,
     size: &'static str,
-    /// Events in a transaction; 0 for all of them.
+    /// Events per transaction; 0 puts all events in one transaction.
     per_transaction: u64,
-    foreign_rows: u32,
+    unrelated_rows: u32,
 }
 
-pub const SHAPES: [Shape; 7] = [
+pub const SHAPES: [BacklogShape; 7] = [
     shape(
         "single",
-        "1 row a transaction, 500,000",
+        "500,000 rows, 1 per transaction",
         500_000,
         "300",
         1,
@@ -31,7 +31,7 @@ pub const SHAPES: [Shape; 7] = [
     ),
     shape(
         "fifty",
-        "50 rows a transaction, 1 million",
+        "1 million rows, 50 per transaction",
         1_000_000,
         "300",
         50,
@@ -39,7 +39,7 @@ pub const SHAPES: [Shape; 7] = [
     ),
     shape(
         "million",
-        "1 transaction of 1 million rows",
+        "1 million rows in 1 transaction",
         1_000_000,
         "300",
         0,
@@ -47,7 +47,7 @@ pub const SHAPES: [Shape; 7] = [
     ),
     shape(
         "1k",
-        "1 row of 1 KB a transaction, 300,000",
+        "300,000 rows of 1 KB, 1 per transaction",
         300_000,
         "1k",
         1,
@@ -55,7 +55,7 @@ pub const SHAPES: [Shape; 7] = [
     ),
     shape(
         "10k",
-        "1 row of 10 KB a transaction, 60,000",
+        "60,000 rows of 10 KB, 1 per transaction",
         60_000,
         "10k",
         1,
@@ -63,7 +63,7 @@ pub const SHAPES: [Shape; 7] = [
     ),
     shape(
         "foreign",
-        "90 % of the log foreign, 200,000",
+        "200,000 rows, 90% unrelated WAL",
         200_000,
         "300",
         1,
@@ -71,7 +71,7 @@ pub const SHAPES: [Shape; 7] = [
     ),
     shape(
         "single-2m",
-        "1 row a transaction, 2 million",
+        "2 million rows, 1 per transaction",
         2_000_000,
         "300",
         1,
@@ -81,38 +81,40 @@ pub const SHAPES: [Shape; 7] = [
 
 const fn shape(
     name: &'static str,
-    says: &'static str,
+    description: &'static str,
     events: u64,
     size: &'static str,
     per_transaction: u64,
-    foreign_rows: u32,
-) -> Shape {
-    Shape {
+    unrelated_rows: u32,
+) -> BacklogShape {
+    BacklogShape {
         name,
-        says,
+        description,
         events,
         size,
         per_transaction,
-        foreign_rows,
+        unrelated_rows,
     }
 }
 
-/// A database with a backlog, and a slot in front of it that stays there: each turn reads a copy.
+/// A database with a backlog and a slot positioned before it. Each run reads a copy of the slot.
 pub struct Backlog<'s> {
-    stage: &'s Stage,
-    pub shape: Shape,
+    testbed: &'s Testbed,
+    pub shape: BacklogShape,
     pub database: String,
     sql: Client,
-    /// Where the last event's transaction ends.
-    end: String,
+    /// The end LSN of the last event's transaction.
+    end_lsn: String,
 }
 
 impl<'s> Backlog<'s> {
-    pub async fn write(stage: &'s Stage, mut shape: Shape, share: f64) -> Self {
-        shape.events = ((shape.events as f64 * share) as u64).max(1000) / 50 * 50;
+    pub async fn create(testbed: &'s Testbed, mut shape: BacklogShape, scale: f64) -> Self {
+        shape.events = ((shape.events as f64 * scale) as u64).max(1000) / 50 * 50;
         let database = format!("bench_{}", shape.name.replace('-', "_"));
-        stage.execute(&format!("CREATE DATABASE {database}")).await;
-        let sql = stage.session(&database).await;
+        testbed
+            .execute(&format!("CREATE DATABASE {database}"))
+            .await;
+        let sql = testbed.session(&database).await;
         execute(&sql, SCHEMA).await;
         execute(
             &sql,
@@ -120,66 +122,69 @@ impl<'s> Backlog<'s> {
         )
         .await;
         execute(&sql, "SET synchronous_commit = off").await;
-        let per = match shape.per_transaction {
+        let per_transaction = match shape.per_transaction {
             0 => shape.events,
-            per => per,
+            per_transaction => per_transaction,
         };
         execute(
             &sql,
             &format!(
-                "CALL fill({}, '{}', {per}, {})",
-                shape.events, shape.size, shape.foreign_rows
+                "CALL fill({}, '{}', {per_transaction}, {})",
+                shape.events, shape.size, shape.unrelated_rows
             ),
         )
         .await;
         let row = sql
             .query_one("SELECT pg_current_wal_insert_lsn()::text", &[])
             .await
-            .expect("the end");
+            .expect("the current LSN");
         Self {
-            stage,
+            testbed,
             shape,
             database,
-            end: row.get(0),
+            end_lsn: row.get(0),
             sql,
         }
     }
 
-    pub fn stage(&self) -> &'s Stage {
-        self.stage
+    pub fn testbed(&self) -> &'s Testbed {
+        self.testbed
     }
 
-    /// A slot for one turn.
-    pub async fn copy(&self, slot: &str) {
+    /// Copies the slot for one run.
+    pub async fn copy_slot(&self, slot: &str) {
         let sql = format!(
             "SELECT pg_copy_logical_replication_slot('{}', '{slot}')",
             self.database
         );
-        self.sql.batch_execute(&sql).await.expect("a copy");
+        self.sql
+            .batch_execute(&sql)
+            .await
+            .expect("a copy of the slot");
     }
 
-    /// Whether the slot's confirmed position has reached the end of the backlog.
+    /// Returns whether the slot's confirmed position has reached the end of the backlog.
     pub async fn is_confirmed(&self, slot: &str) -> bool {
         let sql = format!(
             "SELECT (confirmed_flush_lsn >= '{}'::pg_lsn)::text FROM pg_replication_slots WHERE slot_name = '{slot}'",
-            self.end
+            self.end_lsn
         );
-        self.stage.ask(&sql).await.as_deref() == Some("true")
+        self.testbed.query_value(&sql).await.as_deref() == Some("true")
     }
 
-    /// The slot's confirmed position.
-    pub async fn confirmed(&self, slot: &str) -> Option<String> {
+    /// Returns the slot's confirmed position.
+    pub async fn confirmed_lsn(&self, slot: &str) -> Option<String> {
         let sql = format!(
             "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = '{slot}'"
         );
-        self.stage.ask(&sql).await
+        self.testbed.query_value(&sql).await
     }
 
-    /// Makes room for the next.
+    /// Drops the slot and the database.
     pub async fn remove(self) {
         drop(self.sql);
-        self.stage.drop_slot(&self.database).await;
-        self.stage
+        self.testbed.drop_slot(&self.database).await;
+        self.testbed
             .execute(&format!("DROP DATABASE {} WITH (FORCE)", self.database))
             .await;
     }

@@ -1,4 +1,4 @@
-//! Who is compared.
+//! The relays and baselines under comparison.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -8,23 +8,24 @@ use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 
-use crate::stage::{Stage, Topics};
-use crate::support::services::{dev_path, scratch, signal};
-use crate::support::{PATIENCE, free_port, http};
+use crate::support::services::{dev_script_path, scratch_dir, send_signal};
+use crate::support::{WAIT_TIMEOUT, free_port, http};
+use crate::testbed::{Testbed, Topics};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Contender {
-    /// As it is without a setting for speed.
+    /// outboxd with its default settings.
     Outboxd,
-    /// Text converters, large batches and queues, lz4, 2 GB of heap, offsets every second.
+    /// Debezium with string converters, large batches and queues, lz4, a 2 GB heap and offset
+    /// commits every second.
     DebeziumTuned,
-    /// What its documentation's examples lead to.
+    /// Debezium configured as in its documentation's examples.
     DebeziumDefault,
-    /// Reads the slot and throws everything away; waits at the socket.
+    /// A reader that discards the slot's data and blocks on the socket.
     EagerReader,
-    /// The same, and reads every 10 ms.
+    /// A reader that discards the slot's data and reads every 10 ms.
     PacedReader,
-    /// Sends the same records from memory.
+    /// A producer that sends the same records from memory.
     Producer,
 }
 
@@ -43,34 +44,34 @@ impl Contender {
     }
 }
 
-/// How a relay is to be set up beyond what it is.
+/// The metric that a relay is tuned for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
     Throughput,
-    /// Debezium asks for changes every millisecond, and its producer does not wait.
+    /// Debezium polls for changes every millisecond, and its producer does not linger.
     Latency,
 }
 
-/// What a relay has to do.
-pub struct Task<'s> {
-    pub stage: &'s Stage,
+/// The source, destination and tuning of a relay.
+pub struct RelaySpec<'s> {
+    pub testbed: &'s Testbed,
     pub database: &'s str,
     pub slot: &'s str,
-    /// How its topics' names begin.
+    /// The prefix of the topic names.
     pub prefix: &'s str,
     pub goal: Goal,
 }
 
-/// A relay's configuration, in a folder of its own where it keeps what it keeps: a second process
-/// goes on where the first ended.
+/// A relay's configuration and state directory. A restarted process resumes where the previous one
+/// stopped.
 pub struct Relay {
     pub contender: Contender,
-    folder: PathBuf,
+    dir: PathBuf,
     port: u16,
 }
 
-/// One process of it. Killed when dropped.
-pub struct Running {
+/// A relay process. Killed when dropped.
+pub struct RelayProcess {
     child: Child,
     pub started: Instant,
 }
@@ -82,27 +83,27 @@ transforms.outbox.table.field.event.key=aggregate_id
 transforms.outbox.route.by.field=aggregate_type
 transforms.outbox.table.fields.additional.placement=type:header:eventType
 ";
-const TEXT: &str = "org.apache.kafka.connect.storage.StringConverter";
-const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 impl Relay {
-    pub fn new(contender: Contender, task: &Task<'_>) -> Self {
+    pub fn new(contender: Contender, spec: &RelaySpec<'_>) -> Self {
         let relay = Self {
             contender,
-            folder: scratch("bench"),
+            dir: scratch_dir("bench"),
             port: free_port(),
         };
-        std::fs::write(relay.file("connector"), relay.connector(task)).expect("a file");
-        std::fs::write(relay.file("worker"), relay.worker(task)).expect("a file");
+        std::fs::write(relay.file("connector"), relay.connector_properties(spec)).expect("a file");
+        std::fs::write(relay.file("worker"), relay.worker_properties(spec)).expect("a file");
         relay
     }
 
-    /// One of its two files.
+    /// Returns the path of the `connector` or `worker` properties file.
     pub fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.properties"))
+        self.dir.join(format!("{name}.properties"))
     }
 
-    fn connector(&self, task: &Task<'_>) -> String {
+    fn connector_properties(&self, spec: &RelaySpec<'_>) -> String {
         let mut text = format!(
             "name=outbox
 connector.class=io.debezium.connector.postgresql.PostgresConnector
@@ -121,10 +122,10 @@ table.include.list=public.outbox
 tombstones.on.delete=false
 transforms.outbox.route.topic.replacement={}.${{routedByValue}}
 {ROUTER}",
-            task.stage.port(),
-            task.database,
-            task.slot,
-            task.prefix,
+            spec.testbed.port(),
+            spec.database,
+            spec.slot,
+            spec.prefix,
         );
         text += match self.contender {
             Contender::DebeziumTuned => {
@@ -134,32 +135,35 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
             _ => "extended.headers.enabled=false\n",
         };
         if self.contender == Contender::DebeziumTuned {
-            let pause = if task.goal == Goal::Latency { 1 } else { 10 };
-            let _ = writeln!(text, "poll.interval.ms={pause}");
+            let interval = if spec.goal == Goal::Latency { 1 } else { 10 };
+            let _ = writeln!(text, "poll.interval.ms={interval}");
         }
         text
     }
 
-    fn worker(&self, task: &Task<'_>) -> String {
-        let kafka = task.stage.kafka.address();
+    fn worker_properties(&self, spec: &RelaySpec<'_>) -> String {
+        let kafka = spec.testbed.kafka.address();
         if self.contender == Contender::Outboxd {
             return format!(
-                "bootstrap.servers={kafka}\nkey.converter={TEXT}\nvalue.converter={TEXT}\n"
+                "bootstrap.servers={kafka}\nkey.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\n"
             );
         }
         let mut text = format!(
             "bootstrap.servers={kafka}\nlisteners=HTTP://127.0.0.1:{}\noffset.storage.file.filename={}\n",
             self.port,
-            self.folder.join("offsets").display(),
+            self.dir.join("offsets").display(),
         );
         if self.contender == Contender::DebeziumDefault {
-            let _ = write!(text, "key.converter={JSON}\nvalue.converter={JSON}\n");
+            let _ = write!(
+                text,
+                "key.converter={JSON_CONVERTER}\nvalue.converter={JSON_CONVERTER}\n"
+            );
             return text;
         }
-        let linger = if task.goal == Goal::Latency { 0 } else { 5 };
+        let linger = if spec.goal == Goal::Latency { 0 } else { 5 };
         let _ = write!(
             text,
-            "key.converter={TEXT}\nvalue.converter={TEXT}\noffset.flush.interval.ms=1000\n\
+            "key.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\noffset.flush.interval.ms=1000\n\
              producer.linger.ms={linger}\nproducer.batch.size=524288\n\
              producer.buffer.memory=134217728\nproducer.compression.type=lz4\n"
         );
@@ -180,7 +184,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
                 return command;
             }
             Contender::DebeziumTuned => &["-Xms2g", "-Xmx2g", "-XX:+UseParallelGC"],
-            // Those of Kafka's own start script.
+            // The defaults of Kafka's start script.
             _ => &[
                 "-Xms256M",
                 "-Xmx2G",
@@ -190,16 +194,16 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
                 "-XX:+ExplicitGCInvokesConcurrent",
             ],
         };
-        let mut command = Command::new(dev_path("connect"));
+        let mut command = Command::new(dev_script_path("connect"));
         command.arg("alone").arg(worker).arg(connector).args(heap);
         command
     }
 
-    pub fn start(&self) -> Running {
+    pub fn start(&self) -> RelayProcess {
         let log = File::options()
             .create(true)
             .append(true)
-            .open(self.folder.join("log"))
+            .open(self.dir.join("log"))
             .expect("a log");
         let child = self
             .command()
@@ -207,12 +211,13 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
             .stdout(log.try_clone().expect("a log"))
             .stderr(log)
             .spawn()
-            .expect("it starts");
-        Running::of(child)
+            .expect("the relay starts");
+        RelayProcess::new(child)
     }
 
-    /// Whether it says that it runs; outboxd says so by delivering.
-    pub async fn runs(&self) -> bool {
+    /// Returns whether Debezium reports its task as running. Always false for outboxd, which counts
+    /// as running once it delivers.
+    pub async fn is_running(&self) -> bool {
         if self.contender == Contender::Outboxd {
             return false;
         }
@@ -220,20 +225,20 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         if tokio::net::TcpStream::connect(&address).await.is_err() {
             return false;
         }
-        let (_, said) = http::request(&address, "GET", "/connectors/outbox/status", "").await;
-        let task = said.split_once("\"tasks\":").map(|(_, tasks)| tasks);
+        let (_, body) = http::request(&address, "GET", "/connectors/outbox/status", "").await;
+        let task = body.split_once("\"tasks\":").map(|(_, tasks)| tasks);
         task.is_some_and(|task| task.contains("\"RUNNING\""))
     }
 
-    /// What it has logged last.
+    /// Returns the end of the relay's log.
     pub fn log(&self) -> String {
-        let all = std::fs::read(self.folder.join("log")).expect("its log");
-        String::from_utf8_lossy(&all[all.len().saturating_sub(4000)..]).into_owned()
+        let bytes = std::fs::read(self.dir.join("log")).expect("the relay's log");
+        String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(4000)..]).into_owned()
     }
 }
 
-impl Running {
-    pub fn of(child: Child) -> Self {
+impl RelayProcess {
+    pub fn new(child: Child) -> Self {
         let started = Instant::now();
         Self { child, started }
     }
@@ -242,58 +247,58 @@ impl Running {
         self.child.id()
     }
 
-    pub fn has_ended(&mut self) -> bool {
-        self.child.try_wait().expect("our child").is_some()
+    pub fn has_exited(&mut self) -> bool {
+        self.child.try_wait().expect("the child's status").is_some()
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(&mut self) {
         self.child.kill().expect("kill");
         self.child.wait().expect("wait");
     }
 
-    /// SIGTERM, and how long it takes.
+    /// Sends SIGTERM and returns the shutdown time.
     pub fn stop(&mut self) -> Duration {
-        let begun = Instant::now();
-        signal(&self.child.id().to_string(), "TERM");
-        while !self.has_ended() {
-            assert!(begun.elapsed() < PATIENCE, "it does not end");
+        let started = Instant::now();
+        send_signal(&self.child.id().to_string(), "TERM");
+        while !self.has_exited() {
+            assert!(started.elapsed() < WAIT_TIMEOUT, "the relay did not exit");
             std::thread::sleep(Duration::from_millis(2));
         }
-        begun.elapsed()
+        started.elapsed()
     }
 }
 
-impl Drop for Running {
+impl Drop for RelayProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A turn's slot and topics, which go away with it.
-pub struct Turn<'s> {
-    pub stage: &'s Stage,
+/// The slot and topics of one benchmark run.
+pub struct BenchRun<'s> {
+    pub testbed: &'s Testbed,
     pub slot: String,
     pub prefix: String,
     pub topics: Topics,
 }
 
-impl<'s> Turn<'s> {
-    /// The slot is still to be made.
-    pub async fn begin(stage: &'s Stage) -> Self {
+impl<'s> BenchRun<'s> {
+    /// Creates the topics. The caller creates the slot.
+    pub async fn begin(testbed: &'s Testbed) -> Self {
         let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
         Self {
-            stage,
+            testbed,
             slot: format!("turn_{prefix}"),
-            topics: stage.topics(&prefix).await,
+            topics: testbed.create_topics(&prefix).await,
             prefix,
         }
     }
 
-    pub fn task<'t>(&'t self, database: &'t str, goal: Goal) -> Task<'t> {
-        Task {
-            stage: self.stage,
+    pub fn relay_spec<'t>(&'t self, database: &'t str, goal: Goal) -> RelaySpec<'t> {
+        RelaySpec {
+            testbed: self.testbed,
             database,
             slot: &self.slot,
             prefix: &self.prefix,
@@ -301,8 +306,8 @@ impl<'s> Turn<'s> {
         }
     }
 
-    pub async fn end(self) {
-        self.stage.drop_slot(&self.slot).await;
+    pub async fn clean_up(self) {
+        self.testbed.drop_slot(&self.slot).await;
         self.topics.delete().await;
     }
 }

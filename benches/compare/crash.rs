@@ -1,24 +1,24 @@
-//! What comes twice after a crash and after a stop, and for how long nothing comes.
+//! Measures duplicates and the delivery gap after a crash and after a clean shutdown.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use crate::Wanted;
+use crate::BenchOptions;
 use crate::contender::{Contender, Goal};
-use crate::latency::{started, write};
+use crate::latency::{start_relay, write};
 use crate::load::{Arrival, Arrivals};
-use crate::report::{Crash, Report};
-use crate::stage::Stage;
+use crate::report::{CrashResult, Report};
+use crate::testbed::Testbed;
 
 const RATE: u32 = 1000;
-const TIME: Duration = Duration::from_secs(20);
-const ENDED_AFTER: Duration = Duration::from_secs(8);
+const LOAD_DURATION: Duration = Duration::from_secs(20);
+const STOP_AFTER: Duration = Duration::from_secs(8);
 
-pub async fn measure(stage: &Stage, wanted: &Wanted, report: &mut Report) {
-    for _ in 0..wanted.turns {
-        for contender in wanted.contenders(&[Contender::Outboxd, Contender::DebeziumTuned]) {
+pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
+    for _ in 0..options.runs {
+        for contender in options.contenders(&[Contender::Outboxd, Contender::DebeziumTuned]) {
             for is_crash in [true, false] {
-                let crash = ended(stage, contender, is_crash).await;
+                let crash = restart_under_load(testbed, contender, is_crash).await;
                 println!("{crash}");
                 report.crashes.push(crash);
             }
@@ -26,59 +26,68 @@ pub async fn measure(stage: &Stage, wanted: &Wanted, report: &mut Report) {
     }
 }
 
-/// Ended in the middle of a steady load, and started again at once.
-async fn ended(stage: &Stage, contender: Contender, is_crash: bool) -> Crash {
-    let (turn, relay, mut running) = started(stage, contender, Goal::Throughput).await;
-    let arrivals = Arrivals::of(&stage.kafka.address(), &turn.topics.names);
-    let (written, stopped) = tokio::join!(write(stage, RATE, TIME, 0), async {
-        tokio::time::sleep(ENDED_AFTER).await;
-        let stopped = match is_crash {
+/// Stops or kills the relay under steady load, and restarts it immediately.
+async fn restart_under_load(
+    testbed: &Testbed,
+    contender: Contender,
+    is_crash: bool,
+) -> CrashResult {
+    let (run, relay, mut process) = start_relay(testbed, contender, Goal::Throughput).await;
+    let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &run.topics.names);
+    let (written, shutdown_time) = tokio::join!(write(testbed, RATE, LOAD_DURATION, 0), async {
+        tokio::time::sleep(STOP_AFTER).await;
+        let shutdown_time = match is_crash {
             true => {
-                running.kill();
+                process.kill();
                 None
             }
-            false => Some(running.stop()),
+            false => Some(process.stop()),
         };
-        running = relay.start();
-        stopped
+        process = relay.start();
+        shutdown_time
     });
-    arrivals.all(written).await;
-    running.stop();
+    arrivals.wait_for(written).await;
+    process.stop();
     let seen = arrivals.take();
     drop(arrivals);
-    turn.end().await;
+    run.clean_up().await;
 
     let numbers: HashSet<i64> = seen.iter().map(|arrival| arrival.number).collect();
-    Crash {
+    CrashResult {
         contender: contender.name().to_owned(),
         signal: if is_crash { "KILL" } else { "TERM" }.to_owned(),
         events: written,
         came_twice: seen.len() - numbers.len(),
         missing: written - i64::try_from(numbers.len()).unwrap(),
-        out_of_order: out_of_order(&seen),
-        longest_silence: longest_silence(&seen).as_secs_f64(),
-        stop_seconds: stopped.map(|stopped| stopped.as_secs_f64()),
+        out_of_order: count_out_of_order(&seen),
+        longest_silence: longest_gap(&seen).as_secs_f64(),
+        stop_seconds: shutdown_time.map(|shutdown_time| shutdown_time.as_secs_f64()),
     }
 }
 
-/// Events that came for the first time after a later one with the same key.
-fn out_of_order(seen: &[Arrival]) -> usize {
+/// Counts events that first arrived after a later event with the same key.
+fn count_out_of_order(seen: &[Arrival]) -> usize {
     let (mut known, mut last) = (HashSet::new(), HashMap::new());
-    let mut wrong = 0;
+    let mut count = 0;
     for arrival in seen {
         if known.insert(arrival.number) {
             let last = last.entry(&arrival.key).or_insert(-1);
-            wrong += usize::from(arrival.number < *last);
+            count += usize::from(arrival.number < *last);
             *last = arrival.number.max(*last);
         }
     }
-    wrong
+    count
 }
 
-/// The longest time without an event that had not come before.
-fn longest_silence(seen: &[Arrival]) -> Duration {
+/// Returns the longest interval without a new event. Duplicates are ignored.
+fn longest_gap(seen: &[Arrival]) -> Duration {
     let mut known = HashSet::new();
-    let fresh: Vec<&Arrival> = seen.iter().filter(|one| known.insert(one.number)).collect();
-    let gaps = fresh.windows(2).map(|pair| pair[1].at - pair[0].at);
+    let first_arrivals: Vec<&Arrival> = seen
+        .iter()
+        .filter(|arrival| known.insert(arrival.number))
+        .collect();
+    let gaps = first_arrivals
+        .windows(2)
+        .map(|pair| pair[1].at - pair[0].at);
     gaps.max().unwrap_or_default()
 }

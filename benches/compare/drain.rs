@@ -1,176 +1,183 @@
-//! How fast a backlog is delivered.
+//! Measures how fast a backlog is delivered.
 
 use std::time::{Duration, Instant};
 
-use crate::Wanted;
-use crate::backlog::{Backlog, SHAPES, Shape};
-use crate::bare::{self, Bare};
-use crate::contender::{Contender, Goal, Relay, Running, Turn};
+use crate::BenchOptions;
+use crate::backlog::{Backlog, BacklogShape, SHAPES};
+use crate::baseline::{self, Baseline};
+use crate::contender::{BenchRun, Contender, Goal, Relay, RelayProcess};
 use crate::machine;
-use crate::report::{Drained, Report};
-use crate::stage::Stage;
-use crate::support::PATIENCE;
+use crate::report::{DrainResult, Report};
+use crate::support::WAIT_TIMEOUT;
+use crate::testbed::Testbed;
 
-/// Debezium by default takes long, and its part is told by two backlogs.
-const DEFAULT_AT: [&str; 2] = ["single", "fifty"];
-const BARE_AT: [&str; 3] = ["single", "fifty", "1k"];
-const BARE: [Contender; 3] = [
+/// Untuned Debezium is slow, so it runs on only two backlogs.
+const UNTUNED_BACKLOGS: [&str; 2] = ["single", "fifty"];
+const BASELINE_BACKLOGS: [&str; 3] = ["single", "fifty", "1k"];
+const BASELINES: [Contender; 3] = [
     Contender::EagerReader,
     Contender::PacedReader,
     Contender::Producer,
 ];
 
-pub async fn measure(stage: &Stage, wanted: &Wanted, report: &mut Report) {
+pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
     let mut is_warm = false;
     for shape in SHAPES {
-        let contenders = wanted.contenders(&contenders_at(shape));
-        if !wanted.fills(shape.name) || contenders.is_empty() {
+        let contenders = options.contenders(&select_contenders(shape));
+        if !options.includes_backlog(shape.name) || contenders.is_empty() {
             continue;
         }
-        let backlog = Backlog::write(stage, shape, wanted.share).await;
+        let backlog = Backlog::create(testbed, shape, options.share).await;
         if !std::mem::replace(&mut is_warm, true) {
-            // The broker's compilers have work to do first, whoever comes first.
+            // Warm up the broker's JIT compiler, so that the first contender is not penalised.
             for _ in 0..3 {
-                bare(&backlog, Contender::Producer).await;
-                relayed(&backlog, Contender::Outboxd).await;
+                run_baseline(&backlog, Contender::Producer).await;
+                run_relay(&backlog, Contender::Outboxd).await;
             }
         }
-        for _ in 0..wanted.turns {
+        for _ in 0..options.runs {
             for &contender in &contenders {
-                machine::is_quiet(0.3).await;
-                let drained = match contender {
+                machine::wait_until_idle(0.3).await;
+                let result = match contender {
                     Contender::Outboxd | Contender::DebeziumTuned | Contender::DebeziumDefault => {
-                        relayed(&backlog, contender).await
+                        run_relay(&backlog, contender).await
                     }
-                    _ => bare(&backlog, contender).await,
+                    _ => run_baseline(&backlog, contender).await,
                 };
-                println!("{drained}");
-                report.drained.push(drained);
+                println!("{result}");
+                report.drained.push(result);
             }
         }
         backlog.remove().await;
-        report.keep(wanted);
+        report.save(options);
     }
 }
 
-fn contenders_at(shape: Shape) -> Vec<Contender> {
+fn select_contenders(shape: BacklogShape) -> Vec<Contender> {
     let mut contenders = vec![Contender::Outboxd, Contender::DebeziumTuned];
-    if DEFAULT_AT.contains(&shape.name) {
+    if UNTUNED_BACKLOGS.contains(&shape.name) {
         contenders.push(Contender::DebeziumDefault);
     }
-    if BARE_AT.contains(&shape.name) {
-        contenders.extend(BARE);
+    if BASELINE_BACKLOGS.contains(&shape.name) {
+        contenders.extend(BASELINES);
     }
     contenders
 }
 
-/// What all processes used until now: the broker, and the machine.
-struct Before {
+/// The CPU time of the broker and of the whole machine at the start of a run.
+struct CpuSnapshot {
     broker: u32,
     broker_cpu: f64,
     all_cpu: f64,
-    begun: Instant,
+    taken_at: Instant,
 }
 
-impl Before {
-    fn now(stage: &Stage) -> Self {
-        let broker = stage.kafka.process();
+impl CpuSnapshot {
+    fn now(testbed: &Testbed) -> Self {
+        let broker = testbed.kafka.process_id();
         Self {
             broker,
-            broker_cpu: machine::cpu_seconds(broker).expect("the broker"),
-            all_cpu: machine::all_cpu_seconds(),
-            begun: Instant::now(),
+            broker_cpu: machine::cpu_seconds(broker).expect("the broker's CPU time"),
+            all_cpu: machine::total_cpu_seconds(),
+            taken_at: Instant::now(),
         }
     }
 
     fn broker_cpu(&self) -> f64 {
-        machine::cpu_seconds(self.broker).expect("the broker") - self.broker_cpu
+        machine::cpu_seconds(self.broker).expect("the broker's CPU time") - self.broker_cpu
     }
 
-    /// Cores that others used: neither the broker nor those whose use is given, nor ourselves.
+    /// Returns the cores used by unrelated processes, excluding the broker and `known` CPU seconds.
     fn other_cores(&self, known: f64) -> f64 {
-        let all = machine::all_cpu_seconds() - self.all_cpu;
-        (all - known - self.broker_cpu()) / self.begun.elapsed().as_secs_f64()
+        let all = machine::total_cpu_seconds() - self.all_cpu;
+        (all - known - self.broker_cpu()) / self.taken_at.elapsed().as_secs_f64()
     }
 }
 
-async fn relayed(backlog: &Backlog<'_>, contender: Contender) -> Drained {
-    let (stage, events) = (backlog.stage(), backlog.shape.events);
-    let turn = Turn::begin(stage).await;
-    backlog.copy(&turn.slot).await;
-    let relay = Relay::new(contender, &turn.task(&backlog.database, Goal::Throughput));
-    let before = Before::now(stage);
-    let own = machine::cpu_seconds(std::process::id()).expect("ourselves");
-    let mut running = relay.start();
+async fn run_relay(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
+    let (testbed, events) = (backlog.testbed(), backlog.shape.events);
+    let run = BenchRun::begin(testbed).await;
+    backlog.copy_slot(&run.slot).await;
+    let relay = Relay::new(
+        contender,
+        &run.relay_spec(&backlog.database, Goal::Throughput),
+    );
+    let before = CpuSnapshot::now(testbed);
+    let own_cpu = machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
+    let mut process = relay.start();
     let (mut ready, mut first, mut half) = (None, None, None);
-    let mut stalled = Stall::default();
+    let mut stalls = StallTracker::default();
     let done = loop {
-        let count = turn.topics.count();
+        let count = run.topics.count();
         let now = Instant::now();
-        if ready.is_none() && (count > 0 || relay.runs().await) {
+        if ready.is_none() && (count > 0 || relay.is_running().await) {
             ready = Some(now);
         }
         if count > 0 {
             first.get_or_insert(now);
-            stalled.look(backlog.confirmed(&turn.slot).await);
+            stalls.observe(backlog.confirmed_lsn(&run.slot).await);
         }
         if count >= events / 2 {
-            half.get_or_insert((now, count, cpu(&running)));
+            half.get_or_insert((now, count, cpu(&process)));
         }
         if count >= events {
             break now;
         }
-        let is_stuck = running.has_ended() || before.begun.elapsed() > 5 * PATIENCE;
+        let is_stuck = process.has_exited() || before.taken_at.elapsed() > 5 * WAIT_TIMEOUT;
         assert!(!is_stuck, "{count} of {events} events:\n{}", relay.log());
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    let relay_cpu = cpu(&running);
-    let walsender = stage.walsender(&turn.slot).await.expect("it still reads");
-    let walsender_cpu = machine::cpu_seconds(walsender).expect("the walsender");
-    let own = machine::cpu_seconds(std::process::id()).expect("ourselves") - own;
-    let other_cores = before.other_cores(relay_cpu + walsender_cpu + own);
+    let relay_cpu = cpu(&process);
+    let walsender = testbed
+        .walsender(&run.slot)
+        .await
+        .expect("the slot is still active");
+    let walsender_cpu = machine::cpu_seconds(walsender).expect("the walsender's CPU time");
+    let own_cpu =
+        machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time") - own_cpu;
+    let other_cores = before.other_cores(relay_cpu + walsender_cpu + own_cpu);
     let broker_cpu = before.broker_cpu();
-    let peak = machine::peak_megabytes(running.pid()).expect("it runs");
-    let stopped = running.stop();
-    // Debezium confirms nothing behind the last event, if nothing else is said to it.
-    let is_ours = contender == Contender::Outboxd;
-    let confirmed = backlog.is_confirmed(&turn.slot).await;
-    let delivered = turn.topics.count();
-    turn.end().await;
+    let peak = machine::peak_megabytes(process.pid()).expect("the relay is running");
+    let shutdown_time = process.stop();
+    // Debezium confirms nothing after the last event unless it receives further changes.
+    let is_outboxd = contender == Contender::Outboxd;
+    let confirmed = backlog.is_confirmed(&run.slot).await;
+    let delivered = run.topics.count();
+    run.clean_up().await;
 
-    let since = |from: Option<Instant>| (done - from.expect("it began")).as_secs_f64();
+    let since = |from: Option<Instant>| (done - from.expect("delivery started")).as_secs_f64();
     let per_million = |cpu: f64| cpu * 1e6 / events as f64;
-    let (half_at, half_count, half_cpu) = half.expect("half of it came");
-    let rest = (events - half_count.min(events)) as f64;
-    Drained {
+    let (half_at, half_count, half_cpu) = half.expect("half of the events arrived");
+    let remaining = (events - half_count.min(events)) as f64;
+    DrainResult {
         contender: contender.name().to_owned(),
         backlog: backlog.shape.name.to_owned(),
         events,
-        first_seconds: first.map(|first| (first - running.started).as_secs_f64()),
+        first_seconds: first.map(|first| (first - process.started).as_secs_f64()),
         per_second: events as f64 / since(ready),
-        second_half_per_second: Some(rest / since(Some(half_at)).max(0.001)),
-        second_half_cpu: Some((relay_cpu - half_cpu) * 1e6 / rest.max(1.0)),
+        second_half_per_second: Some(remaining / since(Some(half_at)).max(0.001)),
+        second_half_cpu: Some((relay_cpu - half_cpu) * 1e6 / remaining.max(1.0)),
         cpu: per_million(relay_cpu),
         walsender_cpu: Some(per_million(walsender_cpu)),
         broker_cpu: Some(per_million(broker_cpu)),
         peak_megabytes: Some(peak),
-        stop_seconds: Some(stopped.as_secs_f64()),
-        longest_unconfirmed_seconds: Some(stalled.longest.as_secs_f64()),
-        confirmed_at_the_end: is_ours.then_some(confirmed),
+        stop_seconds: Some(shutdown_time.as_secs_f64()),
+        longest_unconfirmed_seconds: Some(stalls.longest.as_secs_f64()),
+        confirmed_at_the_end: is_outboxd.then_some(confirmed),
         came_twice: Some(delivered - events),
         other_cores,
     }
 }
 
-/// For how long the confirmed position did not move.
+/// Tracks the longest time for which the confirmed position did not advance.
 #[derive(Default)]
-struct Stall {
+struct StallTracker {
     last: Option<(String, Instant)>,
     longest: Duration,
 }
 
-impl Stall {
-    fn look(&mut self, confirmed: Option<String>) {
+impl StallTracker {
+    fn observe(&mut self, confirmed: Option<String>) {
         let Some(confirmed) = confirmed else { return };
         match &self.last {
             Some((last, since)) if *last == confirmed => {
@@ -181,46 +188,46 @@ impl Stall {
     }
 }
 
-async fn bare(backlog: &Backlog<'_>, contender: Contender) -> Drained {
-    let stage = backlog.stage();
-    let turn = Turn::begin(stage).await;
-    backlog.copy(&turn.slot).await;
+async fn run_baseline(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
+    let testbed = backlog.testbed();
+    let run = BenchRun::begin(testbed).await;
+    backlog.copy_slot(&run.slot).await;
     let relay = Relay::new(
         Contender::Outboxd,
-        &turn.task(&backlog.database, Goal::Throughput),
+        &run.relay_spec(&backlog.database, Goal::Throughput),
     );
-    let (arguments, events) = Bare::arguments(
+    let (arguments, events) = Baseline::arguments(
         contender,
         (&relay.file("connector"), &relay.file("worker")),
         (
-            stage.port(),
+            testbed.port(),
             &backlog.database,
-            &stage.kafka.address(),
-            &turn.prefix,
+            &testbed.kafka.address(),
+            &run.prefix,
         ),
         backlog.shape.events,
     )
-    .expect("a bare one");
-    let before = Before::now(stage);
+    .expect("a baseline contender");
+    let before = CpuSnapshot::now(testbed);
     let mut walsender_cpu = None;
-    let gone = bare::run(&arguments, async || {
-        if let Some(walsender) = stage.walsender(&turn.slot).await {
+    let timing = baseline::run(&arguments, async || {
+        if let Some(walsender) = testbed.walsender(&run.slot).await {
             walsender_cpu = machine::cpu_seconds(walsender);
         }
     })
     .await;
-    let known = gone.cpu_seconds + walsender_cpu.unwrap_or_default();
+    let known = timing.cpu_seconds + walsender_cpu.unwrap_or_default();
     let per_million = |cpu: f64| cpu * 1e6 / events as f64;
     let is_producer = contender == Contender::Producer;
-    let drained = Drained {
+    let result = DrainResult {
         contender: contender.name().to_owned(),
         backlog: backlog.shape.name.to_owned(),
         events,
         first_seconds: None,
-        per_second: events as f64 / gone.seconds,
+        per_second: events as f64 / timing.seconds,
         second_half_per_second: None,
         second_half_cpu: None,
-        cpu: per_million(gone.cpu_seconds),
+        cpu: per_million(timing.cpu_seconds),
         walsender_cpu: walsender_cpu.map(per_million),
         broker_cpu: is_producer.then(|| per_million(before.broker_cpu())),
         peak_megabytes: None,
@@ -228,17 +235,17 @@ async fn bare(backlog: &Backlog<'_>, contender: Contender) -> Drained {
         longest_unconfirmed_seconds: None,
         confirmed_at_the_end: None,
         came_twice: None,
-        // The producer reads its rows first, by SQL.
+        // The producer first loads its rows with SQL, which would count as unrelated load.
         other_cores: if is_producer {
             0.0
         } else {
             before.other_cores(known)
         },
     };
-    turn.end().await;
-    drained
+    run.clean_up().await;
+    result
 }
 
-fn cpu(running: &Running) -> f64 {
-    machine::cpu_seconds(running.pid()).unwrap_or_default()
+fn cpu(process: &RelayProcess) -> f64 {
+    machine::cpu_seconds(process.pid()).unwrap_or_default()
 }

@@ -1,35 +1,37 @@
-//! What a relay costs that has nothing to do.
+//! Measures the CPU and memory use of an idle relay.
 
 use std::time::Duration;
 
-use crate::Wanted;
+use crate::BenchOptions;
 use crate::contender::{Contender, Goal};
-use crate::latency::{started, write};
+use crate::latency::{start_relay, write};
 use crate::machine;
-use crate::report::{Idle, Report};
-use crate::stage::Stage;
+use crate::report::{IdleResult, Report};
+use crate::testbed::Testbed;
 
-const TIME: Duration = Duration::from_secs(20);
+const IDLE_DURATION: Duration = Duration::from_secs(20);
 
-pub async fn measure(stage: &Stage, wanted: &Wanted, report: &mut Report) {
-    for _ in 0..wanted.turns {
-        for contender in wanted.contenders(&Contender::RELAYS) {
-            let (turn, _relay, mut running) = started(stage, contender, Goal::Throughput).await;
-            // Not one that never did anything.
-            write(stage, 100, Duration::from_secs(2), 0).await;
+pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
+    for _ in 0..options.runs {
+        for contender in options.contenders(&Contender::RELAYS) {
+            let (run, _relay, mut process) =
+                start_relay(testbed, contender, Goal::Throughput).await;
+            // Deliver some events first, so that the relay is warmed up.
+            write(testbed, 100, Duration::from_secs(2), 0).await;
             tokio::time::sleep(Duration::from_secs(5)).await;
-            let before = machine::cpu_seconds(running.pid()).expect("it runs");
-            tokio::time::sleep(TIME).await;
-            let used = machine::cpu_seconds(running.pid()).expect("it runs") - before;
-            let idle = Idle {
+            let before = machine::cpu_seconds(process.pid()).expect("the relay is running");
+            tokio::time::sleep(IDLE_DURATION).await;
+            let used = machine::cpu_seconds(process.pid()).expect("the relay is running") - before;
+            let idle = IdleResult {
                 contender: contender.name().to_owned(),
-                cores: used / TIME.as_secs_f64(),
-                megabytes: machine::megabytes(running.pid()).expect("it runs"),
+                cores: used / IDLE_DURATION.as_secs_f64(),
+                megabytes: machine::resident_megabytes(process.pid())
+                    .expect("the relay is running"),
             };
             println!("{idle}");
             report.idles.push(idle);
-            running.stop();
-            turn.end().await;
+            process.stop();
+            run.clean_up().await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Events written at a steady rate, and when they arrive.
+//! A steady-rate load generator, and a consumer that records arrival times.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,48 +10,50 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::stage::{PARTITIONS, Stage, client};
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::eventually;
+use crate::testbed::{PARTITIONS, Testbed, client_config};
 
-/// Sessions that write, each for aggregates of its own: so their events' order is known.
+/// The number of writer sessions. Each owns its aggregates, so the event order per key is known.
 const WRITERS: i64 = 8;
 const AGGREGATES: i64 = 10_000;
 
-/// One transaction: a row of the business and an event.
-pub const WRITE: &str = "
+/// One transaction that inserts a business row and an event.
+pub const INSERT_EVENT: &str = "
     WITH business AS (
         INSERT INTO business (aggregate_id, amount, note) VALUES (aggregate($2), $3::int, 'by the web shop'))
     INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
     SELECT gen_random_uuid(), kind($1), aggregate($2), kind($1) || 'Changed', payload($1, lines)
     FROM blocks WHERE size = '300' AND n = $3";
 
-/// Writes events by this statement, so many a second on average, at random moments (a Poisson process),
-/// whatever the answers take; numbered from `first` on. Returns how many. The statement is given an event's
-/// number, its aggregate's, and that of a payload.
+/// Executes `statement` at an average rate of `per_second`, and returns the number of events.
+///
+/// The schedule is a Poisson process, independent of response times. Events are numbered from
+/// `first`. The statement's parameters are the event number, the aggregate number and the payload
+/// number.
 pub async fn write(
-    stage: &Stage,
+    testbed: &Testbed,
     database: &str,
     statement: &str,
     per_second: u32,
-    time: Duration,
+    duration: Duration,
     first: i64,
 ) -> i64 {
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
-        let sql = stage.session(database).await;
+        let sql = testbed.session(database).await;
         let statement = sql.prepare(statement).await.expect("the statement");
         writers.push(tokio::spawn(async move {
             let mut random = Random(u64::try_from(writer).unwrap() + 1);
             let gap = WRITERS as f64 / f64::from(per_second);
             let (mut due, mut written) = (0.0, 0);
             loop {
-                due -= gap * random.share().ln();
-                if due > time.as_secs_f64() {
+                due -= gap * random.fraction().ln();
+                if due > duration.as_secs_f64() {
                     return written;
                 }
-                let due = begun + Duration::from_secs_f64(due);
+                let due = start + Duration::from_secs_f64(due);
                 tokio::time::sleep_until(due.into()).await;
                 let number = first + written * WRITERS + writer;
                 let aggregate = writer * AGGREGATES + random.below(AGGREGATES);
@@ -72,7 +74,7 @@ pub async fn write(
     written
 }
 
-/// A small generator (splitmix64): the same load each time.
+/// A seeded generator (splitmix64), so that the load is reproducible.
 struct Random(u64);
 
 impl Random {
@@ -84,8 +86,8 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// Above 0, up to 1.
-    fn share(&mut self) -> f64 {
+    /// Returns a number in (0, 1].
+    fn fraction(&mut self) -> f64 {
         ((self.next() >> 11) + 1) as f64 / (1_u64 << 53) as f64
     }
 
@@ -94,26 +96,26 @@ impl Random {
     }
 }
 
-/// A record that came.
+/// A consumed record.
 #[derive(Debug, Clone)]
 pub struct Arrival {
     pub number: i64,
     pub key: Vec<u8>,
     pub at: Instant,
-    /// Between the insert and here.
+    /// The time from insert to consumption.
     pub latency: Duration,
 }
 
-/// Reads topics from their end on, in a thread.
+/// A background consumer that reads topics from their current end offsets.
 pub struct Arrivals {
     seen: Arc<Mutex<Vec<Arrival>>>,
     done: Arc<AtomicBool>,
-    reading: Option<JoinHandle<()>>,
+    reader: Option<JoinHandle<()>>,
 }
 
 impl Arrivals {
-    pub fn of(kafka: &str, topics: &[String]) -> Self {
-        let consumer: BaseConsumer = client(kafka)
+    pub fn subscribe(kafka: &str, topics: &[String]) -> Self {
+        let consumer: BaseConsumer = client_config(kafka)
             .set("group.id", "compare")
             .set("enable.auto.commit", "false")
             .set("fetch.wait.max.ms", "500")
@@ -123,8 +125,8 @@ impl Arrivals {
         for topic in topics {
             for partition in 0..PARTITIONS {
                 let (_, end) = consumer
-                    .fetch_watermarks(topic, partition, PATIENCE)
-                    .expect("the end");
+                    .fetch_watermarks(topic, partition, WAIT_TIMEOUT)
+                    .expect("the end offset");
                 let from = Offset::Offset(end);
                 partitions
                     .add_partition_offset(topic, partition, from)
@@ -133,7 +135,7 @@ impl Arrivals {
         }
         consumer.assign(&partitions).expect("the partitions");
         let (seen, done) = (Arc::default(), Arc::new(AtomicBool::new(false)));
-        let reading = {
+        let reader = {
             let (seen, done): (Arc<Mutex<Vec<Arrival>>>, _) =
                 (Arc::clone(&seen), Arc::clone(&done));
             std::thread::spawn(move || {
@@ -141,7 +143,7 @@ impl Arrivals {
                     let Some(record) = consumer.poll(Duration::from_millis(100)) else {
                         continue;
                     };
-                    // What it says of a connection; it makes another one by itself.
+                    // Ignore connection errors: the client reconnects automatically.
                     let Ok(record) = record else {
                         continue;
                     };
@@ -162,24 +164,25 @@ impl Arrivals {
         Self {
             seen,
             done,
-            reading: Some(reading),
+            reader: Some(reader),
         }
     }
 
-    /// Waits until so many different ones came.
-    pub async fn all(&self, count: i64) {
+    /// Waits until `count` distinct events have arrived.
+    pub async fn wait_for(&self, count: i64) {
         eventually("all events arrive", async || {
             let seen = self.seen.lock().unwrap();
             if seen.len() < usize::try_from(count).unwrap() {
                 return None;
             }
-            let different: HashMap<i64, ()> = seen.iter().map(|one| (one.number, ())).collect();
-            (different.len() >= usize::try_from(count).unwrap()).then_some(())
+            let distinct: HashMap<i64, ()> =
+                seen.iter().map(|arrival| (arrival.number, ())).collect();
+            (distinct.len() >= usize::try_from(count).unwrap()).then_some(())
         })
         .await;
     }
 
-    /// What came since this was last asked.
+    /// Returns the records that arrived since the previous call.
     pub fn take(&self) -> Vec<Arrival> {
         std::mem::take(&mut self.seen.lock().unwrap())
     }
@@ -188,18 +191,20 @@ impl Arrivals {
 impl Drop for Arrivals {
     fn drop(&mut self) {
         self.done.store(true, Ordering::Relaxed);
-        if let Some(reading) = self.reading.take() {
-            let _ = reading.join();
+        if let Some(reader) = self.reader.take() {
+            let _ = reader.join();
         }
     }
 }
 
-/// A member's number in JSON, also in JSON within a JSON text.
-fn number(value: &[u8], member: &str) -> i64 {
+/// Extracts a numeric field from JSON, which may itself be embedded in a JSON string.
+fn number(value: &[u8], field: &str) -> i64 {
     let text = std::str::from_utf8(value).expect("text");
-    let forms = [format!("\"{member}\": "), format!("\"{member}\\\": ")];
-    let found = forms.iter().find_map(|form| text.split_once(form.as_str()));
-    let (_, rest) = found.unwrap_or_else(|| panic!("no {member} in {text}"));
+    let patterns = [format!("\"{field}\": "), format!("\"{field}\\\": ")];
+    let found = patterns
+        .iter()
+        .find_map(|pattern| text.split_once(pattern.as_str()));
+    let (_, rest) = found.unwrap_or_else(|| panic!("no {field} in {text}"));
     let end = rest
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(rest.len());

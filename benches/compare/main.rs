@@ -1,25 +1,26 @@
-//! outboxd beside Debezium, and beside what PostgreSQL and Kafka can do at all: `make bench`.
+//! Compares outboxd with Debezium and with the limits of PostgreSQL and Kafka (`make bench`).
 //!
-//! All of them take turns on the same backlogs, on one PostgreSQL and one Kafka, so that the
-//! machine's mood meets all alike. Compare within one run only, and CPU rather than rates.
+//! The contenders run in rotation on the same backlogs, PostgreSQL server and Kafka broker, so that
+//! variations in machine speed affect all of them equally. Compare figures only within one
+//! invocation, and prefer CPU time to rates.
 
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a benchmark fails by panicking, and prints what it measured"
+    reason = "a benchmark fails by panicking and prints its results"
 )]
 
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
 #[path = "../../tests/sqlserver/mod.rs"]
-mod sqlserver_model;
+mod sqlserver_mock;
 
 mod audit;
 mod backlog;
-mod bare;
+mod baseline;
 mod changes;
 mod contender;
 mod crash;
@@ -30,8 +31,8 @@ mod load;
 mod machine;
 mod polling;
 mod report;
-mod stage;
 mod summary;
+mod testbed;
 
 use std::path::PathBuf;
 
@@ -39,63 +40,65 @@ use clap::Parser;
 
 use contender::Contender;
 use report::Report;
-use stage::Stage;
+use testbed::Testbed;
 
-/// Measures outboxd beside Debezium. Services are started by dev/with-services.
+/// Compares outboxd with Debezium. Run it under dev/with-services.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
-    bare: Option<bare::Bare>,
+    bare: Option<baseline::Baseline>,
     #[command(flatten)]
-    wanted: Wanted,
-    /// What cargo says to every benchmark.
+    wanted: BenchOptions,
+    /// Passed by Cargo to every benchmark.
     #[arg(long, hide = true)]
     bench: bool,
 }
 
 #[derive(Debug, clap::Args)]
-struct Wanted {
-    /// How often everything takes its turn.
-    #[arg(long, default_value_t = 3)]
-    turns: usize,
-    /// Only these: drain, polling, changes, audit, latency, crash, idle; all of them without.
+struct BenchOptions {
+    /// Number of runs per measurement.
+    #[arg(long, visible_alias = "turns", default_value_t = 3)]
+    runs: usize,
+    /// Benchmarks to run: drain, polling, changes, audit, latency, crash, idle. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Only these backlogs: single, fifty, million, 1k, 10k, foreign, single-2m; all of them without.
+    /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-2m. Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
-    /// Events a second at which latency is measured.
+    /// Rates at which to measure latency, in events per second.
     #[arg(long, value_delimiter = ',', default_values_t = [100, 1000, 5000])]
     rate: Vec<u32>,
-    /// Everybody reads PostgreSQL through TLS, as by default where the server has it.
+    /// Connect to PostgreSQL with TLS, as the relays do by default if the server supports it.
     #[arg(long)]
     tls: bool,
-    /// A share of the events, such as 0.1 for a quick look.
+    /// Fraction of the events to use, such as 0.1 for a quick run.
     #[arg(long, default_value_t = 1.0)]
     share: f64,
-    /// Only these contenders; all of them without.
+    /// Contenders to run. Default: all.
     #[arg(long, value_delimiter = ',')]
     contender: Vec<Contender>,
-    /// Writes the results there, as JSON, and as tables beside it (.md); what there is, as it comes.
+    /// Write the results to this file as JSON, and as tables to a .md file next to it. Both are
+    /// updated as the benchmark progresses.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Puts the tables into docs/performance.md, and the most important figures into README.md.
+    /// Update the tables in docs/performance.md and the summary in README.md.
     #[arg(long)]
     docs: bool,
 }
 
-impl Wanted {
-    fn measures(&self, part: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|only| only == part)
+impl BenchOptions {
+    fn includes_benchmark(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| only == name)
     }
 
-    fn fills(&self, backlog: &str) -> bool {
+    fn includes_backlog(&self, backlog: &str) -> bool {
         self.backlog.is_empty() || self.backlog.iter().any(|only| only == backlog)
     }
 
-    fn contenders(&self, of: &[Contender]) -> Vec<Contender> {
-        let wanted = |one: &Contender| self.contender.is_empty() || self.contender.contains(one);
-        of.iter().copied().filter(wanted).collect()
+    fn contenders(&self, candidates: &[Contender]) -> Vec<Contender> {
+        let is_selected =
+            |contender: &Contender| self.contender.is_empty() || self.contender.contains(contender);
+        candidates.iter().copied().filter(is_selected).collect()
     }
 }
 
@@ -112,33 +115,33 @@ fn main() {
     }
 }
 
-async fn measure(wanted: &Wanted) {
-    let stage = Stage::set(wanted.tls).await;
-    let mut report = Report::begin(&stage);
-    if wanted.measures("latency") {
-        latency::measure(&stage, wanted, &mut report).await;
-        report.keep(wanted);
+async fn measure(options: &BenchOptions) {
+    let testbed = Testbed::start(options.tls).await;
+    let mut report = Report::new(&testbed);
+    if options.includes_benchmark("latency") {
+        latency::measure(&testbed, options, &mut report).await;
+        report.save(options);
     }
-    if wanted.measures("crash") {
-        crash::measure(&stage, wanted, &mut report).await;
-        report.keep(wanted);
+    if options.includes_benchmark("crash") {
+        crash::measure(&testbed, options, &mut report).await;
+        report.save(options);
     }
-    if wanted.measures("idle") {
-        idle::measure(&stage, wanted, &mut report).await;
-        report.keep(wanted);
+    if options.includes_benchmark("idle") {
+        idle::measure(&testbed, options, &mut report).await;
+        report.save(options);
     }
-    if wanted.measures("polling") {
-        polling::measure(&stage, wanted, &mut report).await;
-        report.keep(wanted);
+    if options.includes_benchmark("polling") {
+        polling::measure(&testbed, options, &mut report).await;
+        report.save(options);
     }
-    if wanted.measures("changes") {
-        changes::measure(&stage, wanted).await;
+    if options.includes_benchmark("changes") {
+        changes::measure(&testbed, options).await;
     }
-    if wanted.measures("audit") {
-        audit::measure(&stage, wanted).await;
+    if options.includes_benchmark("audit") {
+        audit::measure(&testbed, options).await;
     }
-    if wanted.measures("drain") {
-        drain::measure(&stage, wanted, &mut report).await;
+    if options.includes_benchmark("drain") {
+        drain::measure(&testbed, options, &mut report).await;
     }
     println!("\n{}", report.tables());
 }

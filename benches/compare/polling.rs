@@ -1,4 +1,4 @@
-//! How fast a polled table is delivered, and how soon, beside another relay that polls.
+//! Measures polling throughput and latency, compared with Open Outbox Relay.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -7,31 +7,32 @@ use std::time::{Duration, Instant};
 
 use tokio_postgres::Client;
 
-use crate::Wanted;
-use crate::contender::Running;
+use crate::BenchOptions;
+use crate::contender::RelayProcess;
 use crate::latency;
 use crate::load::{self, Arrivals};
 use crate::machine;
-use crate::report::{Polled, Report};
-use crate::stage::{Stage, TYPES, Topics};
+use crate::report::{PollingResult, Report};
 use crate::support::database::execute;
-use crate::support::services::scratch;
-use crate::support::{PATIENCE, free_port};
+use crate::support::services::scratch_dir;
+use crate::support::{WAIT_TIMEOUT, free_port};
+use crate::testbed::{EVENT_TYPES, Testbed, Topics};
 
-/// Names a folder with the source of Open Outbox Relay (github.com/open-outbox/relay), and in it the
-/// program: `go build -o relay ./cmd/relay`. Without it nobody stands beside outboxd.
-const PEER: &str = "OPEN_OUTBOX_RELAY";
+/// The environment variable that names a checkout of Open Outbox Relay
+/// (github.com/open-outbox/relay), built with `go build -o relay ./cmd/relay`. If it is unset, only
+/// outboxd is measured.
+const PEER_DIR_VARIABLE: &str = "OPEN_OUTBOX_RELAY";
 const DATABASE: &str = "bench_polled";
 const EVENTS: u64 = 200_000;
-/// The peer takes minutes for as many.
-const EVENTS_OF_PEER: u64 = 20_000;
+/// A smaller backlog, because the peer would take minutes for the full one.
+const PEER_EVENTS: u64 = 20_000;
 const TABLE: &str = include_str!("../../sql/outbox-messages.sql");
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Poller {
-    Marks,
-    Deletes,
-    /// Marks, and a trigger tells it of new rows.
+    Marking,
+    Deleting,
+    /// Marks rows, and is notified of new rows by a trigger.
     Notified,
     Peer(PathBuf),
 }
@@ -39,37 +40,37 @@ enum Poller {
 impl Poller {
     fn name(&self) -> &'static str {
         match self {
-            Self::Marks => "outboxd, marks",
-            Self::Deletes => "outboxd, deletes",
-            Self::Notified => "outboxd, notified",
+            Self::Marking => "outboxd, marking rows",
+            Self::Deleting => "outboxd, deleting rows",
+            Self::Notified => "outboxd, with NOTIFY",
             Self::Peer(_) => "Open Outbox Relay",
         }
     }
 
-    fn events(&self, share: f64) -> u64 {
+    fn events(&self, scale: f64) -> u64 {
         let events = match self {
-            Self::Peer(_) => EVENTS_OF_PEER,
+            Self::Peer(_) => PEER_EVENTS,
             _ => EVENTS,
         };
-        (events as f64 * share) as u64
+        (events as f64 * scale) as u64
     }
 
-    /// Fills its table; all events have one of 10,000 keys and go to one topic.
+    /// Fills the poller's table with events that use 10,000 keys and one topic.
     async fn fill(&self, sql: &Client, topic: &str, events: u64) {
         let payload = "'{\"text\": \"' || repeat('x', 280) || '\"}'";
         let rows = format!("generate_series(1, {events}) AS n");
         let fill = match self {
-            Self::Marks | Self::Deletes | Self::Notified => format!(
+            Self::Marking | Self::Deleting | Self::Notified => format!(
                 "DROP TABLE IF EXISTS outbox_messages;
                  {TABLE};
                  INSERT INTO outbox_messages (message_id, type, payload, partition_key)
                  SELECT gen_random_uuid(), '{}', {payload}, (n % 10000)::text FROM {rows};
                  VACUUM ANALYZE outbox_messages",
-                TYPES[0]
+                EVENT_TYPES[0]
             ),
-            Self::Peer(folder) => {
-                let schema = folder.join("schema/postgres/open-outbox.sql");
-                let schema = std::fs::read_to_string(schema).expect("its table");
+            Self::Peer(dir) => {
+                let schema = dir.join("schema/postgres/open-outbox.sql");
+                let schema = std::fs::read_to_string(schema).expect("the peer's schema");
                 execute(sql, &schema).await;
                 format!(
                     "INSERT INTO openoutbox_events (event_id, event_type, payload, partition_key)
@@ -83,8 +84,8 @@ impl Poller {
         }
     }
 
-    /// What writes an event, see [`load::write`].
-    fn write(&self, topic: &str) -> String {
+    /// Returns the statement that inserts one event; see [`load::insert_statement`].
+    fn insert_statement(&self, topic: &str) -> String {
         let (columns, kind) = match self {
             Self::Peer(_) => (
                 "openoutbox_events (event_id, event_type, partition_key, payload)",
@@ -92,7 +93,7 @@ impl Poller {
             ),
             _ => (
                 "outbox_messages (message_id, type, partition_key, payload)",
-                TYPES[0],
+                EVENT_TYPES[0],
             ),
         };
         let bytes = match self {
@@ -107,11 +108,11 @@ impl Poller {
         )
     }
 
-    fn command(&self, stage: &Stage, prefix: &str, folder: &Path) -> Command {
-        let (port, kafka) = (stage.port(), stage.kafka.address());
+    fn command(&self, testbed: &Testbed, prefix: &str, dir: &Path) -> Command {
+        let (port, kafka) = (testbed.port(), testbed.kafka.address());
         if let Self::Peer(source) = self {
             let mut command = Command::new(source.join("relay"));
-            // As its documentation recommends for throughput.
+            // The settings that its documentation recommends for throughput.
             command.envs([
                 (
                     "STORAGE_URL",
@@ -126,10 +127,10 @@ impl Poller {
             return command;
         }
         let keep = match self {
-            Self::Deletes => "0",
+            Self::Deleting => "0",
             _ => "forever",
         };
-        let file = folder.join("polled.properties");
+        let file = dir.join("polled.properties");
         let text = format!(
             "connector.class=io.debezium.connector.postgresql.PostgresConnector
 outboxd.source.mode=poll
@@ -149,8 +150,8 @@ transforms.outbox.route.topic.replacement={prefix}.${{routedByValue}}
         std::fs::write(&file, text).expect("a file");
         if *self == Self::Notified {
             let mut setup = Command::new(env!("CARGO_BIN_EXE_outboxd"));
-            let made = setup.arg("setup").arg(&file).arg("--apply").output();
-            assert!(made.expect("it runs").status.success(), "no trigger");
+            let output = setup.arg("setup").arg(&file).arg("--apply").output();
+            assert!(output.expect("setup runs").status.success(), "setup failed");
         }
         let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
         command.arg("run").arg(file).env("OUTBOXD_HTTP_PORT", "0");
@@ -158,108 +159,116 @@ transforms.outbox.route.topic.replacement={prefix}.${{routedByValue}}
     }
 }
 
-pub async fn measure(stage: &Stage, wanted: &Wanted, report: &mut Report) {
-    stage.execute(&format!("CREATE DATABASE {DATABASE}")).await;
-    let sql = stage.session(DATABASE).await;
-    let peer = std::env::var_os(PEER).map(|folder| Poller::Peer(folder.into()));
-    for _ in 0..wanted.turns {
-        for poller in [Poller::Marks, Poller::Deletes].iter().chain(&peer) {
-            let polled = drain(stage, &sql, poller, poller.events(wanted.share)).await;
-            println!("{polled}");
-            report.polled.push(polled);
+pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
+    testbed
+        .execute(&format!("CREATE DATABASE {DATABASE}"))
+        .await;
+    let sql = testbed.session(DATABASE).await;
+    let peer = std::env::var_os(PEER_DIR_VARIABLE).map(|dir| Poller::Peer(dir.into()));
+    for _ in 0..options.runs {
+        for poller in [Poller::Marking, Poller::Deleting].iter().chain(&peer) {
+            let result = drain(testbed, &sql, poller, poller.events(options.share)).await;
+            println!("{result}");
+            report.polled.push(result);
         }
-        for poller in [Poller::Marks, Poller::Notified].iter().chain(&peer) {
-            latencies(stage, &sql, poller, wanted, report).await;
+        for poller in [Poller::Marking, Poller::Notified].iter().chain(&peer) {
+            measure_latency(testbed, &sql, poller, options, report).await;
         }
     }
 }
 
-/// Events a second at which latency is measured.
+/// The rates at which latency is measured, in events per second.
 const RATES: [u32; 2] = [100, 1000];
-const TIME: Duration = Duration::from_secs(20);
+const LOAD_DURATION: Duration = Duration::from_secs(20);
 
-async fn latencies(
-    stage: &Stage,
+async fn measure_latency(
+    testbed: &Testbed,
     sql: &Client,
     poller: &Poller,
-    wanted: &Wanted,
+    options: &BenchOptions,
     report: &mut Report,
 ) {
     let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
-    let topics = stage.topics(&prefix).await;
-    let topic = format!("{prefix}.{}", TYPES[0]);
+    let topics = testbed.create_topics(&prefix).await;
+    let topic = format!("{prefix}.{}", EVENT_TYPES[0]);
     poller.fill(sql, &topic, 0).await;
-    let mut running = start(poller, stage, &prefix, &scratch("polled"));
-    let arrivals = Arrivals::of(&stage.kafka.address(), &topics.names);
-    let (statement, time) = (poller.write(&topic), TIME.mul_f64(wanted.share));
-    // Until everybody is awake.
-    let write = |rate, time, first| load::write(stage, DATABASE, &statement, rate, time, first);
-    arrivals.all(write(100, time / 4, 0).await).await;
+    let mut process = start(poller, testbed, &prefix, &scratch_dir("polled"));
+    let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &topics.names);
+    let (statement, duration) = (
+        poller.insert_statement(&topic),
+        LOAD_DURATION.mul_f64(options.share),
+    );
+    // Warm up the relay and the consumer.
+    let write =
+        |rate, duration, first| load::write(testbed, DATABASE, &statement, rate, duration, first);
+    arrivals.wait_for(write(100, duration / 4, 0).await).await;
     for (rate, first) in RATES.into_iter().zip([10_000_000, 20_000_000]) {
-        let writing = write(rate, time, first);
-        let latency = latency::of(poller.name(), rate, &running, &arrivals, writing).await;
+        let writing = write(rate, duration, first);
+        let latency =
+            latency::measure_at_rate(poller.name(), rate, &process, &arrivals, writing).await;
         println!("{latency}");
         report.latencies.push(latency);
     }
-    running.stop();
+    process.stop();
     drop(arrivals);
     topics.delete().await;
 }
 
-fn start(poller: &Poller, stage: &Stage, prefix: &str, folder: &Path) -> Running {
-    let log = File::create(folder.join("log")).expect("a log");
-    let mut command = poller.command(stage, prefix, folder);
+fn start(poller: &Poller, testbed: &Testbed, prefix: &str, dir: &Path) -> RelayProcess {
+    let log = File::create(dir.join("log")).expect("a log");
+    let mut command = poller.command(testbed, prefix, dir);
     command
         .stdin(Stdio::null())
         .stderr(log.try_clone().expect("a log"))
         .stdout(log);
-    Running::of(command.spawn().expect("it starts"))
+    RelayProcess::new(command.spawn().expect("the relay starts"))
 }
 
-async fn drain(stage: &Stage, sql: &Client, poller: &Poller, events: u64) -> Polled {
+async fn drain(testbed: &Testbed, sql: &Client, poller: &Poller, events: u64) -> PollingResult {
     let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
-    let topics: Topics = stage.topics(&prefix).await;
+    let topics: Topics = testbed.create_topics(&prefix).await;
     poller
-        .fill(sql, &format!("{prefix}.{}", TYPES[0]), events)
+        .fill(sql, &format!("{prefix}.{}", EVENT_TYPES[0]), events)
         .await;
-    machine::is_quiet(0.3).await;
-    let folder = scratch("polled");
-    let broker = stage.kafka.process();
-    let broker_before = machine::cpu_seconds(broker).expect("the broker");
-    let all_before = machine::all_cpu_seconds();
-    let own_before = machine::cpu_seconds(std::process::id()).expect("ourselves");
-    let begun = Instant::now();
-    let mut running = start(poller, stage, &prefix, &folder);
+    machine::wait_until_idle(0.3).await;
+    let dir = scratch_dir("polled");
+    let broker = testbed.kafka.process_id();
+    let broker_before = machine::cpu_seconds(broker).expect("the broker's CPU time");
+    let all_before = machine::total_cpu_seconds();
+    let own_before = machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
+    let started = Instant::now();
+    let mut process = start(poller, testbed, &prefix, &dir);
     let mut first = None;
     while topics.count() < events {
         if first.is_none() && topics.count() > 0 {
             first = Some(Instant::now());
         }
-        let is_stuck = running.has_ended() || begun.elapsed() > 5 * PATIENCE;
+        let is_stuck = process.has_exited() || started.elapsed() > 5 * WAIT_TIMEOUT;
         assert!(
             !is_stuck,
-            "{} stands still: {}",
+            "{} exited or stalled; see {}",
             poller.name(),
-            folder.display()
+            dir.display()
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let seconds = first.unwrap_or(begun).elapsed().as_secs_f64();
-    let relay = machine::cpu_seconds(running.pid()).expect("it runs");
-    let broker = machine::cpu_seconds(broker).expect("the broker") - broker_before;
-    let own = machine::cpu_seconds(std::process::id()).expect("ourselves") - own_before;
-    let all = machine::all_cpu_seconds() - all_before;
-    let megabytes = machine::peak_megabytes(running.pid()).unwrap_or_default();
-    running.stop();
+    let seconds = first.unwrap_or(started).elapsed().as_secs_f64();
+    let relay = machine::cpu_seconds(process.pid()).expect("the relay is running");
+    let broker = machine::cpu_seconds(broker).expect("the broker's CPU time") - broker_before;
+    let own_cpu =
+        machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time") - own_before;
+    let total_cpu = machine::total_cpu_seconds() - all_before;
+    let megabytes = machine::peak_megabytes(process.pid()).unwrap_or_default();
+    process.stop();
     topics.delete().await;
     let per_million = |cpu: f64| cpu * 1e6 / events as f64;
-    Polled {
+    PollingResult {
         contender: poller.name().to_owned(),
         events,
         per_second: events as f64 / seconds,
         cpu: per_million(relay),
         broker_cpu: per_million(broker),
-        postgres_cpu: per_million(all - relay - broker - own),
+        postgres_cpu: per_million(total_cpu - relay - broker - own_cpu),
         megabytes,
     }
 }

@@ -1,4 +1,4 @@
-//! What was measured: as JSON, and as tables.
+//! Benchmark results, as JSON and as Markdown tables.
 
 use std::fmt::{self, Write as _};
 use std::path::Path;
@@ -6,62 +6,62 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-use crate::Wanted;
+use crate::BenchOptions;
 use crate::backlog::SHAPES;
 use crate::contender::Contender;
 use crate::machine;
-use crate::stage::Stage;
+use crate::testbed::Testbed;
 
-/// One run of this program.
+/// The results of one benchmark invocation.
 #[derive(Debug, Serialize)]
 pub struct Report {
     date: String,
     machine: String,
     versions: String,
     command: String,
-    /// Cores that others had of the machine's host meanwhile: with more than a few tenths the
-    /// figures are of a slower machine.
+    /// The average steal time, in cores. More than a few tenths means that the figures reflect a
+    /// slower machine.
     stolen_cores: f64,
     #[serde(skip)]
     begun: Instant,
     #[serde(skip)]
     stolen_before: f64,
-    pub drained: Vec<Drained>,
-    pub latencies: Vec<Latency>,
-    pub crashes: Vec<Crash>,
-    pub idles: Vec<Idle>,
-    pub polled: Vec<Polled>,
+    pub drained: Vec<DrainResult>,
+    pub latencies: Vec<LatencyResult>,
+    pub crashes: Vec<CrashResult>,
+    pub idles: Vec<IdleResult>,
+    pub polled: Vec<PollingResult>,
 }
 
-/// One backlog delivered, or read, or sent. CPU in seconds per million events.
+/// The result of delivering, reading or sending one backlog. CPU is in seconds per million events.
 #[derive(Debug, Serialize)]
-pub struct Drained {
+pub struct DrainResult {
     pub contender: String,
     pub backlog: String,
     pub events: u64,
-    /// From the process's start to the first record.
+    /// The time from process start to the first record.
     pub first_seconds: Option<f64>,
-    /// From where it runs to the last record.
+    /// The rate from the moment the relay is running to the last record.
     pub per_second: f64,
     pub second_half_per_second: Option<f64>,
     pub second_half_cpu: Option<f64>,
-    /// From the process's start on.
+    /// The relay's CPU time, including startup.
     pub cpu: f64,
     pub walsender_cpu: Option<f64>,
     pub broker_cpu: Option<f64>,
     pub peak_megabytes: Option<f64>,
-    /// From SIGTERM to its end.
+    /// The time from SIGTERM to exit.
     pub stop_seconds: Option<f64>,
     pub longest_unconfirmed_seconds: Option<f64>,
     pub confirmed_at_the_end: Option<bool>,
     pub came_twice: Option<u64>,
-    /// What others used of the machine.
+    /// The cores used by unrelated processes.
     pub other_cores: f64,
 }
 
-/// Milliseconds from insert to consumer.
+/// Insert-to-consumer latency in milliseconds.
 #[derive(Debug, Serialize)]
-pub struct Latency {
+pub struct LatencyResult {
     pub contender: String,
     pub per_second: u32,
     pub events: i64,
@@ -69,16 +69,16 @@ pub struct Latency {
     pub p95: f64,
     pub p99: f64,
     pub longest: f64,
-    /// Of the relay.
+    /// The cores used by the relay.
     pub cores: f64,
-    /// Of everything: the machine is full at two.
+    /// The cores used by all processes.
     pub all_cores: f64,
     pub megabytes: f64,
 }
 
-/// One relay ended under load and started again.
+/// The result of stopping and restarting a relay under load.
 #[derive(Debug, Serialize)]
-pub struct Crash {
+pub struct CrashResult {
     pub contender: String,
     pub signal: String,
     pub events: i64,
@@ -89,20 +89,20 @@ pub struct Crash {
     pub stop_seconds: Option<f64>,
 }
 
-/// One relay with nothing to do.
+/// The resource use of an idle relay.
 #[derive(Debug, Serialize)]
-pub struct Idle {
+pub struct IdleResult {
     pub contender: String,
     pub cores: f64,
     pub megabytes: f64,
 }
 
-/// A polled table delivered. CPU in seconds per million events.
+/// The result of draining a polled table. CPU is in seconds per million events.
 #[derive(Debug, Serialize)]
-pub struct Polled {
+pub struct PollingResult {
     pub contender: String,
     pub events: u64,
-    /// From the first record to the last.
+    /// The rate from the first record to the last.
     pub per_second: f64,
     pub cpu: f64,
     pub broker_cpu: f64,
@@ -110,7 +110,7 @@ pub struct Polled {
     pub megabytes: f64,
 }
 
-impl fmt::Display for Polled {
+impl fmt::Display for PollingResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -125,7 +125,7 @@ impl fmt::Display for Polled {
     }
 }
 
-impl fmt::Display for Drained {
+impl fmt::Display for DrainResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -142,22 +142,22 @@ impl fmt::Display for Drained {
             write!(f, ", {peak:.0} MB")?;
         }
         if let (Some(first), Some(stop)) = (self.first_seconds, self.stop_seconds) {
-            write!(f, ", first after {first:.2} s, stop {stop:.2} s")?;
+            write!(f, ", first event after {first:.2} s, shutdown {stop:.2} s")?;
         }
-        write!(f, ", others {:.2} cores", self.other_cores)?;
+        write!(f, ", other processes {:.2} cores", self.other_cores)?;
         match (self.confirmed_at_the_end, self.came_twice) {
-            (_, Some(twice)) if twice > 0 => write!(f, ", {twice} twice"),
-            (Some(false), _) => write!(f, ", not all confirmed"),
+            (_, Some(duplicates)) if duplicates > 0 => write!(f, ", {duplicates} duplicates"),
+            (Some(false), _) => write!(f, ", not fully confirmed"),
             _ => Ok(()),
         }
     }
 }
 
-impl fmt::Display for Latency {
+impl fmt::Display for LatencyResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:>5}/s     {:<19} p50 {:.2} ms, p95 {:.2}, p99 {:.2}, longest {:.0}; {:.3} cores of {:.2}, {:.0} MB",
+            "{:>5}/s     {:<19} p50 {:.2} ms, p95 {:.2}, p99 {:.2}, max {:.0}; {:.3} cores of {:.2}, {:.0} MB",
             self.per_second,
             self.contender,
             self.p50,
@@ -171,11 +171,11 @@ impl fmt::Display for Latency {
     }
 }
 
-impl fmt::Display for Crash {
+impl fmt::Display for CrashResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "SIG{}    {:<19} {} events: {} twice, {} missing, {} out of order; silent for {:.2} s",
+            "SIG{}    {:<19} {} events: {} duplicates, {} missing, {} out of order; delivery gap {:.2} s",
             self.signal,
             self.contender,
             self.events,
@@ -185,13 +185,13 @@ impl fmt::Display for Crash {
             self.longest_silence
         )?;
         match self.stop_seconds {
-            Some(stop) => write!(f, ", stop {stop:.2} s"),
+            Some(stop) => write!(f, ", shutdown {stop:.2} s"),
             None => Ok(()),
         }
     }
 }
 
-impl fmt::Display for Idle {
+impl fmt::Display for IdleResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -201,11 +201,11 @@ impl fmt::Display for Idle {
     }
 }
 
-const BEGIN: &str = "<!-- begin: made by make bench -->\n";
-const END: &str = "<!-- end: made by make bench -->\n";
+const BEGIN_MARKER: &str = "<!-- begin: generated by make bench -->\n";
+const END_MARKER: &str = "<!-- end: generated by make bench -->\n";
 
 impl Report {
-    pub fn begin(stage: &Stage) -> Self {
+    pub fn new(testbed: &Testbed) -> Self {
         let date = std::process::Command::new("date")
             .arg("+%Y-%m-%d %H:%M")
             .output()
@@ -213,8 +213,8 @@ impl Report {
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         Self {
             date: String::from_utf8_lossy(&date.stdout).trim().to_owned(),
-            machine: machine::described(),
-            versions: stage.versions(),
+            machine: machine::describe(),
+            versions: testbed.versions(),
             command: arguments.join(" "),
             stolen_cores: 0.0,
             begun: Instant::now(),
@@ -227,13 +227,13 @@ impl Report {
         }
     }
 
-    /// All tables, as Markdown: medians, with least and most.
+    /// Renders all tables as Markdown, with medians and ranges.
     pub fn tables(&self) -> String {
         let mut text = format!(
-            "{} Least and most stand in brackets; CPU is in seconds per million events.\n",
-            self.origin()
+            "{} Ranges are in parentheses. CPU is in seconds per million events.\n",
+            self.provenance()
         );
-        self.drains(&mut text);
+        self.drain_table(&mut text);
         self.polled_table(&mut text);
         self.latency_table(&mut text);
         self.crash_table(&mut text);
@@ -241,54 +241,55 @@ impl Report {
         text
     }
 
-    /// Where the figures come from.
-    pub fn origin(&self) -> String {
+    /// Describes when and on which machine the figures were measured.
+    pub fn provenance(&self) -> String {
         format!(
-            "`make bench` of {}; {}; {}. Meanwhile the machine's host gave {:.2} of these cores to others. Medians of the turns.",
+            "Measured with `make bench` on {}; {}; {}. Steal time: {:.2} cores. Each figure is the median across runs.",
             self.date, self.machine, self.versions, self.stolen_cores
         )
     }
 
-    fn drains(&self, text: &mut String) {
+    fn drain_table(&self, text: &mut String) {
         if self.drained.is_empty() {
             return;
         }
         text.push_str(
-            "\n| Backlog | | events/s | to tuned | its warm half | CPU | walsender | broker | peak MB | first after s | stop s |\n|---|---|---|---|---|---|---|---|---|---|---|\n",
+            "\n| Backlog | Contender | Events/s | vs. tuned | vs. tuned, warm | CPU | Walsender CPU | Broker CPU | Peak MB | First event (s) | Shutdown (s) |\n|---|---|---|---|---|---|---|---|---|---|---|\n",
         );
         for shape in SHAPES {
-            let of = |name: &str| -> Vec<&Drained> {
-                let is_it = |one: &&Drained| one.backlog == shape.name && one.contender == name;
-                self.drained.iter().filter(is_it).collect()
+            let select_runs = |name: &str| -> Vec<&DrainResult> {
+                let is_match =
+                    |run: &&DrainResult| run.backlog == shape.name && run.contender == name;
+                self.drained.iter().filter(is_match).collect()
             };
-            let tuned = of(Contender::DebeziumTuned.name());
-            let tuned_rate = median(tuned.iter().map(|one| one.per_second));
-            let tuned_warm = median(tuned.iter().filter_map(|one| one.second_half_per_second));
-            for contender in ALL {
-                let runs = of(contender.name());
-                let Some(rate) = median(runs.iter().map(|one| one.per_second)) else {
+            let tuned = select_runs(Contender::DebeziumTuned.name());
+            let tuned_rate = median(tuned.iter().map(|run| run.per_second));
+            let tuned_warm = median(tuned.iter().filter_map(|run| run.second_half_per_second));
+            for contender in ALL_CONTENDERS {
+                let runs = select_runs(contender.name());
+                let Some(rate) = median(runs.iter().map(|run| run.per_second)) else {
                     continue;
                 };
-                let to = |other: Option<f64>| {
+                let ratio = |other: Option<f64>| {
                     other.map_or(String::new(), |other| format!("{:.2}", rate / other))
                 };
-                let some = |value: fn(&Drained) -> Option<f64>, digits| {
-                    spread(runs.iter().filter_map(|one| value(one)), digits)
+                let column = |value: fn(&DrainResult) -> Option<f64>, digits| {
+                    format_with_range(runs.iter().filter_map(|run| value(run)), digits)
                 };
                 let _ = writeln!(
                     text,
                     "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {} | {} |",
-                    shape.says,
+                    shape.description,
                     contender.name(),
-                    spread(runs.iter().map(|one| one.per_second), 0),
-                    to(tuned_rate),
-                    to(tuned_warm),
-                    spread(runs.iter().map(|one| one.cpu), 1),
-                    some(|one| one.walsender_cpu, 1),
-                    some(|one| one.broker_cpu, 1),
-                    some(|one| one.peak_megabytes, 0),
-                    some(|one| one.first_seconds, 2),
-                    some(|one| one.stop_seconds, 2),
+                    format_with_range(runs.iter().map(|run| run.per_second), 0),
+                    ratio(tuned_rate),
+                    ratio(tuned_warm),
+                    format_with_range(runs.iter().map(|run| run.cpu), 1),
+                    column(|run| run.walsender_cpu, 1),
+                    column(|run| run.broker_cpu, 1),
+                    column(|run| run.peak_megabytes, 0),
+                    column(|run| run.first_seconds, 2),
+                    column(|run| run.stop_seconds, 2),
                 );
             }
         }
@@ -299,27 +300,27 @@ impl Report {
             return;
         }
         text.push_str(
-            "\n| Polled table | events/s | CPU | PostgreSQL | broker | peak MB |\n|---|---|---|---|---|---|\n",
+            "\n| Polling relay | Events/s | CPU | PostgreSQL CPU | Broker CPU | Peak MB |\n|---|---|---|---|---|---|\n",
         );
         let mut names: Vec<&str> = Vec::new();
-        for one in &self.polled {
-            if !names.contains(&one.contender.as_str()) {
-                names.push(&one.contender);
+        for run in &self.polled {
+            if !names.contains(&run.contender.as_str()) {
+                names.push(&run.contender);
             }
         }
         for name in names {
-            let of = |value: fn(&Polled) -> f64, digits| {
-                let runs = self.polled.iter().filter(|one| one.contender == name);
-                spread(runs.map(value), digits)
+            let column = |value: fn(&PollingResult) -> f64, digits| {
+                let runs = self.polled.iter().filter(|run| run.contender == name);
+                format_with_range(runs.map(value), digits)
             };
             let _ = writeln!(
                 text,
                 "| {name} | {} | {} | {} | {} | {} |",
-                of(|one| one.per_second, 0),
-                of(|one| one.cpu, 1),
-                of(|one| one.postgres_cpu, 1),
-                of(|one| one.broker_cpu, 1),
-                of(|one| one.megabytes, 0),
+                column(|run| run.per_second, 0),
+                column(|run| run.cpu, 1),
+                column(|run| run.postgres_cpu, 1),
+                column(|run| run.broker_cpu, 1),
+                column(|run| run.megabytes, 0),
             );
         }
     }
@@ -329,37 +330,38 @@ impl Report {
             return;
         }
         text.push_str(
-            "\n| Events a second | | p50 ms | p95 ms | p99 ms | cores | of all | MB |\n|---|---|---|---|---|---|---|---|\n",
+            "\n| Events/s | Contender | p50 (ms) | p95 (ms) | p99 (ms) | Relay cores | Total cores | Memory (MB) |\n|---|---|---|---|---|---|---|---|\n",
         );
-        let mut rates: Vec<u32> = self.latencies.iter().map(|one| one.per_second).collect();
+        let mut rates: Vec<u32> = self.latencies.iter().map(|run| run.per_second).collect();
         rates.sort_unstable();
         rates.dedup();
         let mut names: Vec<&str> = Vec::new();
-        for one in &self.latencies {
-            if !names.contains(&one.contender.as_str()) {
-                names.push(&one.contender);
+        for run in &self.latencies {
+            if !names.contains(&run.contender.as_str()) {
+                names.push(&run.contender);
             }
         }
         for rate in rates {
             for &name in &names {
-                let is_it = |one: &&Latency| one.per_second == rate && one.contender == name;
-                let runs: Vec<&Latency> = self.latencies.iter().filter(is_it).collect();
+                let is_match =
+                    |run: &&LatencyResult| run.per_second == rate && run.contender == name;
+                let runs: Vec<&LatencyResult> = self.latencies.iter().filter(is_match).collect();
                 if runs.is_empty() {
                     continue;
                 }
-                let of = |value: fn(&Latency) -> f64, digits| {
-                    spread(runs.iter().map(|one| value(one)), digits)
+                let column = |value: fn(&LatencyResult) -> f64, digits| {
+                    format_with_range(runs.iter().map(|run| value(run)), digits)
                 };
                 let _ = writeln!(
                     text,
                     "| {rate} | {} | {} | {} | {} | {} | {} | {} |",
                     name,
-                    of(|one| one.p50, 2),
-                    of(|one| one.p95, 2),
-                    of(|one| one.p99, 2),
-                    of(|one| one.cores, 3),
-                    of(|one| one.all_cores, 2),
-                    of(|one| one.megabytes, 0),
+                    column(|run| run.p50, 2),
+                    column(|run| run.p95, 2),
+                    column(|run| run.p99, 2),
+                    column(|run| run.cores, 3),
+                    column(|run| run.all_cores, 2),
+                    column(|run| run.megabytes, 0),
                 );
             }
         }
@@ -370,13 +372,13 @@ impl Report {
             return;
         }
         text.push_str(
-            "\n| Ended at 1,000 events a second | | twice | missing | out of order | silent for s | stop s |\n|---|---|---|---|---|---|---|\n",
+            "\n| Signal at 1,000 events/s | Contender | Duplicates | Missing | Out of order | Delivery gap (s) | Shutdown (s) |\n|---|---|---|---|---|---|---|\n",
         );
         for signal in ["KILL", "TERM"] {
-            for contender in ALL {
-                let is_it =
-                    |one: &&Crash| one.signal == signal && one.contender == contender.name();
-                let runs: Vec<&Crash> = self.crashes.iter().filter(is_it).collect();
+            for contender in ALL_CONTENDERS {
+                let is_match =
+                    |run: &&CrashResult| run.signal == signal && run.contender == contender.name();
+                let runs: Vec<&CrashResult> = self.crashes.iter().filter(is_match).collect();
                 if runs.is_empty() {
                     continue;
                 }
@@ -384,11 +386,11 @@ impl Report {
                     text,
                     "| SIG{signal} | {} | {} | {} | {} | {} | {} |",
                     contender.name(),
-                    spread(runs.iter().map(|one| one.came_twice as f64), 0),
-                    spread(runs.iter().map(|one| one.missing as f64), 0),
-                    spread(runs.iter().map(|one| one.out_of_order as f64), 0),
-                    spread(runs.iter().map(|one| one.longest_silence), 2),
-                    spread(runs.iter().filter_map(|one| one.stop_seconds), 2),
+                    format_with_range(runs.iter().map(|run| run.came_twice as f64), 0),
+                    format_with_range(runs.iter().map(|run| run.missing as f64), 0),
+                    format_with_range(runs.iter().map(|run| run.out_of_order as f64), 0),
+                    format_with_range(runs.iter().map(|run| run.longest_silence), 2),
+                    format_with_range(runs.iter().filter_map(|run| run.stop_seconds), 2),
                 );
             }
         }
@@ -398,10 +400,10 @@ impl Report {
         if self.idles.is_empty() {
             return;
         }
-        text.push_str("\n| Idle | cores | MB |\n|---|---|---|\n");
-        for contender in ALL {
-            let is_it = |one: &&Idle| one.contender == contender.name();
-            let runs: Vec<&Idle> = self.idles.iter().filter(is_it).collect();
+        text.push_str("\n| Idle relay | Cores | Memory (MB) |\n|---|---|---|\n");
+        for contender in ALL_CONTENDERS {
+            let is_match = |run: &&IdleResult| run.contender == contender.name();
+            let runs: Vec<&IdleResult> = self.idles.iter().filter(is_match).collect();
             if runs.is_empty() {
                 continue;
             }
@@ -409,27 +411,27 @@ impl Report {
                 text,
                 "| {} | {} | {} |",
                 contender.name(),
-                spread(runs.iter().map(|one| one.cores), 4),
-                spread(runs.iter().map(|one| one.megabytes), 0),
+                format_with_range(runs.iter().map(|run| run.cores), 4),
+                format_with_range(runs.iter().map(|run| run.megabytes), 0),
             );
         }
     }
 
-    /// Writes what has been measured so far, where that is wanted: a run takes an hour, and may be
-    /// ended before.
-    pub fn keep(&mut self, wanted: &Wanted) {
+    /// Saves the results so far to the requested outputs. The full benchmark takes an hour and may
+    /// be interrupted.
+    pub fn save(&mut self, options: &BenchOptions) {
         let stolen = machine::stolen_cpu_seconds() - self.stolen_before;
         self.stolen_cores = stolen / self.begun.elapsed().as_secs_f64();
-        if let Some(out) = &wanted.out {
+        if let Some(out) = &options.out {
             self.write(out);
         }
-        if wanted.docs {
-            put_into("docs/performance.md", &self.tables());
-            put_into("README.md", &self.summary());
+        if options.docs {
+            replace_generated_section("docs/performance.md", &self.tables());
+            replace_generated_section("README.md", &self.summary());
         }
     }
 
-    /// As JSON into this file, and as tables beside it.
+    /// Writes JSON to `out`, and the tables to a .md file next to it.
     fn write(&self, out: &Path) {
         let json = serde_json::to_string_pretty(self).expect("JSON");
         std::fs::write(out, json + "\n").expect("the results are written");
@@ -437,17 +439,17 @@ impl Report {
     }
 }
 
-/// Replaces what stands between the marks in a file of the project.
-fn put_into(file: &str, tables: &str) {
+/// Replaces the text between the markers in a repository file.
+fn replace_generated_section(file: &str, tables: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
     let text = std::fs::read_to_string(&file).expect("the file");
-    let (before, rest) = text.split_once(BEGIN).expect("the mark where it begins");
-    let (_, after) = rest.split_once(END).expect("the mark where it ends");
-    let text = format!("{before}{BEGIN}{tables}{END}{after}");
+    let (before, rest) = text.split_once(BEGIN_MARKER).expect("the begin marker");
+    let (_, after) = rest.split_once(END_MARKER).expect("the end marker");
+    let text = format!("{before}{BEGIN_MARKER}{tables}{END_MARKER}{after}");
     std::fs::write(file, text).expect("the file is written");
 }
 
-const ALL: [Contender; 6] = [
+const ALL_CONTENDERS: [Contender; 6] = [
     Contender::Outboxd,
     Contender::DebeziumTuned,
     Contender::DebeziumDefault,
@@ -463,26 +465,26 @@ pub fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     Some((values[middle] + values[values.len() / 2]) / 2.0)
 }
 
-/// The median, and least and most where they differ.
-fn spread(values: impl Iterator<Item = f64>, digits: usize) -> String {
+/// Formats the median, followed by the range if the minimum and maximum differ.
+fn format_with_range(values: impl Iterator<Item = f64>, digits: usize) -> String {
     let mut values: Vec<f64> = values.collect();
     values.sort_unstable_by(f64::total_cmp);
-    let (Some(middle), Some(least), Some(most)) = (
+    let (Some(middle), Some(min), Some(max)) = (
         median(values.iter().copied()),
         values.first(),
         values.last(),
     ) else {
         return String::new();
     };
-    let shown = |value: f64| number(value, digits);
-    match shown(*least) == shown(*most) {
-        true => shown(middle),
-        false => format!("{} ({} to {})", shown(middle), shown(*least), shown(*most)),
+    let render = |value: f64| format_number(value, digits);
+    match render(*min) == render(*max) {
+        true => render(middle),
+        false => format!("{} ({} to {})", render(middle), render(*min), render(*max)),
     }
 }
 
-/// With so many digits after the point; with commas where there are none.
-pub fn number(value: f64, digits: usize) -> String {
+/// Formats a number with `digits` decimal places. Integers get thousands separators.
+pub fn format_number(value: f64, digits: usize) -> String {
     let text = format!("{value:.digits$}");
     match digits {
         0 => with_commas(&text),

@@ -1,97 +1,99 @@
-//! What README.md shows of a run: a figure a line, outboxd beside Debezium.
+//! The summary table in README.md: one metric per row, for outboxd and tuned Debezium.
 
 use std::fmt::Write as _;
 
 use crate::contender::Contender;
-use crate::report::{Drained, Report, median, number};
+use crate::report::{DrainResult, Report, format_number, median};
 
 const COLUMNS: [Contender; 2] = [Contender::Outboxd, Contender::DebeziumTuned];
 /// The rate whose latency is shown.
-const PER_SECOND: u32 = 1000;
+const LATENCY_RATE: u32 = 1000;
 
-/// What there is to say of a contender, by its name.
+/// A function that returns a metric's value for the named contender.
 type Figure<'f> = &'f dyn Fn(&str) -> Option<f64>;
 
 impl Report {
-    /// The table, as Markdown; a line without any figure is left out.
+    /// Renders the summary as Markdown, omitting rows without data.
     pub fn summary(&self) -> String {
-        let mut text = format!("{}\n\n| |", self.origin());
+        let mut text = format!("{}\n\n| |", self.provenance());
         for column in COLUMNS {
             let _ = write!(text, " {} |", column.name());
         }
         text.push_str("\n|---|---|---|\n");
-        let drained = |backlog: &'static str, value: fn(&Drained) -> Option<f64>| {
+        let drained = |backlog: &'static str, value: fn(&DrainResult) -> Option<f64>| {
             move |name: &str| {
-                let is_it = |one: &&Drained| one.backlog == backlog && one.contender == name;
-                median(self.drained.iter().filter(is_it).filter_map(value))
+                let is_match = |run: &&DrainResult| run.backlog == backlog && run.contender == name;
+                median(self.drained.iter().filter(is_match).filter_map(value))
             }
         };
         let latency = |name: &str| {
             let runs = self
                 .latencies
                 .iter()
-                .filter(|one| one.per_second == PER_SECOND && one.contender == name);
-            median(runs.map(|one| one.p50))
+                .filter(|run| run.per_second == LATENCY_RATE && run.contender == name);
+            median(runs.map(|run| run.p50))
         };
         let idle = |name: &str| {
-            let runs = self.idles.iter().filter(|one| one.contender == name);
-            median(runs.map(|one| one.megabytes))
+            let runs = self.idles.iter().filter(|run| run.contender == name);
+            median(runs.map(|run| run.megabytes))
         };
         let crash = |name: &str| {
             let runs = self
                 .crashes
                 .iter()
-                .filter(|one| one.signal == "KILL" && one.contender == name);
-            median(runs.map(|one| one.came_twice as f64))
+                .filter(|run| run.signal == "KILL" && run.contender == name);
+            median(runs.map(|run| run.came_twice as f64))
         };
-        let rate = |one: &Drained| Some(one.per_second);
-        let lines: [(&str, usize, Figure<'_>); 9] = [
+        let rate = |run: &DrainResult| Some(run.per_second);
+        let rows: [(&str, usize, Figure<'_>); 9] = [
             (
-                "events a second, one a transaction",
+                "Events/s (1 event per transaction)",
                 0,
                 &drained("single", rate),
             ),
             (
-                "events a second, 50 a transaction",
+                "Events/s (50 events per transaction)",
                 0,
                 &drained("fifty", rate),
             ),
             (
-                "CPU seconds for a million events",
+                "CPU seconds per million events",
                 1,
-                &drained("single", |one| Some(one.cpu)),
+                &drained("single", |run| Some(run.cpu)),
             ),
             (
-                "most memory meanwhile, MB",
+                "Peak memory (MB)",
                 0,
-                &drained("single", |one| one.peak_megabytes),
+                &drained("single", |run| run.peak_megabytes),
             ),
-            ("memory with nothing to do, MB", 0, &idle),
+            ("Idle memory (MB)", 0, &idle),
             (
-                "from start to first event, s",
+                "Time to first event (s)",
                 2,
-                &drained("single", |one| one.first_seconds),
-            ),
-            ("from insert to consumer at 1,000 a second, ms", 1, &latency),
-            (
-                "events that come twice after `kill -9` at that rate",
-                0,
-                &crash,
+                &drained("single", |run| run.first_seconds),
             ),
             (
-                "from SIGTERM to its end, s",
+                "Insert-to-consumer latency at 1,000 events/s, p50 (ms)",
+                1,
+                &latency,
+            ),
+            ("Duplicates after `kill -9` at 1,000 events/s", 0, &crash),
+            (
+                "Shutdown time (s)",
                 2,
-                &drained("single", |one| one.stop_seconds),
+                &drained("single", |run| run.stop_seconds),
             ),
         ];
-        for (says, digits, value) in lines {
+        for (label, digits, value) in rows {
             let figures = COLUMNS.map(|column| value(column.name()));
             if figures.iter().all(Option::is_none) {
                 continue;
             }
-            let _ = write!(text, "| {says} |");
+            let _ = write!(text, "| {label} |");
             for figure in figures {
-                let figure = figure.map_or(String::new(), |it| number(it, digits));
+                let figure = figure.map_or(String::new(), |median_value| {
+                    format_number(median_value, digits)
+                });
                 let _ = write!(text, " {figure} |");
             }
             text.push('\n');

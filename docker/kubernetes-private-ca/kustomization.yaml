@@ -1,5 +1,5 @@
-# As docker/kubernetes, for a database and brokers whose certificates an authority of your own has signed,
-# and brokers that want a user and a password:
+# An overlay on docker/kubernetes for a database and brokers with certificates signed by a private CA,
+# and brokers that require a username and password:
 #
 #   kubectl create secret generic outboxd-database --from-literal=password=... --from-file=ca.crt
 #   kubectl create secret generic outboxd-kafka --from-literal=password=... --from-file=ca.crt

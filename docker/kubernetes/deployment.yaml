@@ -4,7 +4,7 @@ metadata:
   name: outboxd
   labels: {app.kubernetes.io/name: outboxd}
 spec:
-  # One delivers, and the other one stands by: docs/deploy.md, "Two replicas".
+  # One active replica and one standby. See docs/deploy.md.
   replicas: 2
   strategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
@@ -21,9 +21,9 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: outboxd}
-      # A service called outboxd-http would set OUTBOXD_HTTP_PORT.
+      # Otherwise, a Service named outboxd-http would set OUTBOXD_HTTP_PORT.
       enableServiceLinks: false
-      # More than outboxd.shutdown.timeout.ms (10 s), within which what is in flight arrives.
+      # Must exceed outboxd.shutdown.timeout.ms (10 s), the time allowed to deliver in-flight events.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -44,16 +44,16 @@ spec:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 1
             failureThreshold: 30
-          # Only whether the process turns. A restart helps neither a broker nor a database.
+          # Checks only that the process is responsive. A restart does not fix a broker or database outage.
           livenessProbe:
             httpGet: {path: /health/live, port: http}
             timeoutSeconds: 5
           readinessProbe:
-            # A pod that stands by is ready to take over.
+            # A standby pod counts as ready, because it can take over.
             httpGet: {path: "/health/ready?standbyok=true", port: http}
             timeoutSeconds: 5
           resources:
-            # It needs some 30 MB, and with a slow broker up to max.queue.size.in.bytes (64 MiB) more.
+            # outboxd uses about 30 MB, plus up to max.queue.size.in.bytes (64 MiB) if the broker is slow.
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 192Mi}
           securityContext:

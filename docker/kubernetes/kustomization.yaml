@@ -1,16 +1,16 @@
-# outboxd on Kubernetes, from the project's root:
+# Deploys outboxd on Kubernetes. Run from the repository root:
 #
 #   kubectl create secret generic outboxd-database --from-literal=password=...
 #   kubectl apply -k docker/kubernetes
 #
-# What to fit first, and the rest: docs/deploy.md. The secret is not made here, or each apply would
-# put an example in the place of the password.
+# See docs/deploy.md for the settings to change first. The secret is not generated here, because every
+# apply would overwrite the password with a placeholder.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - deployment.yaml
   - service.yaml
-# Its name ends with a hash of the files: changed ones make the pod start anew.
+# The ConfigMap name ends with a hash of the files, so changing them restarts the pods.
 configMapGenerator:
   - name: outboxd
     files:

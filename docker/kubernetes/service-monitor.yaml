@@ -5,7 +5,7 @@ metadata:
   name: outboxd
   labels: {app.kubernetes.io/name: outboxd}
 spec:
-  # The alert rules ask for job="outboxd".
+  # The alert rules expect job="outboxd".
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: {app.kubernetes.io/name: outboxd}

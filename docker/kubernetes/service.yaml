@@ -6,7 +6,7 @@ metadata:
   labels: {app.kubernetes.io/name: outboxd}
 spec:
   clusterIP: None
-  # What is not ready is looked at most.
+  # Keep unready pods reachable: that is when their metrics and status matter most.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: outboxd}
   ports:

@@ -1,4 +1,5 @@
-# Unit tests of alerts.yml: every alert once firing, once not. promtool test rules alerts_test.yml
+# Unit tests for alerts.yml, with firing and non-firing cases for each alert.
+# Run with: promtool test rules alerts_test.yml
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -13,7 +14,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdDown",alertstate="firing",severity="page",job="outboxd"}'
             value: 1
-  - name: "OutboxdDown does not fire: a process that answers"
+  - name: "OutboxdDown does not fire: process is responding"
     interval: 1m
     input_series:
       - series: 'up{job="outboxd"}'
@@ -33,7 +34,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdNotReady",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdNotReady does not fire: a short wait"
+  - name: "OutboxdNotReady does not fire: briefly not ready"
     interval: 1m
     input_series:
       - series: 'outboxd_ready{connector="claims"}'
@@ -42,7 +43,7 @@ tests:
       - expr: ALERTS{alertname="OutboxdNotReady",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
-  - name: "OutboxdNotReady does not fire: it stands by"
+  - name: "OutboxdNotReady does not fire: standby instance"
     interval: 1m
     input_series:
       - series: 'outboxd_ready{connector="claims"}'
@@ -64,7 +65,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdSlotInactive",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdSlotInactive does not fire: not known yet, then read"
+  - name: "OutboxdSlotInactive does not fire: unknown, then active"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_active{connector="claims"}'
@@ -84,7 +85,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdRetainedWalHigh",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdRetainedWalHigh does not fire: much, but less and less"
+  - name: "OutboxdRetainedWalHigh does not fire: high but decreasing"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_retained_wal_bytes{connector="claims"}'
@@ -137,7 +138,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdSlotLost",alertstate="firing",severity="page",connector="claims",status="lost"}'
             value: 1
-  - name: "OutboxdSlotLost does not fire: made at the first start"
+  - name: "OutboxdSlotLost does not fire: created on first start"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_wal_status{connector="claims",status="lost"}'
@@ -159,7 +160,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdLagHigh",alertstate="firing",severity="warn",connector="claims"}'
             value: 1
-  - name: "OutboxdLagHigh does not fire: a broker away for two minutes"
+  - name: "OutboxdLagHigh does not fire: brief broker outage"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims"}'
@@ -225,7 +226,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdPoisonEvent",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdPoisonEvent does not fire: an old one"
+  - name: "OutboxdPoisonEvent does not fire: no recent increase"
     interval: 1m
     input_series:
       - series: 'outboxd_poison_events_total{connector="claims"}'
@@ -245,7 +246,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdDeadLetters",alertstate="firing",severity="warn",connector="claims"}'
             value: 1
-  - name: "OutboxdDeadLetters does not fire: an old one"
+  - name: "OutboxdDeadLetters does not fire: no recent increase"
     interval: 1m
     input_series:
       - series: 'outboxd_dead_letters_total{connector="claims"}'
@@ -265,7 +266,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdSlotUnobserved",alertstate="firing",severity="warn",connector="claims"}'
             value: 1
-  - name: "OutboxdSlotUnobserved does not fire: looked at all the time"
+  - name: "OutboxdSlotUnobserved does not fire: observed continuously"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_observed_timestamp_seconds{connector="claims"}'
@@ -274,7 +275,7 @@ tests:
       - expr: ALERTS{alertname="OutboxdSlotUnobserved",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
-  - name: "OutboxdDown fires: it was never there"
+  - name: "OutboxdDown fires: target is absent"
     interval: 1m
     input_series:
       - series: 'up{job="other"}'
@@ -285,7 +286,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdDown",alertstate="firing",severity="page",job="outboxd"}'
             value: 1
-  - name: "OutboxdSafeWalLow fires: the next checkpoint may remove log"
+  - name: "OutboxdSafeWalLow fires: the next checkpoint may remove required WAL"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_wal_status{connector="claims",status="unreserved"}'
@@ -307,7 +308,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdSlotLost",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdLagHigh fires: the broker is away"
+  - name: "OutboxdLagHigh fires: broker is unavailable"
     interval: 1m
     input_series:
       - series: 'outboxd_oldest_unacknowledged_age_seconds{connector="claims"}'
@@ -340,7 +341,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdRetainedWalGrowing",alertstate="firing",severity="warn",connector="claims"}'
             value: 1
-  - name: "OutboxdRetainedWalGrowing does not fire: slow enough"
+  - name: "OutboxdRetainedWalGrowing does not fire: slow growth"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_retained_wal_bytes{connector="claims"}'
@@ -364,7 +365,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdLatencyHigh",alertstate="firing",severity="warn",connector="claims"}'
             value: 1
-  - name: "OutboxdLatencyHigh does not fire: fast"
+  - name: "OutboxdLatencyHigh does not fire: low latency"
     interval: 1m
     input_series:
       - series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",le="2"}'
@@ -412,7 +413,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdTwoReaders",alertstate="firing",severity="warn",connector="claims"}'
             value: 1
-  - name: "OutboxdTwoReaders does not fire: it reads itself"
+  - name: "OutboxdTwoReaders does not fire: this instance is streaming"
     interval: 1m
     input_series:
       - series: 'outboxd_streaming{connector="claims"}'
@@ -425,7 +426,7 @@ tests:
       - expr: ALERTS{alertname="OutboxdTwoReaders",alertstate="firing"}
         eval_time: 25m
         exp_samples: []
-  - name: "OutboxdTwoReaders does not fire: it stands by"
+  - name: "OutboxdTwoReaders does not fire: standby instance"
     interval: 1m
     input_series:
       - series: 'outboxd_streaming{connector="claims"}'
@@ -440,7 +441,7 @@ tests:
       - expr: ALERTS{alertname="OutboxdTwoReaders",alertstate="firing"}
         eval_time: 25m
         exp_samples: []
-  - name: "OutboxdTwoReaders does not fire: PostgreSQL is away"
+  - name: "OutboxdTwoReaders does not fire: PostgreSQL is unavailable"
     interval: 1m
     input_series:
       - series: 'outboxd_streaming{connector="claims"}'
@@ -466,7 +467,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdBrokerThrottles",alertstate="firing",severity="warn",connector="claims",broker="b:1/1"}'
             value: 1
-  - name: "OutboxdBrokerThrottles does not fire: once"
+  - name: "OutboxdBrokerThrottles does not fire: throttled once"
     interval: 1m
     input_series:
       - series: 'outboxd_broker_throttle_seconds{connector="claims",broker="b:1/1"}'
@@ -506,7 +507,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdCatalogXminHeld",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdCatalogXminHeld does not fire: young"
+  - name: "OutboxdCatalogXminHeld does not fire: recent xmin"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_catalog_xmin_age{connector="claims"}'
@@ -566,7 +567,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdRowsWait",alertstate="firing",severity="page",connector="claims",table="public.outbox"}'
             value: 1
-  - name: "OutboxdRowsWait does not fire: a moment"
+  - name: "OutboxdRowsWait does not fire: brief lag"
     interval: 1m
     input_series:
       - series: 'outbox_lag_seconds{connector="claims",table="public.outbox"}'
@@ -586,7 +587,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdDeadRows",alertstate="firing",severity="warn",connector="claims",table="public.outbox"}'
             value: 1
-  - name: "OutboxdDeadRows does not fire: none"
+  - name: "OutboxdDeadRows does not fire: no dead rows"
     interval: 1m
     input_series:
       - series: 'outboxd_dead_rows{connector="claims",table="public.outbox"}'
@@ -606,7 +607,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdNoCleanup",alertstate="firing",severity="warn",connector="claims",table="public.outbox"}'
             value: 1
-  - name: "OutboxdNoCleanup does not fire: nothing to do with it"
+  - name: "OutboxdNoCleanup does not fire: instance does not run cleanup"
     interval: 1m
     input_series:
       - series: 'outboxd_last_cleanup_timestamp_seconds{connector="claims",table="public.outbox"}'
@@ -626,7 +627,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdCaptureStopped",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdCaptureStopped does not fire: nobody writes"
+  - name: "OutboxdCaptureStopped does not fire: idle database"
     interval: 1m
     input_series:
       - series: 'outboxd_capture_age_seconds{connector="claims"}'
@@ -668,7 +669,7 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdChangesExpire",alertstate="firing",severity="page",connector="claims"}'
             value: 1
-  - name: "OutboxdChangesExpire does not fire: most of the time is left"
+  - name: "OutboxdChangesExpire does not fire: well within retention"
     interval: 1m
     input_series:
       - series: 'outboxd_changes_lag_seconds{connector="claims"}'

@@ -1,4 +1,4 @@
-# Scrapes outboxd and evaluates the rules beside this file.
+# Scrapes outboxd and evaluates the rules in alerts.yml.
 global:
   scrape_interval: 10s
   evaluation_interval: 10s

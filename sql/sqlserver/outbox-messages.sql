@@ -1,8 +1,8 @@
--- The transactional outbox for a polling publisher, on SQL Server and Azure SQL: a business table and, beside it,
--- a table of messages, as Entity Framework would make it.
+-- A transactional outbox for a polling publisher on SQL Server and Azure SQL: a business table and a message
+-- table, as Entity Framework would create them.
 --
--- A service writes both in one transaction. outboxd asks the table for rows that are not processed, sends them,
--- and writes into each when that was. What is there already stays as it is.
+-- A service writes to both in one transaction. outboxd polls the table for unprocessed rows, sends them, and marks
+-- each row with its delivery time. This script does not modify existing objects.
 
 SET ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL, QUOTED_IDENTIFIER ON;
 SET NUMERIC_ROUNDABORT OFF;
@@ -17,22 +17,22 @@ CREATE TABLE dbo.Claims (
 
 IF OBJECT_ID(N'dbo.OutboxMessages') IS NULL
 CREATE TABLE dbo.OutboxMessages (
-    Id             bigint IDENTITY NOT NULL PRIMARY KEY, -- the order in which they are sent
-    MessageId      uniqueidentifier NOT NULL UNIQUE,     -- the message's identity: consumers tell duplicates by it
-    Type           nvarchar(max) NOT NULL,               -- what happened, as the message's subject
-    Payload        nvarchar(max) NOT NULL,               -- the message's body
-    PartitionKey   nvarchar(max) NULL,                   -- messages of one key stay in order
+    Id             bigint IDENTITY NOT NULL PRIMARY KEY, -- delivery order
+    MessageId      uniqueidentifier NOT NULL UNIQUE,     -- message id, used by consumers to detect duplicates
+    Type           nvarchar(max) NOT NULL,               -- event type, sent as the message subject
+    Payload        nvarchar(max) NOT NULL,               -- message body
+    PartitionKey   nvarchar(max) NULL,                   -- messages with the same key stay in order
     CreatedOnUtc   datetime2 NOT NULL DEFAULT SYSUTCDATETIME(),
-    ProcessedOnUtc datetime2 NULL,                       -- outboxd: when the broker had it
-    Attempts       int NOT NULL DEFAULT 0,               -- outboxd: how often the broker refused it
-    LastError      nvarchar(max) NULL                    -- outboxd: why
+    ProcessedOnUtc datetime2 NULL,                       -- set by outboxd: delivery time
+    Attempts       int NOT NULL DEFAULT 0,               -- set by outboxd: number of rejections by the broker
+    LastError      nvarchar(max) NULL                    -- set by outboxd: reason for the last rejection
 );
 
--- What is not processed is found at once, however many rows there are.
+-- Keeps the query for pending rows fast, regardless of table size.
 IF NOT EXISTS (SELECT * FROM sys.indexes WHERE object_id = OBJECT_ID(N'dbo.OutboxMessages') AND name = N'IX_Outbox_Pending')
 CREATE INDEX IX_Outbox_Pending ON dbo.OutboxMessages (Id) INCLUDE (ProcessedOnUtc) WHERE ProcessedOnUtc IS NULL;
 
--- What the service does when a claim is approved, in one transaction:
+-- Example: approve a claim and write its message in one transaction.
 --
 --   BEGIN TRANSACTION;
 --   UPDATE dbo.Claims SET Status = N'approved' WHERE Id = N'CLM-1';

@@ -1,5 +1,6 @@
-//! Whether outboxd can take over from Debezium: from the reader of a slot (`slot`) or of change tables
-//! (`change_tables`).
+//! `outboxd adopt`: checks whether outboxd can take over from Debezium.
+//!
+//! `slot` handles PostgreSQL replication slots, and `change_tables` handles SQL Server CDC.
 
 mod change_tables;
 mod slot;
@@ -9,91 +10,97 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::sources::Sources;
-use super::{Exit, complain, say};
-use crate::config::{AnyConfig, Common, OffsetStore};
-use crate::relay::FoundOffset;
+use super::config_args::ConfigArgs;
+use super::{Exit, print_error, print_line};
+use crate::config::{Common, OffsetStore, RelayMode, Source};
+use crate::relay::OffsetLookup;
 use crate::relay::findings::Finding;
 
 /// `outboxd adopt`
 #[derive(Debug, Args)]
-pub(super) struct Adopt {
-    /// Connectors' configurations, as Debezium has them. Without them, what is found as for run.
+pub(super) struct AdoptArgs {
+    /// Debezium connector configuration files. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connectors: Vec<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
 }
 
-impl Adopt {
-    /// Ends with the worst of all connectors.
+impl AdoptArgs {
+    /// Checks each connector and returns the highest exit code.
     pub(super) fn execute(self) -> Exit {
         let connectors = match self.sources.connectors(self.connectors) {
             Ok(connectors) => connectors,
-            Err(error) => return complain(&error, Exit::Usage),
+            Err(error) => return print_error(&error, Exit::Usage),
         };
-        let look = |connector| look(&self.sources, connector);
-        let exits = connectors.into_iter().map(look);
-        exits.max_by_key(|exit| *exit as u8).unwrap_or(Exit::Usage)
+        let check = |connector| check_takeover(&self.sources, connector);
+        let exit_codes = connectors.into_iter().map(check);
+        exit_codes
+            .max_by_key(|exit| *exit as u8)
+            .unwrap_or(Exit::Usage)
     }
 }
 
-fn look(sources: &Sources, connector: PathBuf) -> Exit {
+fn check_takeover(sources: &ConfigArgs, connector: PathBuf) -> Exit {
     let config = match sources.load(Some(connector)) {
         Ok(loaded) => loaded.config,
-        Err(errors) => return complain(&errors, Exit::Usage),
+        Err(errors) => return print_error(&errors, Exit::Usage),
     };
-    match &config {
-        AnyConfig::Postgres(config) if config.polling.is_none() => slot::adopt(config),
-        AnyConfig::SqlServer(config) if config.polling.is_none() => change_tables::adopt(config),
-        AnyConfig::Postgres(_) => {
-            let what = "the outbox table is polled (outboxd.source.mode=poll), so there is no slot and no offset of Debezium's to take over: `outboxd setup` prints how to change from the log to polling";
-            complain(&what, Exit::Usage)
+    match config.mode() {
+        RelayMode::Log(config) => slot::adopt(config),
+        RelayMode::Cdc(config) => change_tables::adopt(config),
+        RelayMode::Poll(_) if matches!(config.source(), Source::PostgresPoll(..)) => {
+            let message = "the outbox table is polled (outboxd.source.mode=poll), so there is no slot or Debezium \
+                offset to take over; run `outboxd setup` for instructions on switching from the WAL to polling";
+            print_error(&message, Exit::Usage)
         }
-        AnyConfig::SqlServer(_) | AnyConfig::Cosmos(_) => {
-            let what = "the outbox is polled, so there is no offset of Debezium's to take over";
-            complain(&what, Exit::Usage)
+        RelayMode::Poll(_) => {
+            let message = "the outbox is polled, so there is no Debezium offset to take over";
+            print_error(&message, Exit::Usage)
         }
     }
 }
 
-/// Says whether taking over is safe, and what makes it unsafe.
-fn judge(against: &[String], never: &str) -> Exit {
-    if against.is_empty() {
-        say(&format_args!("Taking over is safe. {never}\n"));
+/// Prints whether the takeover is safe, and lists any blockers.
+fn print_verdict(blockers: &[String], warning: &str) -> Exit {
+    if blockers.is_empty() {
+        print_line(&format_args!("Taking over is safe. {warning}\n"));
         return Exit::Clean;
     }
-    say(&"Taking over is NOT safe:");
-    against.iter().for_each(|why| say(&format_args!("- {why}")));
-    say(&"");
+    print_line(&"Taking over is NOT safe:");
+    blockers
+        .iter()
+        .for_each(|reason| print_line(&format_args!("- {reason}")));
+    print_line(&"");
     Exit::Failed
 }
 
-/// What makes it unsafe, whatever the source.
-fn against<O>(
-    offset: &FoundOffset<O>,
+/// Returns the takeover blockers that apply to every source.
+fn common_blockers<O>(
+    offset: &OffsetLookup<O>,
     in_snapshot: impl Fn(&O) -> bool,
     obstacles: &[Finding],
 ) -> Vec<String> {
-    let mut against = Vec::new();
-    if let FoundOffset::There(offset) = offset
+    let mut blockers = Vec::new();
+    if let OffsetLookup::There(offset) = offset
         && in_snapshot(offset)
     {
-        against.push(
-            "Debezium is in the middle of its snapshot, and nobody else can go on with it; let it finish.".to_owned(),
+        blockers.push(
+            "Debezium's snapshot is still in progress and cannot be resumed by outboxd. Wait for it to finish."
+                .to_owned(),
         );
     }
-    against.extend(obstacles.iter().map(|finding| finding.what.clone()));
+    blockers.extend(obstacles.iter().map(|finding| finding.what.clone()));
     if !obstacles.is_empty() {
-        against.push("outboxd check says how to fix it.".to_owned());
+        blockers.push("Run outboxd check for suggested fixes.".to_owned());
     }
-    against
+    blockers
 }
 
-/// Debezium's offset, and where it is kept.
-fn describe<O>(
+/// Describes Debezium's offset and its offset store.
+fn describe_offset<O>(
     config: &Common,
-    offset: &FoundOffset<O>,
+    offset: &OffsetLookup<O>,
     position: impl Fn(&O) -> String,
 ) -> String {
     let store = match &config.offsets {
@@ -102,45 +109,51 @@ fn describe<O>(
         OffsetStore::Elsewhere(store) => store.clone(),
     };
     match offset {
-        FoundOffset::There(offset) => format!("{}, in {store}", position(offset)),
-        FoundOffset::None => format!(
-            "none in {store} for the connector {} and topic.prefix {}",
+        OffsetLookup::There(offset) => format!("{}, in {store}", position(offset)),
+        OffsetLookup::None => format!(
+            "none in {store} for connector {} and topic.prefix {}",
             config.name, config.topic_prefix
         ),
-        FoundOffset::Unknown(why) => format!("not known: {why}"),
+        OffsetLookup::Unknown(reason) => format!("unknown: {reason}"),
     }
 }
 
-/// How many events come a second time.
-fn repeats(count: Option<u64>) -> String {
+/// Describes how many duplicates a takeover can cause.
+fn describe_duplicates(count: Option<u64>) -> String {
     match count {
         Some(0) => "none".to_owned(),
         Some(1) => {
-            "at most 1 event that Debezium delivered comes again, with the same id".to_owned()
+            "at most 1 event already delivered by Debezium will be sent again, with the same id"
+                .to_owned()
         }
         Some(count) => {
-            format!("at most {count} events that Debezium delivered come again, with the same ids")
+            format!(
+                "at most {count} events already delivered by Debezium will be sent again, with the same ids"
+            )
         }
-        None => "not known; what Debezium delivered last comes again, with the same ids".to_owned(),
+        None => {
+            "unknown; the last events delivered by Debezium will be sent again, with the same ids"
+                .to_owned()
+        }
     }
 }
 
-/// What sets the offset of a connector that is stopped.
-fn setting_offset(name: &str, partition: &Value, offset: &Value) -> String {
+/// Returns the `curl` command that sets the offset of a stopped connector.
+fn set_offset_command(name: &str, partition: &Value, offset: &Value) -> String {
     let offsets = json!({"offsets": [{"partition": partition, "offset": offset}]});
     format!(
         "    curl -X PATCH http://CONNECT:8083/connectors/{name}/offsets -H 'Content-Type: application/json' -d '{offsets}'"
     )
 }
 
-fn stop_debezium(config: &Common) -> String {
+fn stop_instructions(config: &Common) -> String {
     match config.offsets {
         OffsetStore::Topic(_) => format!(
             "    curl -X PUT http://CONNECT:8083/connectors/{}/stop",
             config.name
         ),
         OffsetStore::File(_) | OffsetStore::Elsewhere(_) => {
-            "End the Debezium Server, or the worker, with SIGTERM, so that it writes its offset."
+            "Stop Debezium Server or the Connect worker with SIGTERM, so that it flushes its offset."
                 .to_owned()
         }
     }

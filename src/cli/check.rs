@@ -1,79 +1,85 @@
+//! `outboxd check`: inspects the database and the broker and prints the findings.
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
-use super::sources::Sources;
-use super::{Exit, block_on, complain, say};
-use crate::config::{AnyConfig, Common, Config, PoisonPolicy};
+use super::config_args::ConfigArgs;
+use super::{Exit, block_on, print_error, print_line};
+use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode};
 use crate::model::TopicName;
-use crate::relay::findings::{self, Finding, Mend, Severity, SlotUse};
+use crate::relay::findings::{self, Finding, Fix, Severity, SlotUse};
 use crate::relay::{
-    PolledConfig, look_at_change_tables, look_at_cleaning, look_at_polled_tables, look_at_server,
-    look_at_standbys,
+    check_change_tables, check_cleanup, check_polled_tables, check_standby_lag, inspect_server,
 };
 use crate::sink::{self, ServiceBusOptions, SinkOptions};
 use crate::source::postgres::{Database, Facts, SnapshotMode, try_replication_login};
 
-/// How long brokers may take to answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout for broker requests.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `outboxd check`
 #[derive(Debug, Args)]
-pub(super) struct Check {
-    /// Connectors' configurations, as for run. Without them, what is found as for run.
+pub(super) struct CheckArgs {
+    /// Connector configuration files. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connectors: Vec<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
 }
 
-impl Check {
-    /// Ends with the worst of all connectors: configuration that cannot be used, then what
-    /// `run` refuses, then what it waits for.
+impl CheckArgs {
+    /// Checks each connector and returns the most severe result. In decreasing severity: an invalid
+    /// configuration, an error that prevents `run` from starting, a condition that delays delivery.
     pub(super) fn execute(self) -> Exit {
         let connectors = match self.sources.connectors(self.connectors) {
             Ok(connectors) => connectors,
-            Err(error) => return complain(&error, Exit::Usage),
+            Err(error) => return print_error(&error, Exit::Usage),
         };
-        let mut worst = Severity::Ok;
-        let mut unusable = false;
+        let mut max_severity = Severity::Ok;
+        let mut has_invalid_config = false;
         for connector in &connectors {
             let loaded = match self.sources.load(Some(connector.clone())) {
                 Ok(loaded) => loaded,
                 Err(errors) => {
-                    complain(
+                    print_error(
                         &format_args!("{}: {errors}", connector.display()),
                         Exit::Usage,
                     );
-                    unusable = true;
+                    has_invalid_config = true;
                     continue;
                 }
             };
-            let mut found: Vec<Finding> = loaded
+            let mut findings: Vec<Finding> = loaded
                 .warnings
                 .iter()
-                .map(findings::of_configuration)
+                .map(findings::config_warning)
                 .collect();
-            match block_on(look_at(&loaded.config)) {
-                Ok(more) => found.extend(more),
-                Err(error) => return complain(&error, Exit::Failed),
+            match block_on(check_connector(&loaded.config)) {
+                Ok(connector_findings) => findings.extend(connector_findings),
+                Err(error) => return print_error(&error, Exit::Failed),
             }
-            // Variables alone have no file.
-            let place = match connector.as_os_str().is_empty() {
+            // A configuration that comes only from environment variables has no file.
+            let origin = match connector.as_os_str().is_empty() {
                 true => "the environment".to_owned(),
                 false => connector.display().to_string(),
             };
-            say(&format_args!("{place}: connector {}\n", loaded.config.name));
-            found.iter().for_each(|finding| say(&paragraph(finding)));
-            say(&verdict(&found));
-            worst = found
+            print_line(&format_args!(
+                "{origin}: connector {}\n",
+                loaded.config.name
+            ));
+            findings
+                .iter()
+                .for_each(|finding| print_line(&format_finding(finding)));
+            print_line(&format_summary(&findings));
+            max_severity = findings
                 .iter()
                 .map(|finding| finding.severity)
-                .fold(worst, Severity::max);
+                .fold(max_severity, Severity::max);
         }
-        match worst {
-            _ if unusable => Exit::Usage,
+        match max_severity {
+            _ if has_invalid_config => Exit::Usage,
             Severity::Error => Exit::Preflight,
             Severity::Wait => Exit::Failed,
             Severity::Warning | Severity::Ok => Exit::Clean,
@@ -81,55 +87,47 @@ impl Check {
     }
 }
 
-async fn look_at(config: &AnyConfig) -> Vec<Finding> {
-    if let Some(polled) = PolledConfig::of(config) {
-        return look_beside(config, Box::pin(look_at_polled_tables(polled, told))).await;
-    }
-    match config {
-        AnyConfig::Postgres(config) => Box::pin(look(config)).await,
-        AnyConfig::SqlServer(source) => {
-            let looking = async { (look_at_change_tables(source).await, Vec::new()) };
-            look_beside(config, Box::pin(looking)).await
+/// Checks the database and the broker independently, so that one failure does not hide another.
+pub(super) async fn check_connector(config: &AnyConfig) -> Vec<Finding> {
+    let database = async {
+        match config.mode() {
+            RelayMode::Log(config) => check_database(config).await,
+            RelayMode::Cdc(config) => (check_change_tables(config).await, Vec::new()),
+            RelayMode::Poll(config) => check_polled_tables(config, print_notice).await,
         }
-        // It is polled.
-        AnyConfig::Cosmos(_) => Vec::new(),
-    }
+    };
+    check_with_broker(config, Box::pin(database)).await
 }
 
-/// Looks at both ends; what is wrong with one keeps nothing of the other back.
-pub(super) async fn look(config: &Config) -> Vec<Finding> {
-    look_beside(config, Box::pin(look_at_database(config))).await
-}
-
-/// Looks at the brokers, too.
-pub(super) async fn look_beside(
+/// Runs the `database` check concurrently with the broker check and merges their findings.
+pub(super) async fn check_with_broker(
     config: &Common,
     database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
 ) -> Vec<Finding> {
     let brokers = async {
         match &config.sink {
-            SinkOptions::Kafka(kafka) => Some(sink::inspect_kafka(kafka, PATIENCE).await),
+            SinkOptions::Kafka(kafka) => Some(sink::inspect_kafka(kafka, BROKER_TIMEOUT).await),
             SinkOptions::ServiceBus(_) | SinkOptions::Stdout | SinkOptions::Null => None,
         }
     };
-    let ((mut found, routed), brokers) = tokio::join!(database, brokers);
-    let looks_at_topics = brokers.is_some() || matches!(config.sink, SinkOptions::ServiceBus(_));
-    if !looks_at_topics {
-        return found;
+    let ((mut findings, route_values), brokers) = tokio::join!(database, brokers);
+    let has_topics = brokers.is_some() || matches!(config.sink, SinkOptions::ServiceBus(_));
+    if !has_topics {
+        return findings;
     }
-    let (topics, unroutable) = findings::topics(&config.router, &routed);
-    found.extend(unroutable);
-    if let Some(asked) = brokers {
-        found.extend(findings::of_broker(&asked, &topics));
+    let (topics, routing_findings) = findings::topics(&config.router, &route_values);
+    findings.extend(routing_findings);
+    if let Some(inspection) = brokers {
+        findings.extend(findings::check_broker(&inspection, &topics));
     }
     if let SinkOptions::ServiceBus(bus) = &config.sink {
-        found.extend(look_at_service_bus(bus, config, &topics).await);
+        findings.extend(check_service_bus(bus, config, &topics).await);
     }
-    found
+    findings
 }
 
-/// Service Bus is asked for each queue and topic by itself, so the routed values come first.
-async fn look_at_service_bus(
+/// Checks each Service Bus queue and topic individually, which requires the routed topic names.
+async fn check_service_bus(
     bus: &ServiceBusOptions,
     config: &Common,
     topics: &[TopicName],
@@ -141,74 +139,77 @@ async fn look_at_service_bus(
     if let PoisonPolicy::DeadLetter(topic) = &config.poison {
         entities.push(topic.to_string());
     }
-    let asked = sink::inspect_service_bus(bus, &entities, PATIENCE).await;
-    findings::of_service_bus(&bus.host, bus.longest_retry(), &asked)
+    let inspection = sink::inspect_service_bus(bus, &entities, BROKER_TIMEOUT).await;
+    findings::check_service_bus(&bus.host, bus.max_retry_delay(), &inspection)
 }
 
-fn told(why: &str) {
-    complain(&why, Exit::Clean);
+fn print_notice(message: &str) {
+    print_error(&message, Exit::Clean);
 }
 
-/// The findings, and what the rows there are now are routed by.
-async fn look_at_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
+/// Returns the database findings and a sample of the routing column's values.
+async fn check_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
     let source = &config.source;
-    if let Some(polling) = &config.polling {
-        let polled = PolledConfig::of_postgres(config, polling);
-        return Box::pin(look_at_polled_tables(polled, told)).await;
-    }
-    let looking = async {
+    let inspection = async {
         let database = Database::connect(source).await?;
-        let facts = look_at_server(source, &database, told).await?;
+        let facts = inspect_server(source, &database, print_notice).await?;
         Ok((database, facts))
     };
-    let (database, facts) = match looking.await {
-        Ok(looked) => looked,
-        Err(error) => return (vec![findings::of_login(&error, source)], Vec::new()),
+    let (database, facts) = match inspection.await {
+        Ok(result) => result,
+        Err(error) => return (vec![findings::diagnose_login(&error, source)], Vec::new()),
     };
-    let mut found = findings::of_database(&facts, config, SlotUse::Unknown);
+    let mut findings = findings::check_database(&facts, config, SlotUse::Unknown);
     if let Ok(history) = database.slot_history(source, &facts.stream).await {
-        found.extend(findings::of_slot_history(history, &facts.stream, config));
+        findings.extend(findings::check_slot_history(history, &facts.stream, config));
     }
-    if let Ok(cleaning) = look_at_cleaning(&database, config, &facts.stream).await {
-        found.extend(cleaning);
+    if let Ok(cleanup_findings) = check_cleanup(&database, config, &facts.stream).await {
+        findings.extend(cleanup_findings);
     }
-    if let Ok(held_back) = look_at_standbys(&database, &source.slot).await {
-        found.extend(held_back);
+    if let Ok(standby_findings) = check_standby_lag(&database, &source.slot).await {
+        findings.extend(standby_findings);
     }
-    let may_replicate = facts
+    let can_replicate = facts
         .role
         .as_ref()
         .is_some_and(|role| role.superuser || role.replication);
-    // Without the right it fails for a reason that is among the findings already.
-    if may_replicate && let Err(error) = try_replication_login(source, database.server()).await {
-        found.push(findings::of_replication_login(&error, source));
+    // Without the privilege, the login would fail for a reason that has already been reported.
+    if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
+        findings.push(findings::diagnose_replication_login(&error, source));
     }
-    found.extend(rows_before_the_slot(&database, &facts, config).await);
-    (found, routed_values(&database, &facts, config).await)
+    findings.extend(check_preexisting_rows(&database, &facts, config).await);
+    (
+        findings,
+        sample_route_values(&database, &facts, config).await,
+    )
 }
 
-async fn rows_before_the_slot(database: &Database, facts: &Facts, config: &Config) -> Vec<Finding> {
-    let mut found = Vec::new();
+async fn check_preexisting_rows(
+    database: &Database,
+    facts: &Facts,
+    config: &Config,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
     if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
-        return found;
+        return findings;
     }
     for outbox in &facts.stream.tables {
-        // Where it cannot be read, the missing right is among the findings.
+        // If the table cannot be read, the missing privilege has already been reported.
         if let Ok(true) = database.has_rows(&outbox.table).await {
-            found.push(findings::of_rows_before_the_slot(&outbox.table.name));
+            findings.push(findings::existing_rows_warning(&outbox.table.name));
         }
     }
-    found
+    findings
 }
 
-/// Empty where the table cannot be read: that is a finding already.
-async fn routed_values(database: &Database, facts: &Facts, config: &Config) -> Vec<String> {
+/// Samples the routing column. Unreadable tables are skipped; they have already been reported.
+async fn sample_route_values(database: &Database, facts: &Facts, config: &Config) -> Vec<String> {
     let mut values = Vec::new();
     for outbox in &facts.stream.tables {
         let column = &config.router.route_column;
         values.extend(
             database
-                .some_values(&outbox.table, column)
+                .sample_values(&outbox.table, column)
                 .await
                 .unwrap_or_default(),
         );
@@ -216,38 +217,38 @@ async fn routed_values(database: &Database, facts: &Facts, config: &Config) -> V
     values
 }
 
-/// One finding, its remedy set off below it so that SQL can be copied.
-pub(super) fn paragraph(finding: &Finding) -> String {
-    let word = match finding.severity {
+/// Formats a finding, with its fix indented on separate lines so that SQL can be copied.
+pub(super) fn format_finding(finding: &Finding) -> String {
+    let label = match finding.severity {
         Severity::Ok => "ok",
         Severity::Warning => "warning",
-        Severity::Wait => "not now",
+        Severity::Wait => "waiting",
         Severity::Error => "error",
     };
-    let mut text = format!("{word}: {}\n", finding.what);
+    let mut text = format!("{label}: {}\n", finding.what);
     match &finding.mend {
         None => {}
-        Some(Mend::Sql(sql)) => sql
+        Some(Fix::Sql(sql)) => sql
             .lines()
             .for_each(|line| text.push_str(&format!("    {line}\n"))),
-        Some(Mend::Do(what)) => text.push_str(&format!("    -> {what}\n")),
+        Some(Fix::Do(action)) => text.push_str(&format!("    -> {action}\n")),
     }
     text
 }
 
-fn verdict(found: &[Finding]) -> String {
-    let count = |severity| found.iter().filter(|f| f.severity == severity).count();
+fn format_summary(findings: &[Finding]) -> String {
+    let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
     let (errors, waits, warnings) = (
         count(Severity::Error),
         count(Severity::Wait),
         count(Severity::Warning),
     );
-    let outlook = match (errors, waits) {
+    let conclusion = match (errors, waits) {
         (0, 0) => "`outboxd run` can start.",
-        (0, _) => "`outboxd run` would start, and wait.",
-        _ => "`outboxd run` must not start like this.",
+        (0, _) => "`outboxd run` would start, but would not deliver events immediately.",
+        _ => "`outboxd run` cannot start until the errors are fixed.",
     };
-    format!("errors: {errors}, to wait for: {waits}, warnings: {warnings}; {outlook}")
+    format!("errors: {errors}, waiting: {waits}, warnings: {warnings}; {conclusion}")
 }
 
 #[cfg(test)]
@@ -255,18 +256,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_remedy_stands_by_itself_below_its_finding() {
+    fn fix_is_indented_below_its_finding() {
         let finding = Finding {
             severity: Severity::Error,
             what: "Something is missing.".to_owned(),
-            mend: Some(Mend::Sql("CREATE THIS;\nAND THAT;".to_owned())),
+            mend: Some(Fix::Sql("CREATE THIS;\nAND THAT;".to_owned())),
             at_its_place: false,
             runbook: None,
         };
         assert_eq!(
-            paragraph(&finding),
+            format_finding(&finding),
             "error: Something is missing.\n    CREATE THIS;\n    AND THAT;\n"
         );
-        assert!(verdict(&[finding]).starts_with("errors: 1, to wait for: 0, warnings: 0"));
+        assert!(format_summary(&[finding]).starts_with("errors: 1, waiting: 0, warnings: 0"));
     }
 }

@@ -1,130 +1,131 @@
+//! `outboxd explain`: shows how each configuration property is interpreted.
+
 use std::path::PathBuf;
 
 use clap::Args;
 
-use super::sources::Sources;
-use super::{Exit, complain, say};
-use crate::config::{self, Explained, Explanation};
+use super::config_args::ConfigArgs;
+use super::{Exit, print_error, print_line};
+use crate::config::{self, ExplainedProperty, Explanation};
 
 /// `outboxd explain`
 #[derive(Debug, Args)]
-pub(super) struct Explain {
-    /// Connectors' configurations: Kafka Connect JSON, the same as .properties, or Debezium
-    /// Server's application.properties; and either in YAML, as Strimzi and Compose have it. Without
-    /// them, what is found as for run.
+pub(super) struct ExplainArgs {
+    /// Connector configuration files: Kafka Connect JSON or .properties, Debezium Server's
+    /// application.properties, or Strimzi or Compose YAML. Defaults to the same locations as
+    /// `outboxd run`.
     #[arg(value_name = "FILE")]
     connectors: Vec<PathBuf>,
-    /// Print JSON, a list with an object for each file.
+    /// Print a JSON array with one object per file.
     #[arg(long)]
     json: bool,
-    /// Print all options there are, as Markdown.
+    /// Print the full options reference as Markdown.
     #[arg(long, conflicts_with_all = ["connectors", "json"])]
     all: bool,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
 }
 
-impl Explain {
+impl ExplainArgs {
     pub(super) fn execute(self) -> Exit {
         if self.all {
-            say(&config::reference().trim_end());
+            print_line(&config::reference().trim_end());
             return Exit::Clean;
         }
         let connectors = match self.sources.connectors(self.connectors) {
             Ok(connectors) => connectors,
-            Err(error) => return complain(&error, Exit::Usage),
+            Err(error) => return print_error(&error, Exit::Usage),
         };
         let mut explanations = Vec::new();
         for connector in &connectors {
             match self.sources.explain(Some(connector.clone())) {
                 Ok(explanation) => explanations.push(explanation),
-                Err(error) => return complain(&error, Exit::Usage),
+                Err(error) => return print_error(&error, Exit::Usage),
             }
         }
         if self.json {
             match serde_json::to_string_pretty(&explanations) {
-                Ok(text) => say(&text),
-                Err(error) => return complain(&error, Exit::Failed),
+                Ok(json) => print_line(&json),
+                Err(error) => return print_error(&error, Exit::Failed),
             }
         } else {
             for (connector, explanation) in connectors.iter().zip(&explanations) {
-                // Variables alone have no file, and "Read as" names them.
+                // An environment-only configuration has no file; the "Read as" line identifies it.
                 if !connector.as_os_str().is_empty() {
-                    say(&format_args!("# {}\n", connector.display()));
+                    print_line(&format_args!("# {}\n", connector.display()));
                 }
                 if !explanation.form.is_empty() {
-                    say(&format_args!("Read as {}.\n", explanation.form));
+                    print_line(&format_args!("Read as {}.\n", explanation.form));
                 }
-                say(&text(explanation));
+                print_line(&format_explanation(explanation));
             }
         }
-        let usable = explanations.iter().all(|it| it.problems.is_empty());
-        if usable { Exit::Clean } else { Exit::Usage }
+        let is_valid = explanations
+            .iter()
+            .all(|explanation| explanation.problems.is_empty());
+        if is_valid { Exit::Clean } else { Exit::Usage }
     }
 }
 
-pub(super) fn text(explanation: &Explanation) -> String {
-    let mut text = String::new();
+pub(super) fn format_explanation(explanation: &Explanation) -> String {
+    let mut output = String::new();
     for property in &explanation.properties {
-        text.push_str(&paragraph(property));
+        output.push_str(&format_property(property));
     }
-    let mut section = |title: &str, sentences: &[String]| {
-        if !sentences.is_empty() {
-            text.push_str(&format!("\n## {title}\n\n"));
-            for sentence in sentences {
-                text.push_str(&format!("- {sentence}\n"));
+    let mut section = |title: &str, items: &[String]| {
+        if !items.is_empty() {
+            output.push_str(&format!("\n## {title}\n\n"));
+            for item in items {
+                output.push_str(&format!("- {item}\n"));
             }
         }
     };
-    section("What keeps it from being used", &explanation.problems);
-    section("What it warns of", &explanation.warnings);
-    section(
-        "Where outboxd does other than Debezium with this file",
-        &explanation.differences,
-    );
-    text
+    section("Errors", &explanation.problems);
+    section("Warnings", &explanation.warnings);
+    section("Differences from Debezium", &explanation.differences);
+    output
 }
 
-fn paragraph(property: &Explained) -> String {
-    let Explained {
+fn format_property(property: &ExplainedProperty) -> String {
+    let ExplainedProperty {
         key,
         value,
         origin,
         status,
-        why,
+        why: reason,
         meaning,
     } = property;
-    let why = match why.as_str() {
+    let reason = match reason.as_str() {
         "" => String::new(),
-        why => format!(", {why}"),
+        reason => format!(", {reason}"),
     };
     let meaning = match meaning.as_str() {
         "" => String::new(),
         meaning => format!(" ({})", meaning.trim_end_matches('.')),
     };
     format!(
-        "{key} = {value}    [{origin}]\n    {}{why}{meaning}\n",
-        status.words()
+        "{key} = {value}    [{origin}]\n    {}{reason}{meaning}\n",
+        status.label()
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Standing;
+    use crate::config::PropertyStatus;
 
     #[test]
-    fn a_property_says_what_becomes_of_it_and_where_it_stands() {
-        let property = Explained {
+    fn property_shows_its_status_and_origin() {
+        let property = ExplainedProperty {
             key: "poll.interval.ms".to_owned(),
             value: "500".to_owned(),
             origin: "c.json:7".to_owned(),
-            status: Standing::NoEffect,
+            status: PropertyStatus::NoEffect,
             why: "a reason".to_owned(),
             meaning: "Pause.".to_owned(),
         };
         assert_eq!(
-            paragraph(&property),
+            format_property(&property),
             "poll.interval.ms = 500    [c.json:7]\n    no effect here, a reason (Pause)\n"
         );
     }

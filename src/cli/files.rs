@@ -1,85 +1,97 @@
+//! Discovery of connector and worker configuration files.
+
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use crate::config::{self, Environment};
 
-/// Where a container finds its configuration mounted.
-const FOLDER: &str = "/etc/outboxd";
+/// Default configuration directory, typically a container mount.
+const DEFAULT_CONFIG_DIR: &str = "/etc/outboxd";
 
-/// The files to read.
+/// The configuration files to read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Files {
-    /// The connectors', one each; at least one.
+pub(super) struct ConfigFiles {
+    /// One file per connector; never empty.
     pub(super) connectors: Vec<PathBuf>,
-    /// The Connect worker's.
+    /// The Kafka Connect worker configuration.
     pub(super) worker: Option<PathBuf>,
 }
 
-/// Why there is nothing to read.
+/// An error that occurs while locating the configuration files.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FilesError {
-    /// Nobody says where the configuration is.
+    /// No configuration was specified or found.
     #[error(
-        "no configuration given: name its FILE, set OUTBOXD_CONFIG to it, put a *.json, *.properties or *.yaml file into {}, or set the variables of a Debezium Server, DEBEZIUM_SINK_TYPE among them",
+        "no configuration given: pass a FILE, set OUTBOXD_CONFIG, put a *.json, *.properties or *.yaml file \
+         in {}, or set Debezium Server's environment variables, including DEBEZIUM_SINK_TYPE",
         .0.display()
     )]
-    None(PathBuf),
-    /// The command is about one connector.
-    #[error("this is for one connector, and there are several: {0}. Name the FILE of one of them")]
-    Several(String),
-    /// The folder cannot be looked into.
-    #[error("cannot look for a configuration in {}: {source}", .folder.display())]
+    NotFound(PathBuf),
+    /// The command requires a single connector, but several were found.
+    #[error(
+        "this command requires a single connector, but several were found: {0}. Pass one of them as FILE"
+    )]
+    Ambiguous(String),
+    /// The directory cannot be read.
+    #[error("cannot read configuration directory {}: {source}", .dir.display())]
     Unreadable {
-        folder: PathBuf,
-        /// Why.
+        dir: PathBuf,
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
 
-impl Files {
-    /// What the command line names, else `OUTBOXD_CONFIG` (with a `:` between two, as in `PATH`)
-    /// and `OUTBOXD_WORKER`, else all there are in `/etc/outboxd`.
+impl ConfigFiles {
+    /// Locates the files. The command line takes precedence over `OUTBOXD_CONFIG` (colon-separated,
+    /// like `PATH`) and `OUTBOXD_WORKER`, which take precedence over the files in `/etc/outboxd`.
     ///
     /// # Errors
-    /// When no connector is to be found.
+    /// Fails if no connector configuration is found.
     pub(super) fn find(
         connectors: Vec<PathBuf>,
         worker: Option<PathBuf>,
         environment: &Environment,
     ) -> Result<Self, FilesError> {
-        Self::find_in(Path::new(FOLDER), connectors, worker, environment)
+        Self::find_in(
+            Path::new(DEFAULT_CONFIG_DIR),
+            connectors,
+            worker,
+            environment,
+        )
     }
 
-    /// The only connector.
+    /// Returns the only connector file.
     ///
     /// # Errors
-    /// When there are several.
-    pub(super) fn only(&self) -> Result<&Path, FilesError> {
+    /// Fails if there is more than one connector file.
+    pub(super) fn single_connector(&self) -> Result<&Path, FilesError> {
         match self.connectors.as_slice() {
             [connector] => Ok(connector),
-            several => {
-                let names: Vec<_> = several.iter().map(|path| path.to_string_lossy()).collect();
-                Err(FilesError::Several(names.join(", ")))
+            paths => {
+                let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+                Err(FilesError::Ambiguous(names.join(", ")))
             }
         }
     }
 
     fn find_in(
-        folder: &Path,
+        dir: &Path,
         mut connectors: Vec<PathBuf>,
         worker: Option<PathBuf>,
         environment: &Environment,
     ) -> Result<Self, FilesError> {
-        // An empty variable is how many deployment tools leave one out.
-        let named = |variable| environment.get(variable).filter(|value| !value.is_empty());
-        let worker = worker.or_else(|| named("OUTBOXD_WORKER").map(PathBuf::from));
+        // Many deployment tools set a variable to the empty string instead of omitting it.
+        let non_empty_var = |variable| environment.get(variable).filter(|value| !value.is_empty());
+        let worker = worker.or_else(|| non_empty_var("OUTBOXD_WORKER").map(PathBuf::from));
         if connectors.is_empty() {
-            connectors = match named("OUTBOXD_CONFIG") {
+            connectors = match non_empty_var("OUTBOXD_CONFIG") {
                 Some(paths) => std::env::split_paths(paths).collect(),
-                None => match all_files(folder, worker.as_deref()) {
-                    // An empty path stands for variables alone.
-                    Err(FilesError::None(_)) if environment.is_of_server() => vec![PathBuf::new()],
-                    found => found?,
+                None => match connector_files(dir, worker.as_deref()) {
+                    // An empty path represents an environment-only configuration.
+                    Err(FilesError::NotFound(_)) if environment.is_debezium_server() => {
+                        vec![PathBuf::new()]
+                    }
+                    result => result?,
                 },
             };
         }
@@ -87,137 +99,137 @@ impl Files {
     }
 }
 
-/// The configurations in the folder that are not the worker's, by name.
-fn all_files(folder: &Path, worker: Option<&Path>) -> Result<Vec<PathBuf>, FilesError> {
-    let mut found = configurations(folder).map_err(|source| FilesError::Unreadable {
-        folder: folder.to_owned(),
+/// Returns the configuration files in `dir`, except the worker file, sorted by name.
+fn connector_files(dir: &Path, worker: Option<&Path>) -> Result<Vec<PathBuf>, FilesError> {
+    let mut paths = list_config_files(dir).map_err(|source| FilesError::Unreadable {
+        dir: dir.to_owned(),
         source,
     })?;
-    found.retain(|path| Some(path.as_path()) != worker);
-    if found.is_empty() {
-        return Err(FilesError::None(folder.to_owned()));
+    paths.retain(|path| Some(path.as_path()) != worker);
+    if paths.is_empty() {
+        return Err(FilesError::NotFound(dir.to_owned()));
     }
-    found.sort();
-    Ok(found)
+    paths.sort();
+    Ok(paths)
 }
 
-fn configurations(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let entries = match std::fs::read_dir(folder) {
+fn list_config_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for entry in entries {
         let path = entry?.path();
         let is_connector = match path.extension().and_then(OsStr::to_str) {
             Some("json" | "properties") => true,
-            // Much else has these names.
-            Some("yaml" | "yml" | "env") => config::names_a_connector(&path),
+            // Many unrelated files have these extensions.
+            Some("yaml" | "yml" | "env") => config::mentions_connector(&path),
             _ => false,
         };
-        // Kubernetes mounts files as links.
+        // `is_file` follows symlinks, which is how Kubernetes mounts files.
         if is_connector && path.is_file() {
-            found.push(path);
+            paths.push(path);
         }
     }
-    Ok(found)
+    Ok(paths)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn folder(names: &[&str]) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+    fn create_config_dir(names: &[&str]) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().unwrap();
         for name in names {
-            std::fs::write(folder.path().join(name), "").unwrap();
+            std::fs::write(dir.path().join(name), "").unwrap();
         }
-        folder
+        dir
     }
 
-    fn find(folder: &Path, variables: &[(&'static str, &Path)]) -> Result<Files, FilesError> {
+    fn find(dir: &Path, variables: &[(&'static str, &Path)]) -> Result<ConfigFiles, FilesError> {
         let text =
             |(name, path): &(&'static str, &Path)| (*name, path.to_str().unwrap().to_owned());
         let variables: Vec<_> = variables.iter().map(text).collect();
-        Files::find_in(folder, Vec::new(), None, &variables.into_iter().collect())
+        ConfigFiles::find_in(dir, Vec::new(), None, &variables.into_iter().collect())
     }
 
     #[test]
-    fn the_command_line_goes_before_the_environment_and_that_before_the_folder() {
-        let folder = folder(&["claims.json"]);
-        let found = find(folder.path(), &[]).unwrap();
-        assert_eq!(found.connectors, [folder.path().join("claims.json")]);
-        let others = Path::new("/other.json:/more.json");
-        let found = find(folder.path(), &[("OUTBOXD_CONFIG", others)]).unwrap();
+    fn arguments_override_environment_which_overrides_default_directory() {
+        let dir = create_config_dir(&["claims.json"]);
+        let files = find(dir.path(), &[]).unwrap();
+        assert_eq!(files.connectors, [dir.path().join("claims.json")]);
+        let env_paths = Path::new("/other.json:/more.json");
+        let files = find(dir.path(), &[("OUTBOXD_CONFIG", env_paths)]).unwrap();
         assert_eq!(
-            found.connectors,
+            files.connectors,
             [Path::new("/other.json"), Path::new("/more.json")]
         );
-        let given = vec![PathBuf::from("given.json")];
+        let arg_paths = vec![PathBuf::from("given.json")];
         let environment = Environment::from([("OUTBOXD_CONFIG", "x"), ("OUTBOXD_WORKER", "y")]);
-        let found = Files::find_in(folder.path(), given, None, &environment).unwrap();
-        assert_eq!(found.connectors, [Path::new("given.json")]);
-        assert_eq!(found.worker.as_deref(), Some(Path::new("y")));
+        let files = ConfigFiles::find_in(dir.path(), arg_paths, None, &environment).unwrap();
+        assert_eq!(files.connectors, [Path::new("given.json")]);
+        assert_eq!(files.worker.as_deref(), Some(Path::new("y")));
     }
 
     #[test]
-    fn variables_of_a_debezium_server_need_no_file() {
-        let of_server = [("DEBEZIUM_SINK_TYPE", Path::new("kafka"))];
-        let found = find(folder(&[]).path(), &of_server).unwrap();
-        assert_eq!(found.connectors, [PathBuf::new()]);
-        let folder = folder(&["application.properties"]);
-        let found = find(folder.path(), &of_server).unwrap();
+    fn debezium_server_variables_need_no_file() {
+        let server_variables = [("DEBEZIUM_SINK_TYPE", Path::new("kafka"))];
+        let files = find(create_config_dir(&[]).path(), &server_variables).unwrap();
+        assert_eq!(files.connectors, [PathBuf::new()]);
+        let dir = create_config_dir(&["application.properties"]);
+        let files = find(dir.path(), &server_variables).unwrap();
         assert_eq!(
-            found.connectors,
-            [folder.path().join("application.properties")]
+            files.connectors,
+            [dir.path().join("application.properties")]
         );
     }
 
     #[test]
-    fn an_empty_variable_names_nothing() {
-        let folder = folder(&["claims.json"]);
-        let found = find(folder.path(), &[("OUTBOXD_WORKER", Path::new(""))]).unwrap();
-        assert_eq!(found.worker, None);
+    fn empty_variable_is_ignored() {
+        let dir = create_config_dir(&["claims.json"]);
+        let files = find(dir.path(), &[("OUTBOXD_WORKER", Path::new(""))]).unwrap();
+        assert_eq!(files.worker, None);
     }
 
     #[test]
-    fn the_workers_file_beside_it_is_no_second_connector() {
-        let folder = folder(&["claims.json", "worker.properties", "README.md"]);
-        let worker = folder.path().join("worker.properties");
-        let found = find(folder.path(), &[("OUTBOXD_WORKER", &worker)]).unwrap();
-        assert_eq!(found.connectors, [folder.path().join("claims.json")]);
-        assert_eq!(found.worker.as_deref(), Some(worker.as_path()));
+    fn worker_file_is_not_treated_as_a_connector() {
+        let dir = create_config_dir(&["claims.json", "worker.properties", "README.md"]);
+        let worker = dir.path().join("worker.properties");
+        let files = find(dir.path(), &[("OUTBOXD_WORKER", &worker)]).unwrap();
+        assert_eq!(files.connectors, [dir.path().join("claims.json")]);
+        assert_eq!(files.worker.as_deref(), Some(worker.as_path()));
     }
 
     #[test]
-    fn yaml_is_taken_where_it_names_a_connector() {
-        let folder = folder(&["claims.json", "alerts.yaml"]);
-        let claims = folder.path().join("kafka-connector.yaml");
+    fn yaml_is_included_only_if_it_defines_a_connector() {
+        let dir = create_config_dir(&["claims.json", "alerts.yaml"]);
+        let claims = dir.path().join("kafka-connector.yaml");
         let class = "class: io.debezium.connector.postgresql.PostgresConnector";
         std::fs::write(&claims, class).unwrap();
-        let found = find(folder.path(), &[]).unwrap();
-        assert_eq!(
-            found.connectors,
-            [folder.path().join("claims.json"), claims]
+        let files = find(dir.path(), &[]).unwrap();
+        assert_eq!(files.connectors, [dir.path().join("claims.json"), claims]);
+    }
+
+    #[test]
+    fn multiple_files_are_listed_when_one_is_required() {
+        let dir = create_config_dir(&["b.properties", "a.json"]);
+        let files = find(dir.path(), &[]).unwrap();
+        let names = ["a.json", "b.properties"];
+        assert_eq!(files.connectors, names.map(|name| dir.path().join(name)));
+        let message = files.single_connector().unwrap_err().to_string();
+        assert!(
+            message.contains("a.json, ") && message.contains("FILE"),
+            "{message}"
         );
     }
 
     #[test]
-    fn several_are_all_taken_and_named_where_one_is_wanted() {
-        let folder = folder(&["b.properties", "a.json"]);
-        let found = find(folder.path(), &[]).unwrap();
-        let names = ["a.json", "b.properties"];
-        assert_eq!(found.connectors, names.map(|name| folder.path().join(name)));
-        let said = found.only().unwrap_err().to_string();
-        assert!(said.contains("a.json, ") && said.contains("FILE"), "{said}");
-    }
-
-    #[test]
-    fn an_empty_or_missing_folder_says_where_to_put_it() {
-        let folder = folder(&["notes.txt"]);
-        for folder in [folder.path(), &folder.path().join("missing")] {
-            let said = find(folder, &[]).unwrap_err().to_string();
-            assert!(said.contains(folder.to_str().unwrap()), "{said}");
+    fn error_names_the_empty_or_missing_directory() {
+        let dir = create_config_dir(&["notes.txt"]);
+        for dir in [dir.path(), &dir.path().join("missing")] {
+            let message = find(dir, &[]).unwrap_err().to_string();
+            assert!(message.contains(dir.to_str().unwrap()), "{message}");
         }
     }
 }

@@ -1,36 +1,38 @@
+//! `outboxd health`: queries the health endpoint of a running process.
+
 use clap::Args;
 
-use super::ask::ask;
-use super::{Exit, complain, say};
+use super::http_client::http_get;
+use super::{Exit, print_error, print_line};
 
 /// `outboxd health`
 #[derive(Debug, Args)]
-pub(super) struct Health {
-    /// Where the process answers; without a path it is asked for /health/ready.
+pub(super) struct HealthArgs {
+    /// URL of the running process. The path defaults to /health/ready.
     #[arg(value_name = "URL", default_value = "http://127.0.0.1:8080")]
     url: String,
 }
 
-impl Health {
+impl HealthArgs {
     pub(super) fn execute(self) -> Exit {
-        let url = with_path(&self.url);
-        match ask(&url) {
+        let url = with_default_path(&self.url);
+        match http_get(&url) {
             Ok((status, body)) => {
-                say(&body);
+                print_line(&body);
                 match (200..300).contains(&status) {
                     true => Exit::Clean,
                     false => Exit::Failed,
                 }
             }
-            Err(error) => complain(
-                &format_args!("{url} does not answer: {error}"),
+            Err(error) => print_error(
+                &format_args!("no response from {url}: {error}"),
                 Exit::Failed,
             ),
         }
     }
 }
 
-fn with_path(url: &str) -> String {
+fn with_default_path(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     match rest.split_once('/') {
         Some((_, path)) if !path.is_empty() => format!("{scheme}://{rest}"),
@@ -43,8 +45,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readiness_is_asked_for_unless_something_else_is_named() {
-        for (url, asked) in [
+    fn path_defaults_to_readiness_endpoint() {
+        for (url, expected) in [
             ("http://relay:8080", "http://relay:8080/health/ready"),
             ("http://relay:8080/", "http://relay:8080/health/ready"),
             ("relay:8080", "http://relay:8080/health/ready"),
@@ -53,7 +55,7 @@ mod tests {
                 "http://relay:8080/health/live",
             ),
         ] {
-            assert_eq!(with_path(url), asked);
+            assert_eq!(with_default_path(url), expected);
         }
     }
 }

@@ -1,6 +1,8 @@
+//! `outboxd init`: generates a configuration from a PostgreSQL database.
+
+mod database_url;
 mod draft;
 mod outbox;
-mod place;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -8,11 +10,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use secrecy::{ExposeSecret, SecretString};
 
-use self::draft::Draft;
-use self::outbox::{Found, Outbox};
-use self::place::{PASSWORD, Place};
-use super::setup::Setup;
-use super::{Exit, block_on, check, complain, say};
+use self::database_url::{DatabaseUrl, PASSWORD_VARIABLE};
+use self::draft::ConfigDraft;
+use self::outbox::{DetectedOutbox, Detection};
+use super::setup::SetupArgs;
+use super::{Exit, block_on, check, print_error, print_line};
 use crate::config::{self, Environment};
 use crate::model::{Relation, shell_word};
 use crate::relay::findings::{self, Severity};
@@ -20,15 +22,15 @@ use crate::source::postgres::Database;
 
 /// `outboxd init`
 #[derive(Debug, Args)]
-pub(super) struct Init {
-    /// The file to write. One that is there already is left alone.
+pub(super) struct InitArgs {
+    /// Configuration file to create. An existing file is never overwritten.
     #[arg(value_name = "FILE", default_value = "connector.properties")]
     file: PathBuf,
-    /// The database: postgres://user@host:5432/database. A password that should not stand here is
-    /// taken from PGPASSWORD.
+    /// Database URL, e.g. postgres://user@host:5432/database. If the URL has no password,
+    /// PGPASSWORD is used.
     #[arg(long, value_name = "URL")]
     database: String,
-    /// Kafka's brokers, with commas between them.
+    /// Comma-separated list of Kafka brokers.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -36,208 +38,223 @@ pub(super) struct Init {
         default_value = "localhost:9092"
     )]
     brokers: String,
-    /// The outbox table, if it is not to be found by its name and columns.
+    /// Outbox table. Detected from table and column names by default.
     #[arg(long, value_name = "SCHEMA.TABLE")]
     table: Option<String>,
-    /// Read the write-ahead log, or poll the table. By default, a table whose rows are marked when
-    /// they are processed is polled.
+    /// Read the write-ahead log (log) or poll the table (poll). Defaults to poll if the table has a
+    /// column that marks rows as processed.
     #[arg(long, value_enum)]
-    mode: Option<Mode>,
+    mode: Option<ModeArg>,
 }
 
 /// `outboxd.source.mode`
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Mode {
+enum ModeArg {
     Log,
     Poll,
 }
 
-impl Init {
+impl InitArgs {
     pub(super) fn execute(self) -> Exit {
         if self.file.exists() {
-            return complain(&self.is_there(), Exit::Usage);
+            return print_error(&self.already_exists_message(), Exit::Usage);
         }
-        let mut place: Place = match self.database.parse() {
-            Ok(place) => place,
-            Err(error) => return complain(&error, Exit::Usage),
+        let mut url: DatabaseUrl = match self.database.parse() {
+            Ok(url) => url,
+            Err(error) => return print_error(&error, Exit::Usage),
         };
-        let of_process = std::env::var(PASSWORD).ok().filter(|it| !it.is_empty());
-        let is_exported = of_process.is_some();
-        place.password = place.password.or(of_process.map(SecretString::from));
-        match block_on(self.write(&place, is_exported)) {
+        let env_password = std::env::var(PASSWORD_VARIABLE)
+            .ok()
+            .filter(|value| !value.is_empty());
+        let is_password_exported = env_password.is_some();
+        url.password = url.password.or(env_password.map(SecretString::from));
+        match block_on(self.write(&url, is_password_exported)) {
             Ok(exit) => exit,
-            Err(error) => complain(&error, Exit::Failed),
+            Err(error) => print_error(&error, Exit::Failed),
         }
     }
 
-    fn is_there(&self) -> String {
+    fn already_exists_message(&self) -> String {
         let file = self.file.display();
-        format!("{file} is there already, and init overwrites nothing: name another FILE")
+        format!("{file} already exists and will not be overwritten; specify another FILE")
     }
 
-    async fn write(&self, place: &Place, is_exported: bool) -> Exit {
-        let environment = environment(place);
+    async fn write(&self, url: &DatabaseUrl, is_password_exported: bool) -> Exit {
+        let environment = environment(url);
         let load = |file: &Path, settings: &[String]| {
             let loaded = config::load(file, None, settings, &environment);
             loaded.map(|loaded| loaded.config.into_postgres())
         };
-        // What is known before the table is.
-        let draft = Draft::new(place, &self.brokers, &Outbox::of_the_exercise(), false);
+        // A provisional configuration, used to connect before the table is known.
+        let draft = ConfigDraft::new(url, &self.brokers, &DetectedOutbox::default_table(), false);
         let config = match load(Path::new("/dev/null"), &draft.settings()) {
             Ok(config) => config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
         let Some(config) = config else {
-            return complain(&"this is no PostgreSQL", Exit::Usage);
+            return print_error(&"init supports only PostgreSQL", Exit::Usage);
         };
         let source = &config.source;
-        let looking = async {
+        let inspection = async {
             let database = Database::connect(source).await?;
-            let tables = database.shapes().await?;
+            let tables = database.user_tables().await?;
             Ok((database, tables))
         };
-        let (database, tables) = match looking.await {
-            Ok(looked) => looked,
+        let (database, tables) = match inspection.await {
+            Ok(result) => result,
             Err(error) => {
-                let exit = complain(&findings::of_login(&error, source), Exit::Failed);
-                return match place.password {
+                let exit = print_error(&findings::diagnose_login(&error, source), Exit::Failed);
+                return match url.password {
                     Some(_) => exit,
-                    None => complain(&"no password is given: write it into PGPASSWORD", exit),
+                    None => print_error(&"no password was provided: set PGPASSWORD", exit),
                 };
             }
         };
-        let (outbox, is_there) = match self.choose(&tables) {
+        let (outbox, table_exists) = match self.select_table(&tables) {
             Ok(Some(outbox)) => (outbox, true),
-            Ok(None) => (Outbox::of_the_exercise(), false),
-            Err(why) => return complain(&why, Exit::Usage),
+            Ok(None) => (DetectedOutbox::default_table(), false),
+            Err(reason) => return print_error(&reason, Exit::Usage),
         };
         let is_polled = match self.mode {
-            Some(mode) => mode == Mode::Poll,
-            None => outbox.is_marked,
+            Some(mode) => mode == ModeArg::Poll,
+            None => outbox.has_processed_column,
         };
-        let draft = Draft::new(place, &self.brokers, &outbox, is_polled);
-        if let Err(error) = write_new(&self.file, &draft.text()) {
-            let what = match error.kind() {
-                std::io::ErrorKind::AlreadyExists => self.is_there(),
-                _ => format!("{} cannot be written: {error}", self.file.display()),
+        let mut draft = ConfigDraft::new(url, &self.brokers, &outbox, is_polled);
+        if is_polled {
+            draft.add_retention(table_exists);
+        }
+        if let Err(error) = write_new(&self.file, &draft.render()) {
+            let message = match error.kind() {
+                std::io::ErrorKind::AlreadyExists => self.already_exists_message(),
+                _ => format!("cannot write {}: {error}", self.file.display()),
             };
-            return complain(&what, Exit::Failed);
+            return print_error(&message, Exit::Failed);
         }
         let config = match load(&self.file, &[]) {
             Ok(Some(config)) => config,
-            Ok(None) => return complain(&"this is no PostgreSQL", Exit::Usage),
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Ok(None) => return print_error(&"init supports only PostgreSQL", Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
         let (file, table) = (self.file.display(), &outbox.table);
-        if is_there {
-            let how = if is_polled {
+        if table_exists {
+            let verb = if is_polled {
                 "polls"
             } else {
-                "reads the log of"
+                "reads the WAL for"
             };
-            say(&format_args!("Wrote {file}, which {how} table {table}.\n"));
+            print_line(&format_args!("Wrote {file}, which {verb} table {table}.\n"));
+            if is_polled {
+                print_line(&"Delivered rows are kept (outboxd.poll.keep.days=forever).\n");
+            }
         } else {
-            say(&format_args!(
-                "No table of database {} looks like an outbox. Wrote {file} for {table}, which is still to be made:\n",
-                place.database
+            print_line(&format_args!(
+                "No outbox table found in database {}. Wrote {file} for {table}, which must be created first:\n",
+                url.database
             ));
-            Setup::default().print(&config).await;
-            say(&"");
+            SetupArgs::default().print(&config).await;
+            print_line(&"");
         }
-        let found = match is_there {
-            true => Box::pin(check::look(&config)).await,
-            // What is wrong with the table, and what follows from that, is known.
+        let all_findings = match table_exists {
+            true => Box::pin(check::check_connector(&config.clone().into())).await,
+            // The table is known to be missing, so skip the checks that depend on it.
             false => {
                 let server = async {
                     let facts = database.server_facts().await;
-                    let found = facts.map(|facts| findings::of_server(&facts));
-                    (found.unwrap_or_default(), Vec::new())
+                    let all_findings = facts.map(|facts| findings::check_server(&facts));
+                    (all_findings.unwrap_or_default(), Vec::new())
                 };
-                check::look_beside(&config, Box::pin(server)).await
+                check::check_with_broker(&config, Box::pin(server)).await
             }
         };
-        let bad = found.iter().filter(|it| it.severity > Severity::Ok);
-        bad.clone()
-            .for_each(|finding| say(&check::paragraph(finding)));
-        let worst = bad.map(|finding| finding.severity).max();
-        let needs_password = place.password.is_some() && !is_exported;
-        self.say_next(needs_password, is_there, worst == Some(Severity::Error));
-        match worst {
+        let problems = all_findings
+            .iter()
+            .filter(|finding| finding.severity > Severity::Ok);
+        problems
+            .clone()
+            .for_each(|finding| print_line(&check::format_finding(finding)));
+        let max_severity = problems.map(|finding| finding.severity).max();
+        let needs_password = url.password.is_some() && !is_password_exported;
+        self.print_next_steps(
+            needs_password,
+            table_exists,
+            max_severity == Some(Severity::Error),
+        );
+        match max_severity {
             Some(Severity::Error) => Exit::Preflight,
             Some(Severity::Wait) => Exit::Failed,
             _ => Exit::Clean,
         }
     }
 
-    /// The outbox table; `None` where there is none yet.
-    fn choose(&self, tables: &[Relation]) -> Result<Option<Outbox>, String> {
-        if let Some(wanted) = &self.table {
-            let is_it = |table: &&Relation| {
-                table.table.to_string() == *wanted
-                    || table.table.schema == "public" && table.table.name == *wanted
+    /// Selects the outbox table. Returns `None` if the database does not have one yet.
+    fn select_table(&self, tables: &[Relation]) -> Result<Option<DetectedOutbox>, String> {
+        if let Some(table_name) = &self.table {
+            let is_requested = |table: &&Relation| {
+                table.table.to_string() == *table_name
+                    || table.table.schema == "public" && table.table.name == *table_name
             };
-            let table = tables.iter().find(is_it);
-            let table = table.ok_or_else(|| format!("there is no table {wanted}"))?;
+            let table = tables.iter().find(is_requested);
+            let table = table.ok_or_else(|| format!("table {table_name} does not exist"))?;
             let names = table.columns.iter().map(|column| column.name.as_str());
             let names: Vec<&str> = names.collect();
-            return Outbox::of(table).map(Some).ok_or_else(|| {
+            return DetectedOutbox::from_relation(table).map(Some).ok_or_else(|| {
                 format!(
-                    "table {wanted} has no column that looks like an event's id, or none that looks like its payload; it has: {}",
+                    "table {table_name} has no recognisable event id column or payload column. Available columns: {}",
                     names.join(", ")
                 )
             });
         }
-        match Outbox::among(tables) {
-            Found::One(outbox) => Ok(Some(outbox)),
-            Found::None => Ok(None),
-            Found::Several(names) => {
+        match DetectedOutbox::detect(tables) {
+            Detection::Found(outbox) => Ok(Some(outbox)),
+            Detection::None => Ok(None),
+            Detection::Ambiguous(names) => {
                 let names: Vec<String> = names.iter().map(ToString::to_string).collect();
                 Err(format!(
-                    "several tables look like an outbox: {}; name one of them with --table",
+                    "several tables look like an outbox: {}; select one with --table",
                     names.join(", ")
                 ))
             }
         }
     }
 
-    /// The commands as they can be pasted.
-    fn say_next(&self, needs_password: bool, is_there: bool, has_errors: bool) {
+    /// Prints the next commands, ready to paste into a shell.
+    fn print_next_steps(&self, needs_password: bool, table_exists: bool, has_errors: bool) {
         let name = self.file.to_string_lossy();
         let file = shell_word(&name);
-        say(&"Next:\n");
+        print_line(&"Next:\n");
         if needs_password {
-            say(&format_args!(
-                "    read -rs {PASSWORD}; export {PASSWORD}     # type the password, which is not in the file"
+            print_line(&format_args!(
+                "    read -rs {PASSWORD_VARIABLE}; export {PASSWORD_VARIABLE}     # enter the password; it is not stored in the file"
             ));
         }
         if has_errors {
-            say(&format_args!(
+            print_line(&format_args!(
                 "    outboxd check {file}     # once the errors above are fixed"
             ));
         }
-        if !is_there {
-            say(&format_args!(
+        if !table_exists {
+            print_line(&format_args!(
                 "    outboxd setup {file} --apply     # runs the SQL above"
             ));
         }
-        say(&format_args!("    outboxd run {file}"));
+        print_line(&format_args!("    outboxd run {file}"));
     }
 }
 
-/// The process's variables, and the password as the file asks for it.
-fn environment(place: &Place) -> Environment {
-    let process = Environment::of_process();
-    let password = place.password.as_ref().map(ExposeSecret::expose_secret);
+/// Returns the process environment without `OUTBOXD_*` variables and with `PGPASSWORD` set.
+fn environment(url: &DatabaseUrl) -> Environment {
+    let process = Environment::from_process();
+    let password = url.password.as_ref().map(ExposeSecret::expose_secret);
     let variables = process
         .iter()
         .filter(|(name, _)| !name.starts_with("OUTBOXD_"));
     variables
-        .chain(password.map(|password| (PASSWORD, password)))
+        .chain(password.map(|password| (PASSWORD_VARIABLE, password)))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect()
 }
 
-/// Never takes the place of another file.
+/// Writes a new file. Fails if the file already exists.
 fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     let mut file = options.write(true).create_new(true).open(path)?;

@@ -1,20 +1,20 @@
-//! The command line: one command per file. The only place that prints.
+//! The command-line interface, with one module per command. All terminal output is printed here.
 
 mod adopt;
-mod ask;
 mod check;
+mod config_args;
 mod events;
 mod explain;
 mod files;
 mod health;
+mod http_client;
 mod init;
 mod monitoring;
-mod names;
 mod report;
 mod run;
 mod runbook;
+mod runbook_variables;
 mod setup;
-mod sources;
 mod status;
 
 use std::io::Write;
@@ -25,21 +25,21 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{AnyConfig, Common, Config};
-use crate::ops::{About, COMMIT, LogFormat, Monitor, Names};
+use crate::config::{AnyConfig, Common, RelayMode};
+use crate::ops::{COMMIT, ConnectorInfo, LogFormat, Monitor};
 use crate::relay::Stop;
 use events::{audit, dead, find, peek, replay, skip};
 
-/// How the process ends; part of the contract with whoever starts it.
+/// The process exit code. These values are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// A clean stop.
+    /// Success, or a clean shutdown.
     Clean = 0,
-    /// Failed while running.
+    /// A runtime failure.
     Failed = 1,
-    /// Bad usage or configuration.
+    /// Invalid usage or configuration.
     Usage = 2,
-    /// Something outside has to be set right before it can start.
+    /// A preflight check failed: an external problem must be fixed before outboxd can start.
     Preflight = 3,
 }
 
@@ -49,32 +49,36 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Sends the events of a transactional outbox from PostgreSQL to Kafka, as Debezium's Outbox Event
-/// Router would.
+/// Delivers transactional outboxes from PostgreSQL, SQL Server or Azure Cosmos DB to Kafka, Azure
+/// Event Hubs or Azure Service Bus.
+///
+/// outboxd reads PostgreSQL's WAL or SQL Server's change tables, like Debezium's Outbox Event
+/// Router, or polls a table or container. An event counts as delivered only after the broker has
+/// acknowledged it.
 #[derive(Debug, Parser)]
-#[command(version = version(), arg_required_else_help = true, after_long_help = ENVIRONMENT)]
-struct Arguments {
-    /// The form of the log on standard error. OUTBOXD_LOG=debug shows more lines.
+#[command(version = version(), arg_required_else_help = true, after_long_help = ENVIRONMENT_HELP)]
+struct Cli {
+    /// Format of the log written to standard error. Set OUTBOXD_LOG=debug for more detail.
     #[arg(long, value_enum, default_value_t, global = true)]
     log_format: LogFormat,
     #[command(subcommand)]
     command: Command,
 }
 
-/// A test holds that no variable is missing here.
-const ENVIRONMENT: &str = "\
+/// The environment section of `--help`. A test checks that it lists every variable.
+const ENVIRONMENT_HELP: &str = "\
 Environment variables:
-  OUTBOXD_CONFIG          the connectors' files, with a : between two, where none is named
-  OUTBOXD_WORKER          the Connect worker's file, as --worker
-  OUTBOXD_HTTP_HOST       address of metrics, health and status page, as outboxd.http.host
-  OUTBOXD_HTTP_PORT       its port, as outboxd.http.port
-  OUTBOXD_LOG             which lines are logged: a level, or filters as in RUST_LOG
+  OUTBOXD_CONFIG          Colon-separated connector configuration files, used if no FILE is given
+  OUTBOXD_WORKER          Kafka Connect worker configuration file (same as --worker)
+  OUTBOXD_HTTP_HOST       Listen address for metrics, health and the status page (outboxd.http.host)
+  OUTBOXD_HTTP_PORT       Listen port (outboxd.http.port)
+  OUTBOXD_LOG             Log level, or filter directives in RUST_LOG syntax
 
-With outboxd.kafka.login=azure or outboxd.database.login=azure, as Azure's own libraries read them:
+With outboxd.kafka.login=azure or outboxd.database.login=azure (same meaning as in the Azure SDKs):
   AZURE_TENANT_ID  AZURE_CLIENT_ID  AZURE_CLIENT_SECRET  AZURE_FEDERATED_TOKEN_FILE
   AZURE_AUTHORITY_HOST  IDENTITY_ENDPOINT  IDENTITY_HEADER
 
-With ...login=aws, as AWS's own libraries read them:
+With ...login=aws (same meaning as in the AWS SDKs):
   AWS_REGION  AWS_DEFAULT_REGION  AWS_ACCESS_KEY_ID  AWS_SECRET_ACCESS_KEY  AWS_SESSION_TOKEN
   AWS_ROLE_ARN  AWS_WEB_IDENTITY_TOKEN_FILE  AWS_CONTAINER_CREDENTIALS_RELATIVE_URI
   AWS_CONTAINER_CREDENTIALS_FULL_URI  AWS_CONTAINER_AUTHORIZATION_TOKEN
@@ -82,99 +86,118 @@ With ...login=aws, as AWS's own libraries read them:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Write a first configuration for a database and its outbox table.
+    /// Generate a configuration for a PostgreSQL database and its outbox table.
     ///
-    /// It finds the table by its columns, and says what to type next; where there is no such table, also
-    /// the SQL for one. It changes nothing but FILE. Exit code 0: written, and `run` can start; 1: the
-    /// database does not answer, or `run` would wait; 2: bad usage, or FILE is there already; 3: written,
-    /// and something has to be fixed first.
-    Init(init::Init),
-    /// Send the events of an outbox until SIGTERM or Ctrl-C.
-    Run(run::Run),
-    /// Look at database and broker and report everything that is wrong, and how to fix it.
+    /// Detects the outbox table from its columns and prints the next steps, including the SQL to
+    /// create a table if none is found. Only FILE is written; the database is not modified.
     ///
-    /// It changes nothing. Exit code 0: `run` can start, perhaps with warnings; 1: `run` would start
-    /// and wait for something; 2: the configuration is wrong; 3: `run` would refuse.
-    Check(check::Check),
-    /// Tell what becomes of each line of a configuration, and what differs from Debezium.
+    /// Exit codes: 0 FILE written and `run` can start; 1 database unreachable, or `run` would not
+    /// deliver immediately; 2 invalid usage, or FILE already exists; 3 FILE written, but errors
+    /// must be fixed first.
+    Init(init::InitArgs),
+    /// Deliver outbox events until stopped by SIGTERM or Ctrl-C.
+    Run(run::RunArgs),
+    /// Check the database and the broker, and report problems with suggested fixes.
     ///
-    /// It connects to nothing. Exit code 0: the configuration can be used; 2: it cannot.
-    Explain(explain::Explain),
+    /// This command is read-only.
+    ///
+    /// Exit codes: 0 `run` can start, possibly with warnings; 1 `run` would start, but would not
+    /// deliver immediately; 2 invalid configuration; 3 `run` would fail to start.
+    Check(check::CheckArgs),
+    /// Show how each configuration property is interpreted, and any differences from Debezium.
+    ///
+    /// Does not connect to the database or the broker.
+    ///
+    /// Exit codes: 0 valid configuration; 2 invalid configuration.
+    Explain(explain::ExplainArgs),
     /// Show the next events without sending them.
     ///
-    /// It reads a temporary copy of the slot, so another outboxd or Debezium can go on reading. It
-    /// changes nothing. Exit code 0: shown, or there is nothing; 1: the slot cannot be read; 2: the
-    /// configuration is wrong.
-    Peek(peek::Peek),
-    /// Compare the outbox tables with the topics, and name the events that are missing; --send sends them.
+    /// This command is read-only and is safe to use while outboxd or Debezium is running.
     ///
-    /// Events are told by the header id. What outboxd still has to deliver is not missing. Exit code
-    /// 0: none is missing, or all missing ones were sent; 1: some are missing or dead, or it cannot tell; 2: the
-    /// configuration is wrong.
-    Audit(audit::Audit),
-    /// Follow an event from its row to topic, partition and offset.
+    /// Exit codes: 0 success, even if no events are pending; 1 the source cannot be read; 2 invalid
+    /// configuration.
+    Peek(peek::PeekArgs),
+    /// Compare the outbox with the topics and list missing events.
     ///
-    /// It changes nothing. Exit code 0: each event is in a topic, or waits; 1: there is none, or one is
-    /// nowhere; 2: the configuration is wrong.
-    Find(find::Find),
-    /// Send events again that are still in the table. Without --apply it only shows them.
+    /// Events are matched by their id header. Pending events do not count as missing. Use --send to
+    /// send the missing events.
     ///
-    /// The events have the same bytes, headers and partitions as before, and come after everything
-    /// that was sent meanwhile. The slot is not touched. Exit code 0: shown, or all are acknowledged;
-    /// 1: there is none, or not all were sent; 2: the configuration is wrong.
-    Replay(replay::Replay),
-    /// Tell whether outboxd can take over from Debezium, and each step there and back.
+    /// Exit codes: 0 no events are missing, or all missing events were sent; 1 events are missing
+    /// or dead, or the result is inconclusive; 2 invalid configuration.
+    Audit(audit::AuditArgs),
+    /// Trace an event from its row to its topic, partition and offset.
     ///
-    /// It reads Debezium's offset, and the slot or the change tables. It changes nothing. Exit code 0: safe;
-    /// 1: not safe, or it cannot tell; 2: the configuration is wrong; 3: somebody reads the slot.
-    Adopt(adopt::Adopt),
-    /// Print what somebody who helps you asks for first: versions, configuration, both ends, the slot,
-    /// and the last errors of the running process.
+    /// This command is read-only.
     ///
-    /// It has no secrets and no payloads, but names of hosts, tables and topics. Exit code 0: printed,
-    /// whatever it says; 2: the configuration is wrong.
-    Report(report::Report),
-    /// Print the steps against a trouble, with the connector's names in their commands.
+    /// Exit codes: 0 every event is delivered or pending; 1 no event matches, or an event is
+    /// neither delivered nor pending; 2 invalid configuration.
+    Find(find::FindArgs),
+    /// Resend events that are still in the outbox (dry run unless --apply is given).
     ///
-    /// Errors and alerts name the runbook. A running process shows them under /runbooks, too. Exit code 0:
-    /// printed; 2: there is none of this name.
-    Runbook(runbook::Runbook),
-    /// Print alert rules for Prometheus, with your labels and limits.
-    Alerts(monitoring::Alerts),
-    /// Print a dashboard for Grafana.
-    Dashboard(monitoring::Dashboard),
-    /// Ask a running outboxd whether it delivers; for a container's health check.
+    /// The events have the same bytes, headers and partitions as the originals, and are appended to
+    /// the end of the topic. Stored positions and processed markers are not changed.
     ///
-    /// Exit code 0: it does; 1: it does not, or does not answer.
-    Health(health::Health),
-    /// Print the SQL for table, role, publication and slot; --apply runs it.
-    Setup(setup::Setup),
-    /// Tell where the slot stands: position, lag, retained log, and who reads it.
+    /// Exit codes: 0 events were listed, or all were acknowledged; 1 no event matches, or not all
+    /// were sent; 2 invalid configuration.
+    Replay(replay::ReplayArgs),
+    /// Check whether outboxd can take over from Debezium, and print takeover and rollback steps.
     ///
-    /// Exit code 0: all is well; 1: the slot is missing, lost or unusable, or, with --for-upgrade,
-    /// some events are not delivered yet.
-    Status(status::Status),
-    /// Leave out an event that can never be sent, for good.
+    /// Reads Debezium's offset and the slot or change tables. This command is read-only.
     ///
-    /// It takes the place of the outboxd that failed at the event: it delivers everything before the
-    /// event, leaves the event out, and ends when its transaction is confirmed. It waits while an
-    /// outboxd reads the slot. Exit code 0: left out; 1: not left out; 2: the configuration is wrong; 3: something
-    /// else must be mended first.
-    Skip(skip::Skip),
-    /// See to rows of a polled table that were refused too often.
-    Dead(dead::Dead),
+    /// Exit codes: 0 safe; 1 unsafe or inconclusive; 2 invalid configuration; 3 the slot is in use.
+    Adopt(adopt::AdoptArgs),
+    /// Print a diagnostic report for a support request.
+    ///
+    /// Includes versions, configuration, check results, status and the recent errors of the running
+    /// process. The report contains host, table and topic names, but no secrets or payloads.
+    ///
+    /// Exit codes: 0 report printed, regardless of its findings; 2 invalid configuration.
+    Report(report::ReportArgs),
+    /// Print a runbook.
+    ///
+    /// Errors and alerts refer to runbooks by name. The commands in the runbook are filled in from
+    /// the connector's configuration. A running process also serves the runbooks at /runbooks.
+    ///
+    /// Exit codes: 0 success; 2 unknown runbook.
+    Runbook(runbook::RunbookArgs),
+    /// Print Prometheus alerting rules.
+    Alerts(monitoring::AlertsArgs),
+    /// Print a Grafana dashboard.
+    Dashboard(monitoring::DashboardArgs),
+    /// Check whether a running outboxd is delivering, e.g. as a container health check.
+    ///
+    /// Exit codes: 0 healthy; 1 unhealthy or unreachable.
+    Health(health::HealthArgs),
+    /// Print the SQL that prepares the database, or run it with --apply (PostgreSQL only).
+    Setup(setup::SetupArgs),
+    /// Show delivery status: pending events, lag and the active reader.
+    ///
+    /// Exit codes: 0 healthy; 1 the source is missing or unusable, there are dead rows, or (with
+    /// --for-upgrade) some events have not been delivered yet.
+    Status(status::StatusArgs),
+    /// Permanently skip an undeliverable event in PostgreSQL's WAL.
+    ///
+    /// Run this command in place of the outboxd process that failed on the event. The command
+    /// delivers all earlier events, skips the event, and exits once the transaction is confirmed.
+    /// If another outboxd process is using the slot, the command waits for it to be released.
+    ///
+    /// Exit codes: 0 skipped; 1 not skipped; 2 invalid configuration; 3 another error must be fixed
+    /// first.
+    Skip(skip::SkipArgs),
+    /// List, retry or discard dead rows of a polled outbox.
+    Dead(dead::DeadArgs),
 }
 
-/// Reads the process's arguments and does what they say.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    // clap ends the process itself: with 0 after --help and --version, with 2 on bad usage.
-    let arguments = Arguments::parse();
+    // clap exits the process itself: with code 0 after --help or --version, and 2 on invalid usage.
+    let arguments = Cli::parse();
     let format = arguments.log_format;
-    // What run logs is a matter of its configuration.
+    // `run` initialises logging later, from its configuration.
     if !matches!(arguments.command, Command::Run(_))
-        && let Err(why) = crate::ops::init(format, "info", None)
+        && let Err(reason) = crate::ops::init(format, "info", None)
     {
-        return complain(&why, Exit::Usage).into();
+        return print_error(&reason, Exit::Usage).into();
     }
     match arguments.command {
         Command::Init(init) => init.execute().into(),
@@ -198,104 +221,78 @@ pub fn main() -> ExitCode {
     }
 }
 
-#[expect(
-    clippy::print_stderr,
-    reason = "a message to the person who typed the command"
-)]
-fn complain(what: &dyn std::fmt::Display, exit: Exit) -> Exit {
-    eprintln!("outboxd: {what}");
+#[expect(clippy::print_stderr, reason = "user-facing error output")]
+fn print_error(message: &dyn std::fmt::Display, exit: Exit) -> Exit {
+    eprintln!("outboxd: {message}");
     exit
 }
 
-/// What a command was asked to tell. Whoever stops reading has read enough.
-fn say(what: &dyn std::fmt::Display) {
-    let _ = writeln!(std::io::stdout(), "{what}");
+/// Prints a line to standard output. Write errors, such as a closed pipe, are ignored.
+fn print_line(message: &dyn std::fmt::Display) {
+    let _ = writeln!(std::io::stdout(), "{message}");
 }
 
-/// Runs a command that looks at the ends and comes to an end by itself.
-fn block_on<T>(work: impl Future<Output = T>) -> anyhow::Result<T> {
+/// Runs a short-lived command to completion on a new single-threaded runtime.
+fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("cannot start the runtime")?;
-    Ok(runtime.block_on(work))
+        .context("could not start the async runtime")?;
+    Ok(runtime.block_on(future))
 }
 
-/// The same for what can fail: says why, and how the process ends then.
-fn succeed<T, E: Into<anyhow::Error>>(work: impl Future<Output = Result<T, E>>) -> Result<T, Exit> {
-    match block_on(work) {
-        Ok(Ok(done)) => Ok(done),
-        Ok(Err(error)) => Err(complain(&format_args!("{:#}", error.into()), Exit::Failed)),
-        Err(error) => Err(complain(&error, Exit::Failed)),
+/// Runs a fallible command to completion. On failure, prints the error and returns the exit code.
+fn try_block_on<T, E: Into<anyhow::Error>>(
+    future: impl Future<Output = Result<T, E>>,
+) -> Result<T, Exit> {
+    match block_on(future) {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(error)) => Err(print_error(
+            &format_args!("{:#}", error.into()),
+            Exit::Failed,
+        )),
+        Err(error) => Err(print_error(&error, Exit::Failed)),
     }
 }
 
-/// A stop that Ctrl-C requests, for a command that sends something.
-fn stop_by_ctrl_c(config: &Common) -> Stop {
-    let requested = CancellationToken::new();
-    let stop = Stop::new(requested.clone(), config.delivery.shutdown_timeout);
+/// Returns a stop signal triggered by Ctrl-C, for commands that send events.
+fn stop_on_ctrl_c(config: &Common) -> Stop {
+    let shutdown = CancellationToken::new();
+    let stop = Stop::new(shutdown.clone(), config.delivery.shutdown_timeout);
     tokio::spawn(async move {
         if tokio::signal::ctrl_c().await.is_ok() {
-            requested.cancel();
+            shutdown.cancel();
         }
     });
     stop
 }
 
-/// What is told to those who watch.
-fn monitor() -> Monitor {
+/// Creates the monitor that collects health and metrics.
+fn new_monitor() -> Monitor {
     Monitor::new(&crate::sink::client_library_version())
 }
 
-/// What a connector is, for those who watch.
-fn about(config: &AnyConfig) -> About {
-    let about = match config {
-        AnyConfig::Postgres(config) => about_postgres(config),
-        AnyConfig::SqlServer(config) => {
-            let (database, host) = (&config.source.database, &config.source.host);
-            about_common(
-                config,
-                format!("database {database} at {host}"),
-                String::new(),
-            )
-        }
-        AnyConfig::Cosmos(config) => {
-            let source = &config.source;
-            let name = format!(
-                "container {}/{} at {}",
-                source.database, source.container, source.endpoint
-            );
-            about_common(&config.common, name, String::new())
-        }
+/// Builds the connector description used by the monitor.
+fn connector_info(config: &AnyConfig) -> ConnectorInfo {
+    let slot = match config.mode() {
+        RelayMode::Log(config) => config.source.slot.to_string(),
+        RelayMode::Cdc(_) | RelayMode::Poll(_) => String::new(),
     };
-    About {
-        names: names::names(config),
-        ..about
-    }
-}
-
-fn about_postgres(config: &Config) -> About {
-    let source = &config.source;
-    let place = format!("database {} at {}", source.database, source.servers);
-    about_common(config, place, source.slot.to_string())
-}
-
-fn about_common(config: &Common, source: String, slot: String) -> About {
-    About {
+    ConnectorInfo {
         name: config.name.clone(),
         topic_prefix: config.topic_prefix.clone(),
-        source,
+        source: config.location(),
         target: format!("{}, topics {}", config.sink, config.router.route),
         slot,
         settings: config.settings.clone(),
-        names: Names::new(),
+        names: runbook_variables::runbook_variables(config),
         max_events: config.delivery.max_queue_size,
         max_bytes: config.delivery.max_queue_bytes,
         max_unacknowledged: config.delivery.ready_max_unacknowledged,
     }
 }
 
-/// Our version and commit, and the version of the Kafka client compiled in.
+/// Returns the outboxd version and commit, and the version of the bundled Kafka client.
 fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         format!(

@@ -1,29 +1,30 @@
+//! `outboxd report`: collects diagnostics for a support request.
+
 use std::path::PathBuf;
 
 use clap::Args;
 
-use super::ask::ask;
-use super::sources::Sources;
-use super::{Exit, block_on, check, complain, explain, say, status, version};
-use crate::config::{Config, Http};
-use crate::relay::{PolledConfig, RelayError};
+use super::config_args::ConfigArgs;
+use super::http_client::http_get;
+use super::{Exit, block_on, check, explain, print_error, print_line, status, version};
+use crate::config::{AnyConfig, Http, RelayMode};
 
 /// `outboxd report`
 #[derive(Debug, Args)]
-pub(super) struct Report {
-    /// Connectors' configurations, as for run. Without them, what is found as for run.
+pub(super) struct ReportArgs {
+    /// Connector configuration files. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connectors: Vec<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
-    /// Where the process that runs it answers, if not where the configuration says.
+    sources: ConfigArgs,
+    /// HTTP address of the running process. Defaults to the address in the configuration.
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
 }
 
-impl Report {
+impl ReportArgs {
     pub(super) fn execute(self) -> Exit {
-        say(&format_args!(
+        print_line(&format_args!(
             "outboxd {} on {} {}\n",
             version(),
             std::env::consts::OS,
@@ -31,75 +32,77 @@ impl Report {
         ));
         let connectors = match self.sources.connectors(self.connectors.clone()) {
             Ok(connectors) => connectors,
-            Err(error) => return complain(&error, Exit::Usage),
+            Err(error) => return print_error(&error, Exit::Usage),
         };
-        let exits = connectors.into_iter().map(|connector| self.tell(connector));
-        exits.max_by_key(|exit| *exit as u8).unwrap_or(Exit::Usage)
+        let exit_codes = connectors
+            .into_iter()
+            .map(|connector| self.print_connector(connector));
+        exit_codes
+            .max_by_key(|exit| *exit as u8)
+            .unwrap_or(Exit::Usage)
     }
 
-    fn tell(&self, connector: PathBuf) -> Exit {
-        say(&format_args!("# Configuration {}\n", connector.display()));
+    fn print_connector(&self, connector: PathBuf) -> Exit {
+        print_line(&format_args!("# Configuration {}\n", connector.display()));
         match self.sources.explain(Some(connector.clone())) {
-            Ok(explanation) => say(&explain::text(&explanation)),
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Ok(explanation) => print_line(&explain::format_explanation(&explanation)),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         }
-        let config = match self.sources.load_postgres(Some(connector)) {
-            Ok(config) => config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+        let config = match self.sources.load(Some(connector)) {
+            Ok(loaded) => loaded.config,
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        match block_on(self.gather(&config)) {
+        match block_on(self.print_diagnostics(&config)) {
             Ok(()) => Exit::Clean,
-            Err(error) => complain(&error, Exit::Failed),
+            Err(error) => print_error(&error, Exit::Failed),
         }
     }
 
-    async fn gather(&self, config: &Config) {
-        say(&"# What outboxd check finds\n");
-        let found = Box::pin(check::look(config)).await;
-        found.iter().for_each(|it| say(&check::paragraph(it)));
-        let status = match &config.polling {
-            None => {
-                say(&"# The slot\n");
-                let status = status::look(config).await;
-                status.map(|it| it.text()).map_err(RelayError::from)
-            }
-            Some(polling) => {
-                say(&"# The polled tables\n");
-                let status = status::polled::look(PolledConfig::of_postgres(config, polling)).await;
-                status.map(|it| it.text())
-            }
-        };
-        match status {
-            Ok(text) => say(&text),
-            Err(error) => say(&format_args!("not known: {error}\n")),
+    async fn print_diagnostics(&self, config: &AnyConfig) {
+        print_line(&"# Check results\n");
+        let findings = Box::pin(check::check_connector(config)).await;
+        findings
+            .iter()
+            .for_each(|finding| print_line(&check::format_finding(finding)));
+        print_line(&match config.mode() {
+            RelayMode::Log(_) => "# Replication slot\n",
+            RelayMode::Cdc(_) => "# Change tables\n",
+            RelayMode::Poll(_) => "# Polled tables\n",
+        });
+        match Box::pin(status::summarize(config)).await {
+            Ok(summary) => print_line(&summary.text),
+            Err(error) => print_line(&format_args!("unknown: {error}\n")),
         }
-        say(&"# The process that runs it\n");
-        let address = self.http.clone().or_else(|| address(config.http.as_ref()));
-        match address {
-            None => say(&"not asked: the configuration does not say where it answers; --http does"),
-            Some(address) => match life(&address) {
-                Ok(answer) => say(&answer),
-                Err(error) => say(&format_args!("not at {address}: {error}")),
+        print_line(&"# Running process\n");
+        let http_address = self
+            .http
+            .clone()
+            .or_else(|| local_address(config.http.as_ref()));
+        match http_address {
+            None => print_line(&"skipped: no HTTP address is configured; specify one with --http"),
+            Some(http_address) => match fetch_report(&http_address) {
+                Ok(report) => print_line(&report),
+                Err(error) => print_line(&format_args!("unavailable at {http_address}: {error}")),
             },
         }
     }
 }
 
-/// Where a process answers, from this machine.
-pub(super) fn address(http: Option<&Http>) -> Option<String> {
+/// Returns the address at which the process can be reached from this host.
+pub(super) fn local_address(http: Option<&Http>) -> Option<String> {
     let http = http.filter(|http| http.port != 0)?;
     let host = match http.host.as_str() {
         "0.0.0.0" | "::" => "127.0.0.1".to_owned(),
-        address if address.contains(':') => format!("[{address}]"),
+        ipv6 if ipv6.contains(':') => format!("[{ipv6}]"),
         host => host.to_owned(),
     };
     Some(format!("{host}:{}", http.port))
 }
 
-/// What the process at this address says of its life, as JSON.
-fn life(address: &str) -> anyhow::Result<String> {
-    let (status, body) = ask(&format!("http://{address}/report"))?;
-    anyhow::ensure!((200..300).contains(&status), "it answers {status}");
+/// Fetches `/report` from the process at `http_address` and returns it as pretty-printed JSON.
+fn fetch_report(http_address: &str) -> anyhow::Result<String> {
+    let (status, body) = http_get(&format!("http://{http_address}/report"))?;
+    anyhow::ensure!((200..300).contains(&status), "HTTP status {status}");
     let report: serde_json::Value = serde_json::from_str(&body)?;
     Ok(serde_json::to_string_pretty(&report)?)
 }

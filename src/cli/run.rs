@@ -1,3 +1,5 @@
+//! `outboxd run`: starts the HTTP server and the relays, and handles signals.
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -5,93 +7,94 @@ use clap::Args;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::sources::{LoadedAll, Sources};
-use super::{Exit, about, complain, events, monitor, version};
+use super::config_args::{ConfigArgs, LoadedConnectors};
+use super::{Exit, connector_info, events, new_monitor, print_error, version};
 use crate::config::ConfigErrors;
 use crate::convert::STACK_BYTES;
-use crate::ops::{self, About, ListenError, LogFormat, Monitor, Server};
-use crate::relay::{self, Company, RunError, Stop};
+use crate::ops::{self, ConnectorInfo, ListenError, LogFormat, Monitor, Server};
+use crate::relay::{self, ProcessMode, RunError, Stop};
 
 /// `outboxd run`
 #[derive(Debug, Args)]
-pub(super) struct Run {
-    /// The connectors' configurations, one a file: Kafka Connect JSON, the same as .properties,
-    /// or Debezium Server's application.properties. Without any, what OUTBOXD_CONFIG names (with
-    /// a : between two), or every *.json and *.properties file in /etc/outboxd.
+pub(super) struct RunArgs {
+    /// Configuration files, one per connector: Kafka Connect JSON or .properties, Debezium Server's
+    /// application.properties, or YAML. Defaults to the colon-separated paths in OUTBOXD_CONFIG, or
+    /// to all connector configurations in /etc/outboxd.
     #[arg(value_name = "FILE")]
     connectors: Vec<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
 }
 
-impl Run {
+impl RunArgs {
     pub(super) fn execute(self, format: LogFormat) -> Exit {
         let loaded = match self.sources.load_all(self.connectors) {
             Ok(loaded) => loaded,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
         let configs = &loaded.configs;
         let log = configs.first().map(|config| config.log);
         let (level, json) = log.map_or(("info", None), |log| (log.level, log.json));
-        if let Err(why) = ops::init(format, level, json) {
-            return complain(&why, Exit::Usage);
+        if let Err(reason) = ops::init(format, level, json) {
+            return print_error(&reason, Exit::Usage);
         }
-        if let ([only], []) = (configs.as_slice(), loaded.unusable.as_slice()) {
-            ops::log_for(&only.name);
+        if let ([config], []) = (configs.as_slice(), loaded.invalid_files.as_slice()) {
+            ops::set_default_connector(&config.name);
         }
         for warning in &loaded.warnings {
             tracing::warn!("{warning}");
         }
-        tracing::info!("outboxd {} starts.", version());
+        tracing::info!("Starting outboxd {}.", version());
         let Err(error) = run(loaded) else {
             return Exit::Clean;
         };
-        let (said, exit) = match error.downcast_ref::<RunError>() {
-            Some(why @ RunError::Preflight(_)) => (why.with_runbook(), Exit::Preflight),
-            Some(why) => (why.with_runbook(), Exit::Failed),
+        let (message, exit) = match error.downcast_ref::<RunError>() {
+            Some(reason @ RunError::Preflight(_)) => (reason.with_runbook(), Exit::Preflight),
+            Some(reason) => (reason.with_runbook(), Exit::Failed),
             None if error.is::<ListenError>() => (format!("{error:#}"), Exit::Usage),
             None => (format!("{error:#}"), Exit::Failed),
         };
-        tracing::error!("outboxd ends: {said}");
+        tracing::error!("outboxd is exiting: {message}");
         exit
     }
 }
 
-/// Nothing starts a thread before the configuration is known to be good.
-fn run(loaded: LoadedAll) -> anyhow::Result<()> {
-    let _armed = relay::failpoint::arm();
-    // A relay has its thread for itself (see `relay::run_all`); with one connector everything
-    // else there is to do is little enough to share it.
+/// Runs the connectors. No thread is started until the configuration has been validated.
+fn run(loaded: LoadedConnectors) -> anyhow::Result<()> {
+    let _failpoints = relay::failpoint::arm();
+    // Each relay has its own thread (see `relay::run_all`). A lone relay runs on this thread
+    // instead, because the other tasks on this thread do very little work.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_stack_size(STACK_BYTES)
         .build()
-        .context("cannot start the runtime")?;
+        .context("could not start the async runtime")?;
     runtime.block_on(async {
-        let requested = CancellationToken::new();
+        let shutdown = CancellationToken::new();
         tokio::spawn(listen_for_signals(
-            signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?,
-            signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?,
-            requested.clone(),
+            signal(SignalKind::terminate()).context("could not install the SIGTERM handler")?,
+            signal(SignalKind::interrupt()).context("could not install the SIGINT handler")?,
+            shutdown.clone(),
         ));
-        let hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
-        tokio::spawn(answer_hangups(hangups));
-        let monitor = monitor();
-        let LoadedAll {
-            configs, unusable, ..
+        let hangups = signal(SignalKind::hangup()).context("could not install the SIGHUP handler")?;
+        tokio::spawn(ignore_sighup(hangups));
+        let monitor = new_monitor();
+        let LoadedConnectors {
+            configs, invalid_files, ..
         } = loaded;
-        let company = match unusable.is_empty() && configs.len() == 1 {
-            true => Company::Alone,
-            false => Company::Others,
+        let process_mode = match invalid_files.is_empty() && configs.len() == 1 {
+            true => ProcessMode::Alone,
+            false => ProcessMode::Others,
         };
-        for (file, errors) in unusable {
-            let is_taken = |name: &str| configs.iter().any(|config| config.name == name);
-            show_unusable(&monitor, &file, &errors, is_taken);
+        for (file, errors) in invalid_files {
+            let is_name_taken = |name: &str| configs.iter().any(|config| config.name == name);
+            report_invalid_connector(&monitor, &file, &errors, is_name_taken);
         }
         let connectors = configs.into_iter().map(|config| {
-            let connector = monitor.connector(about(&config));
-            if let Some(finder) = events::finder::finder(&config) {
-                connector.finds_events(finder);
+            let database = config.source().kind().database();
+            let connector = monitor.add_connector_with_database(connector_info(&config), database);
+            if let Some(finder) = events::finder::event_finder(&config) {
+                connector.set_event_finder(finder);
             }
             (config, connector)
         });
@@ -100,76 +103,78 @@ fn run(loaded: LoadedAll) -> anyhow::Result<()> {
             .first()
             .and_then(|(config, _)| config.http.as_ref());
         if let Some(http) = http {
-            // Before anything is touched.
+            // Bind first, so that a failure occurs before anything has been modified.
             let server = Server::listen(&http.host, http.port, http.verbs).await?;
-            let address = server.address().context("cannot listen")?;
+            let address = server.address().context("could not determine the HTTP listen address")?;
             tracing::info!(
-                "Metrics and health at http://{address} (/metrics, /health/live, /health/ready); a browser shows the status page at http://{address}/."
+                "Metrics and health at http://{address} (/metrics, /health/live, /health/ready); status page at http://{address}/."
             );
             tokio::spawn(server.serve(monitor.clone()));
         }
         tokio::spawn(monitor.upkeep());
-        if company == Company::Alone
+        if process_mode == ProcessMode::Alone
             && let Some((config, connector)) = connectors.pop()
         {
-            let stop = Stop::new(requested, config.delivery.shutdown_timeout);
-            return Ok(relay::run(&config, &stop, &connector, company).await?);
+            let stop = Stop::new(shutdown, config.delivery.shutdown_timeout);
+            return Ok(relay::run(&config, &stop, &connector, process_mode).await?);
         }
-        Ok(relay::run_all(connectors, requested).await?)
+        Ok(relay::run_all(connectors, shutdown).await?)
     })
 }
 
-/// Whoever sends SIGHUP wants new settings, or has closed a terminal; neither is a reason to end.
-async fn answer_hangups(mut hangup: Signal) {
+/// Logs and ignores SIGHUP. Neither a reload request nor a closed terminal should stop the process.
+async fn ignore_sighup(mut hangup: Signal) {
     while hangup.recv().await.is_some() {
         tracing::info!(
-            "SIGHUP changes nothing: passwords, tokens and certificates in files are read again at every login, and a changed configuration needs a restart."
+            "Ignoring SIGHUP: password, token and certificate files are reloaded on every login, and \
+             configuration changes require a restart."
         );
     }
 }
 
-/// A connector that cannot be read is seen as one that failed: in the log, in metrics and in readiness.
-fn show_unusable(
+/// Reports a misconfigured connector as failed in the log, the metrics and the readiness check.
+fn report_invalid_connector(
     monitor: &Monitor,
     file: &Path,
     errors: &ConfigErrors,
-    is_taken: impl Fn(&str) -> bool,
+    is_name_taken: impl Fn(&str) -> bool,
 ) {
     let stem = file.file_stem().unwrap_or(file.as_os_str());
     let name = match stem.to_string_lossy() {
-        name if is_taken(&name) => file.to_string_lossy().into_owned(),
+        name if is_name_taken(&name) => file.to_string_lossy().into_owned(),
         name => name.into_owned(),
     };
-    let why =
-        format!("{errors}\nThe other connectors run. Correct the file, and restart the process.");
+    let reason = format!(
+        "{errors}\nThe other connectors are not affected. Fix the file and restart the process."
+    );
     tracing::error!(
         connector = name,
-        "The connector of {} does not start: {why}",
+        "Cannot start the connector in {}: {reason}",
         file.display()
     );
-    let status = monitor.connector(About::named(&name));
-    status.failed(&why);
-    // It stands still by right, and a restart by a probe would stop the others.
+    let status = monitor.connector(ConnectorInfo::named(&name));
+    status.set_failed(&reason);
+    // Keep the connector live: a restart by the liveness probe would stop the other connectors.
     tokio::spawn(async move { status.alive_during(std::future::pending::<()>()).await });
 }
 
-/// The first signal asks for a clean end, the second ends at once: whoever sends it twice
-/// does not want to wait, and nothing is lost by it.
+/// Starts a graceful shutdown on the first signal and exits immediately on the second. An immediate
+/// exit does not lose events.
 async fn listen_for_signals(
     mut terminate: Signal,
     mut interrupt: Signal,
-    requested: CancellationToken,
+    shutdown: CancellationToken,
 ) {
     loop {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
-        if requested.is_cancelled() {
-            tracing::warn!("Asked to stop a second time; leaving at once.");
+        if shutdown.is_cancelled() {
+            tracing::warn!("Received a second shutdown signal; exiting immediately.");
             std::process::exit(Exit::Failed as i32);
         }
-        tracing::info!("Asked to stop; letting what is in flight arrive.");
-        requested.cancel();
+        tracing::info!("Shutting down; waiting for in-flight events.");
+        shutdown.cancel();
     }
 }

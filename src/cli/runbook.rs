@@ -1,46 +1,51 @@
+//! `outboxd runbook`: prints a runbook.
+
 use std::path::PathBuf;
 
 use clap::Args;
 
-use super::names::names;
-use super::sources::Sources;
-use super::{Exit, complain, say};
-use crate::ops::{Names, Runbook as Page};
+use super::config_args::ConfigArgs;
+use super::runbook_variables::runbook_variables;
+use super::{Exit, print_error, print_line};
+use crate::ops::{Runbook as Page, RunbookVariables};
 
 /// `outboxd runbook`
 #[derive(Debug, Args)]
-pub(super) struct Runbook {
-    /// Its name, as errors and alerts have it; without it the page that says which is for what.
+pub(super) struct RunbookArgs {
+    /// Runbook name, as shown in errors and alerts. If omitted, the index is printed.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// The configuration of the connector whose names are put into the commands. Without it, what is found
-    /// as for run; without any, the commands have variables.
+    /// Connector configuration used to fill in the commands. Defaults to the same locations as
+    /// `outboxd run`. If none is found, variables in the commands are left unexpanded.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
 }
 
-impl Runbook {
+impl RunbookArgs {
     pub(super) fn execute(self) -> Exit {
         let Some(page) = Page::find(self.name.as_deref()) else {
-            let all: Vec<&str> = Page::names().collect();
+            let available_names: Vec<&str> = Page::names().collect();
             let name = self.name.unwrap_or_default();
-            let what = format!("there is no runbook {name}; there are: {}", all.join(", "));
-            return complain(&what, Exit::Usage);
+            let message = format!(
+                "unknown runbook {name}; available runbooks: {}",
+                available_names.join(", ")
+            );
+            return print_error(&message, Exit::Usage);
         };
-        let is_named = self.connector.is_some();
-        let names = match self.sources.load(self.connector) {
-            Ok(loaded) => names(&loaded.config),
-            // Whoever is on call needs the page all the same.
+        let has_explicit_file = self.connector.is_some();
+        let variables = match self.sources.load(self.connector) {
+            Ok(loaded) => runbook_variables(&loaded.config),
+            // Print the runbook even if the configuration cannot be loaded.
             Err(error) => {
-                if is_named {
-                    complain(&error, Exit::Clean);
+                if has_explicit_file {
+                    print_error(&error, Exit::Clean);
                 }
-                Names::new()
+                RunbookVariables::new()
             }
         };
-        say(&page.text(&names).trim_end());
+        print_line(&page.text(&variables).trim_end());
         Exit::Clean
     }
 }

@@ -1,4 +1,7 @@
+//! `outboxd setup`: prints or runs the SQL that prepares the database.
+
 mod polled;
+mod slot;
 mod sqlserver;
 mod statements;
 
@@ -8,94 +11,111 @@ use std::time::Duration;
 use clap::Args;
 use secrecy::SecretString;
 
-use self::polled::PolledFacts;
-use self::statements::{PASSWORD, Step, steps};
-use super::sources::{LoadError, Sources};
-use super::{Exit, block_on, complain, say};
-use crate::config::{AnyConfig, Config};
-use crate::relay::{RelayError, findings, saying_who_holds_up};
+use self::polled::PollSetupState;
+use self::statements::{PASSWORD_PLACEHOLDER, SetupStep, plan_steps};
+use super::config_args::ConfigArgs;
+use super::{Exit, block_on, print_error, print_line};
+use crate::config::{Config, PollConfig, Source};
+use crate::relay::{RelayError, findings, with_blocker_reports};
 use crate::source::postgres::{Database, Password, SourceError, SourceOptions, password_verifier};
 
-/// How often it is tried to be the only one.
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+/// Interval between attempts to acquire a setup lock.
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `outboxd setup`
 #[derive(Debug, Default, Args)]
-pub(super) struct Setup {
-    /// The connector's configuration: Kafka Connect JSON, or the same as .properties.
+pub(super) struct SetupArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
-    /// Enter the database as somebody who may: postgres://user:password@host:port, by default
-    /// as the connector itself. A password that should not stand here is taken from PGPASSWORD.
+    sources: ConfigArgs,
+    /// Connect as a privileged PostgreSQL user, e.g. postgres://user:password@host:port, instead of
+    /// the connector's user. If the URL has no password, PGPASSWORD is used.
     #[arg(long = "as", value_name = "URL")]
     url: Option<String>,
-    /// Run the SQL instead of printing it.
+    /// Run the SQL instead of printing it (PostgreSQL only).
     #[arg(long)]
     apply: bool,
 }
 
-impl Setup {
+impl SetupArgs {
     pub(super) fn execute(self) -> Exit {
         let config = match self.sources.load(self.connector.clone()) {
             Ok(loaded) => loaded.config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        if let AnyConfig::SqlServer(config) = &config {
-            if self.apply {
-                let what = "--apply works with PostgreSQL only: let somebody who may run what `outboxd setup` prints";
-                return complain(&what, Exit::Usage);
+        match config.source() {
+            Source::PostgresLog(config) | Source::PostgresPoll(config, _) => {
+                self.set_up_postgres(config)
             }
-            match config.polling {
-                Some(_) => sqlserver::print(&config.source),
-                None => sqlserver::print_for_changes(config),
+            Source::SqlServerCdc(_) | Source::SqlServerPoll(..) if self.apply => {
+                let message = "--apply is supported only for PostgreSQL; run the SQL from `outboxd setup` as an administrator";
+                print_error(&message, Exit::Usage)
             }
-            return Exit::Clean;
+            Source::SqlServerCdc(config) => {
+                sqlserver::print_cdc_script(config);
+                Exit::Clean
+            }
+            Source::SqlServerPoll(config, polling) => {
+                sqlserver::print_polling_script(&config.source);
+                sqlserver::print_deletions(PollConfig::new(config, polling, &config.source));
+                Exit::Clean
+            }
+            Source::Cosmos(_) => {
+                let message = "Cosmos DB requires no SQL setup; run `outboxd check` to verify the container's configuration";
+                print_error(&message, Exit::Usage)
+            }
         }
-        let config = match config.into_postgres().ok_or(LoadError::NotPostgres) {
-            Ok(config) => config,
-            Err(error) => return complain(&error, Exit::Usage),
-        };
-        let done = block_on(async {
-            match self.apply {
-                true => self.apply(&config).await,
-                false => self.print(&config).await,
-            }
-        });
-        done.unwrap_or_else(|error| complain(&error, Exit::Failed))
     }
 
-    /// Prints a script for psql. Where nobody answers, it is the one for an empty database.
+    fn set_up_postgres(&self, config: &Config) -> Exit {
+        let result = block_on(async {
+            match self.apply {
+                true => self.apply(config).await,
+                false => self.print(config).await,
+            }
+        });
+        result.unwrap_or_else(|error| print_error(&error, Exit::Failed))
+    }
+
+    /// Prints a psql script. If the database is unreachable, the script assumes an empty database.
     pub(super) async fn print(&self, config: &Config) -> Exit {
-        let (is_seen, steps) = match self.look(config).await {
+        let (is_inspected, steps) = match self.plan(config).await {
             Ok((_, steps)) => (true, steps),
             Err(error) => {
-                complain(&error, Exit::Clean);
-                let all = match &config.polling {
-                    None => steps(None, config),
-                    Some(polling) => polled::steps(None, config, polling),
+                print_error(&error, Exit::Clean);
+                let all_steps = match &config.polling {
+                    None => plan_steps(None, false, config),
+                    Some(polling) => polled::plan_steps(None, config, polling),
                 };
-                (false, all)
+                (false, all_steps)
             }
         };
         let steps = match steps {
             Ok(steps) => steps,
-            Err(why) => return complain(&why, Exit::Preflight),
+            Err(reason) => return print_error(&reason, Exit::Preflight),
         };
         let database = &config.source.database;
-        say(&match is_seen {
-            true => format!("-- What database {database} still needs."),
-            false => format!("-- What database {database} needs; what it has could not be seen."),
+        print_line(&match is_inspected {
+            true => format!("-- Remaining setup for database {database}."),
+            false => format!(
+                "-- Full setup for database {database}; its current state could not be inspected."
+            ),
         });
-        say(&"-- By somebody who may: outboxd setup FILE | psql -d DATABASE -v password=...");
+        print_line(
+            &"-- Run as a privileged user: outboxd setup FILE | psql -d DATABASE -v password=...",
+        );
         for step in steps {
             match step.sql {
-                None => say(&format_args!("\n-- There already: {}.", step.what)),
+                None if step.is_notice => print_line(&format_args!(
+                    "\n{}",
+                    sql_comment(&format!("{}.", step.description))
+                )),
+                None => print_line(&format_args!("\n-- Already exists: {}.", step.description)),
                 Some(sql) => {
-                    let lines = [step.what.as_str()].into_iter().chain(step.note.lines());
-                    let comments: Vec<String> = lines.map(|line| format!("-- {line}")).collect();
-                    say(&format_args!("\n{}\n{sql}", comments.join("\n")));
+                    let sql_comment = sql_comment(&format!("{}\n{}", step.description, step.note));
+                    print_line(&format_args!("\n{sql_comment}\n{sql}"));
                 }
             }
         }
@@ -103,119 +123,143 @@ impl Setup {
     }
 
     async fn apply(&self, config: &Config) -> Exit {
-        let (database, steps) = match self.look(config).await {
-            Ok(looked) => looked,
-            Err(error) => return complain(&error, Exit::Failed),
+        let (database, steps) = match self.plan(config).await {
+            Ok(plan) => plan,
+            Err(error) => return print_error(&error, Exit::Failed),
         };
         let steps = match steps {
             Ok(steps) => steps,
-            Err(why) => return complain(&why, Exit::Preflight),
+            Err(reason) => return print_error(&reason, Exit::Preflight),
         };
-        // The server is given what it keeps of a password, and never the password.
+        // Send only the password verifier to the server, never the password itself.
         let verifier = match &config.source.password {
-            // A role that logs in with tokens has no password.
+            // A role that authenticates with tokens has no password.
             None | Some(Password::Token(_)) => None,
             Some(password) => match password.read().await {
                 Ok(password) => Some(password_verifier(&password)),
-                Err(error) => return complain(&error, Exit::Failed),
+                Err(error) => return print_error(&error, Exit::Failed),
             },
         };
         for step in steps {
             let Some(sql) = step.sql else {
-                say(&format_args!("there already: {}", step.what));
+                let label = if step.is_notice {
+                    "note"
+                } else {
+                    "already exists"
+                };
+                print_line(&format_args!("{label}: {}", step.description));
                 continue;
             };
             let sql = match &verifier {
-                Some(verifier) => sql.replace(PASSWORD, verifier),
+                Some(verifier) => sql.replace(PASSWORD_PLACEHOLDER, verifier),
                 None => sql,
             };
-            if let Err(error) = self.change(&database, config, &step.what, &sql).await {
-                let what = format!(
-                    "{} could not be set up: {error}; use --as with a role that may, or let somebody run what `outboxd setup` prints",
-                    step.what
+            if let Err(error) = self
+                .run_statement(&database, config, &step.description, &sql)
+                .await
+            {
+                let message = format!(
+                    "could not set up {}: {error}; use --as with a privileged role, or have an administrator run the output of `outboxd setup`",
+                    step.description
                 );
-                return complain(&what, Exit::Failed);
+                return print_error(&message, Exit::Failed);
             }
-            say(&format_args!("done: {}", step.what));
+            print_line(&format_args!("done: {}", step.description));
             step.note
                 .lines()
-                .for_each(|line| say(&format_args!("    {line}")));
+                .for_each(|line| print_line(&format_args!("    {line}")));
         }
         Exit::Clean
     }
 
-    /// Runs a statement, and says for whom it waits.
-    async fn change(
+    /// Runs a statement and reports any session that blocks it.
+    async fn run_statement(
         &self,
         database: &Database,
         config: &Config,
-        what: &str,
+        description: &str,
         sql: &str,
     ) -> Result<(), String> {
-        let in_words = |error: SourceError| error.to_string();
-        let backend = database.backend().await.map_err(in_words)?;
-        let say = |who: &str| {
-            complain(&format_args!("{what} waits for {who}"), Exit::Clean);
+        let to_message = |error: SourceError| error.to_string();
+        let backend = database.backend().await.map_err(to_message)?;
+        let on_blocked = |blocker: &str| {
+            print_error(
+                &format_args!("setup of {description} is waiting for {blocker}"),
+                Exit::Clean,
+            );
         };
-        let changing = database.change(sql);
-        let entered = self.entered(config)?;
-        saying_who_holds_up(&entered, database.server(), backend, say, changing)
+        let execution = database.change(sql);
+        let options = self.connection_options(config)?;
+        with_blocker_reports(&options, database.server(), backend, on_blocked, execution)
             .await
-            .map_err(in_words)
+            .map_err(to_message)
     }
 
-    /// What is there decides what is still to be done; the inner error says why nothing can be.
-    async fn look(&self, config: &Config) -> Result<(Database, Result<Vec<Step>, String>), String> {
-        let entered = self.entered(config)?;
-        let looking = async {
-            let database = Database::connect(&entered).await?;
+    /// Inspects the database and plans the remaining steps. The inner error means that setup is
+    /// not possible.
+    async fn plan(
+        &self,
+        config: &Config,
+    ) -> Result<(Database, Result<Vec<SetupStep>, String>), String> {
+        let options = self.connection_options(config)?;
+        let plan_future = async {
+            let database = Database::connect(&options).await?;
             if self.apply {
                 let slot = &config.source.slot;
-                alone(async || database.claim_setup().await).await?;
-                alone(async || database.claim_slot(slot).await).await?;
+                wait_for_lock(async || database.claim_setup().await).await?;
+                wait_for_lock(async || database.claim_slot(slot).await).await?;
             }
             let steps = match &config.polling {
-                None => steps(
-                    Some(&database.facts_for_role(&config.source).await?),
-                    config,
-                ),
+                None => {
+                    let facts = database.facts_for_role(&config.source).await?;
+                    let has_rows = slot::snapshot_has_rows(&database, &facts, config).await;
+                    plan_steps(Some(&facts), has_rows, config)
+                }
                 Some(polling) => {
-                    let facts = PolledFacts::look(&database, config, polling).await?;
-                    facts.and_then(|facts| polled::steps(Some(&facts), config, polling))
+                    let facts = PollSetupState::inspect(&database, config, polling).await?;
+                    facts.and_then(|facts| polled::plan_steps(Some(&facts), config, polling))
                 }
             };
             Ok::<_, RelayError>((database, steps))
         };
-        looking.await.map_err(|error| match &error {
-            RelayError::Source(error) => findings::of_login(error, &entered).to_string(),
+        plan_future.await.map_err(|error| match &error {
+            RelayError::Source(error) => findings::diagnose_login(error, &options).to_string(),
             error => error.to_string(),
         })
     }
 
-    fn entered(&self, config: &Config) -> Result<SourceOptions, String> {
+    fn connection_options(&self, config: &Config) -> Result<SourceOptions, String> {
         let source = &config.source;
         let Some(url) = &self.url else {
             return Ok(source.clone());
         };
         let password = std::env::var("PGPASSWORD").ok().map(SecretString::from);
         source
-            .entered_as(url, password)
+            .with_login_url(url, password)
             .map_err(|error| error.to_string())
     }
 }
 
-/// Waits until no other outboxd is at it, such as that of another replica.
-async fn alone(claim: impl AsyncFn() -> Result<(), SourceError>) -> Result<(), SourceError> {
-    let mut said = false;
+/// Formats text as an SQL comment.
+fn sql_comment(text: &str) -> String {
+    let lines: Vec<String> = text.lines().map(|line| format!("-- {line}")).collect();
+    lines.join("\n")
+}
+
+/// Retries `claim` until the lock is no longer held by another outboxd process (e.g. a replica).
+async fn wait_for_lock(
+    claim: impl AsyncFn() -> Result<(), SourceError>,
+) -> Result<(), SourceError> {
+    let mut is_reported = false;
     loop {
         match claim().await {
-            Err(error @ SourceError::NotYet(_)) if !said => {
-                complain(&error, Exit::Clean);
-                said = true;
+            Err(error @ SourceError::NotYet(_)) if !is_reported => {
+                print_error(&error, Exit::Clean);
+                is_reported = true;
             }
             Err(SourceError::NotYet(_)) => {}
-            outcome => return outcome,
+            result => return result,
         }
-        tokio::time::sleep(TRY_AGAIN).await;
+        tokio::time::sleep(LOCK_RETRY_INTERVAL).await;
     }
 }

@@ -1,3 +1,5 @@
+//! Tests for the command-line definition and its generated reference.
+
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
@@ -6,23 +8,21 @@ use clap::CommandFactory;
 
 use super::*;
 
-fn project(file: &str) -> std::path::PathBuf {
+fn project_path(file: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }
 
 #[test]
-fn the_command_line_is_consistent() {
-    Arguments::command().debug_assert();
+fn cli_definition_is_valid() {
+    Cli::command().debug_assert();
 }
 
-/// Every command's help, as a page.
-fn reference() -> String {
-    let mut program = Arguments::command()
-        .term_width(100)
-        .disable_help_subcommand(true);
-    program.build();
+/// Renders the help of every command as a Markdown page.
+fn render_reference() -> String {
+    let mut cli = Cli::command().term_width(100).disable_help_subcommand(true);
+    cli.build();
     let mut page =
-        "# Commands\n\nWhat `outboxd --help` and `outboxd COMMAND --help` print.\n".to_owned();
+        "# Commands\n\nThe output of `outboxd --help` and `outboxd COMMAND --help`.\n".to_owned();
     let mut add = |title: &str, help: String| {
         write!(page, "\n## {title}\n\n```\n").unwrap();
         for line in help.trim_end().lines() {
@@ -30,9 +30,9 @@ fn reference() -> String {
         }
         page.push_str("```\n");
     };
-    add("outboxd", program.render_long_help().to_string());
-    for command in program.get_subcommands() {
-        describe(
+    add("outboxd", cli.render_long_help().to_string());
+    for command in cli.get_subcommands() {
+        add_help(
             command,
             &format!("outboxd {}", command.get_name()),
             &mut add,
@@ -41,69 +41,73 @@ fn reference() -> String {
     page
 }
 
-/// A command's help, and that of the commands below it.
-fn describe(command: &clap::Command, title: &str, add: &mut dyn FnMut(&str, String)) {
-    // It stands above, once.
-    let mut shown = command
+/// Adds the help of a command and its subcommands.
+fn add_help(command: &clap::Command, title: &str, add: &mut dyn FnMut(&str, String)) {
+    // The global option is documented once, at the top of the page.
+    let mut documented_command = command
         .clone()
         .term_width(100)
         .mut_arg("log_format", |argument| argument.hide(true));
-    add(title, shown.render_long_help().to_string());
-    for below in command.get_subcommands() {
-        describe(below, &format!("{title} {}", below.get_name()), add);
+    add(title, documented_command.render_long_help().to_string());
+    for subcommand in command.get_subcommands() {
+        add_help(
+            subcommand,
+            &format!("{title} {}", subcommand.get_name()),
+            add,
+        );
     }
 }
 
 #[test]
-fn the_commands_are_written_down() {
-    let made = project("target/commands.md");
-    // Cargo can be told to build elsewhere.
-    std::fs::create_dir_all(project("target")).unwrap();
-    std::fs::write(&made, reference()).unwrap();
-    let written = std::fs::read_to_string(project("docs/commands.md")).unwrap_or_default();
+fn command_reference_is_up_to_date() {
+    let generated_path = project_path("target/commands.md");
+    // The directory may not exist if Cargo uses a different target directory.
+    std::fs::create_dir_all(project_path("target")).unwrap();
+    std::fs::write(&generated_path, render_reference()).unwrap();
+    let committed = std::fs::read_to_string(project_path("docs/commands.md")).unwrap_or_default();
     assert!(
-        written == reference(),
-        "docs/commands.md is not what the program says: copy {} there",
-        made.display()
+        committed == render_reference(),
+        "docs/commands.md is out of date; replace it with {}",
+        generated_path.display()
     );
 }
 
-/// The names of variables that stand in the program's own files.
-fn variables_in(folder: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+/// Collects the environment variable names that appear as string literals in a directory tree.
+fn collect_variables(dir: &Path, variables: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            variables_in(&path, found);
+            collect_variables(&path, variables);
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap_or_default();
-        let quoted = text.split('"').filter(|word| {
-            let family = word.split('_').next().unwrap_or_default();
-            ["OUTBOXD", "AZURE", "AWS", "IDENTITY"].contains(&family)
+        let literals = text.split('"').filter(|word| {
+            let prefix = word.split('_').next().unwrap_or_default();
+            ["OUTBOXD", "AZURE", "AWS", "IDENTITY"].contains(&prefix)
                 && word.contains('_')
                 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_')
         });
-        found.extend(quoted.map(str::to_owned));
+        variables.extend(literals.map(str::to_owned));
     }
 }
 
 #[test]
-fn the_help_names_every_variable_that_is_read() {
-    let mut read = BTreeSet::new();
-    variables_in(&project("src"), &mut read);
-    // Those of the build and of the tests, and the name of a login.
-    for ours in [
+fn help_lists_every_environment_variable() {
+    let mut variables = BTreeSet::new();
+    collect_variables(&project_path("src"), &mut variables);
+    // Exclude build-time and test-only variables, and a SASL mechanism name.
+    for excluded in [
         "OUTBOXD_COMMIT",
         "OUTBOXD_TEST_HURRY",
         "OUTBOXD_TEST_REMOTE_CLIENTS",
         "AWS_MSK_IAM",
     ] {
-        assert!(read.remove(ours), "{ours}");
+        assert!(variables.remove(excluded), "{excluded}");
     }
-    assert!(read.len() > 15, "{read:?}");
-    let missing: Vec<_> = read
+    assert!(variables.len() > 15, "{variables:?}");
+    let missing: Vec<_> = variables
         .iter()
-        .filter(|name| !ENVIRONMENT.contains(*name))
+        .filter(|name| !ENVIRONMENT_HELP.contains(*name))
         .collect();
     assert!(missing.is_empty(), "{missing:?}");
 }

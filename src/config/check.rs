@@ -1,150 +1,174 @@
-//! Every written key against the table of options: known, misspelt, without effect, refused.
+//! Checks each configured key against the option table.
+//!
+//! Reports keys that are unknown, misspelt, rejected or without effect.
 
 mod suggest;
 
-use super::options::{self, KnownOption, Section, Status};
+use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, Section, Status};
 use super::origin::Layer;
 use super::raw::RawConfig;
 use super::raw::entry::Entry;
-use super::report::Report;
+use super::report::ConfigReport;
 use super::transforms::Transforms;
-use suggest::nearest;
+use suggest::find_nearest;
 
-/// Reports every key that does not do what its writer expects.
-pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Report) {
+/// Reports every key that would not have its expected effect.
+pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut ConfigReport) {
     let entries = raw
         .iter()
-        .filter(|(key, entry)| entry.is_usable() && !transforms.knows(key));
+        .filter(|(key, entry)| entry.is_usable() && !transforms.is_known_key(key));
     for (key, entry) in entries {
-        match options::find(key, entry.origin().layer(), transforms.outbox()) {
-            Some(option) => check_known(raw, key, entry, option, report),
-            None => report_unknown(raw, key, entry, transforms.outbox(), report),
+        match options::find(key, entry.origin().layer(), transforms.router_alias()) {
+            Some(option) => check_known_option(raw, key, entry, option, report),
+            None => report_unknown_key(raw, key, entry, transforms.router_alias(), report),
         }
+    }
+    // Warn once for the whole transform, not once per option.
+    if let Some(key) = transforms
+        .decoder()
+        .map(|alias| format!("transforms.{alias}.type"))
+        && let Some(entry) = raw.get(&key)
+    {
+        check_known_option(raw, &key, entry, &MESSAGE_DECODER, report);
     }
 }
 
-fn check_known(
+fn check_known_option(
     raw: &RawConfig,
     key: &str,
     entry: &Entry,
-    option: &KnownOption,
-    report: &mut Report,
+    option: &OptionRow,
+    report: &mut ConfigReport,
 ) {
-    let key = &raw.spelled(key);
-    let asks_for_more = !entry.text().trim().is_empty() && !option.is_default(entry.text());
-    if let Some(whose) = option.is_of_another(raw.product()) {
-        if asks_for_more {
-            let what = format!("it has no effect here, because only {whose} connector has it");
-            report.warning(entry.origin(), key, what, "leave it out");
+    let key = &raw.display_key(key);
+    let is_set = !entry.text().trim().is_empty();
+    let is_non_default = is_set && !option.is_default(entry.text());
+    let status = match option.effect(raw.source()) {
+        Effect::Status(status) => status,
+        Effect::Ignored {
+            reason,
+            remedy,
+            warns_at_default,
+        } => {
+            let is_rejected = report.find_problem(entry.origin(), key).is_some();
+            if !is_rejected && (is_non_default || (is_set && warns_at_default)) {
+                let message = format!("has no effect because {reason}");
+                report.warning(entry.origin(), key, message, remedy);
+            }
+            return;
         }
-        return;
-    }
-    match option.status {
+    };
+    match status {
         Status::Honoured | Status::Better(_) | Status::NoEffect(_) => {}
-        Status::Overruled(why) if asks_for_more => {
+        Status::Overruled(reason) if is_non_default => {
             report.warning(
                 entry.origin(),
                 key,
-                format!("it has no effect here, because {why}"),
-                "leave it out",
+                format!("has no effect because {reason}"),
+                "remove this option",
             );
         }
-        Status::Instead(what, remedy) if asks_for_more => {
-            report.warning(entry.origin(), key, what, remedy);
+        Status::Instead(message, remedy) if is_non_default => {
+            report.warning(entry.origin(), key, message, remedy);
         }
         Status::Renamed(name) => {
-            let new = raw.spelled(name);
-            let what = format!("it has no effect, because Debezium 2 renamed it to {new}");
+            let new_key = raw.display_key(name);
+            let message =
+                format!("this option was renamed to {new_key} in Debezium 2 and has no effect");
             let remedy = match raw.get(name) {
-                Some(_) => "leave it out".to_owned(),
-                None => format!("write {new}"),
+                Some(_) => "remove this option".to_owned(),
+                None => format!("use {new_key}"),
             };
-            report.warning(entry.origin(), key, what, remedy);
+            report.warning(entry.origin(), key, message, remedy);
         }
-        Status::OnlyDefault(why) if asks_for_more => {
-            let (what, remedy) = match option.default {
+        Status::OnlyDefault(reason) if is_non_default => {
+            let (message, remedy) = match option.default {
                 "" => (
-                    format!("it cannot be set: {why}"),
-                    "leave it out".to_owned(),
+                    format!("this option cannot be set: {reason}"),
+                    "remove this option".to_owned(),
                 ),
                 default => (
-                    format!("only {default:?} is possible: {why}"),
-                    format!("write {default} or leave it out"),
+                    format!("only {default:?} is supported: {reason}"),
+                    format!("set this option to {default} or remove it"),
                 ),
             };
-            report.problem(entry.origin(), key, what, remedy);
+            report.problem(entry.origin(), key, message, remedy);
         }
         Status::Overruled(_) | Status::Instead(..) | Status::OnlyDefault(_) => {}
-        Status::Refused(instead) => {
-            report.problem(entry.origin(), key, "it cannot be used here", instead)
+        Status::Refused(fix) => {
+            report.problem(entry.origin(), key, "this option cannot be used here", fix)
         }
     }
 }
 
-fn report_unknown(
+fn report_unknown_key(
     raw: &RawConfig,
     key: &str,
     entry: &Entry,
     alias: Option<&str>,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) {
     if is_comment(key) {
         return;
     }
-    let written = raw.spelled(key);
+    let display_key = raw.display_key(key);
     let layer = entry.origin().layer();
-    let bare = key.strip_prefix("producer.").unwrap_or(key);
-    let client = format!("producer.override.{bare}");
-    // In a connector these names mean nothing to Connect, though they do in a worker's file.
-    let is_client = ["producer.", "security.", "sasl.", "ssl."]
+    let unprefixed_key = key.strip_prefix("producer.").unwrap_or(key);
+    let override_key = format!("producer.override.{unprefixed_key}");
+    // Kafka Connect honours these names in a worker file but ignores them in a connector file.
+    let is_client_option = ["producer.", "security.", "sasl.", "ssl."]
         .iter()
         .any(|prefix| key.starts_with(prefix));
-    if layer == Layer::Connector && is_client && options::find(&client, layer, None).is_some() {
+    if layer == Layer::Connector
+        && is_client_option
+        && options::find(&override_key, layer, None).is_some()
+    {
         report.warning(
             entry.origin(),
-            &written,
-            "it has no effect in a connector's file",
-            format!("write {client}"),
+            &display_key,
+            "this option has no effect in a connector file",
+            format!("use {override_key}"),
         );
-    } else if let Some(whole) = without_its_prefix(key, layer, alias) {
-        let remedy = format!("write {}", raw.dialect().spelled(&whole));
-        let what =
-            "it has no effect here: the event router's keys begin with the name of its transform";
-        match raw.get(&whole) {
-            Some(_) => report.warning(entry.origin(), &written, what, "leave it out"),
-            None => report.problem(entry.origin(), &written, what, remedy),
-        }
-    } else if let Some(meant) = nearest(key, options::candidates(layer, alias)) {
-        let remedy = format!("did you mean {}?", raw.dialect().spelled(&meant));
-        let meant = options::find(&meant, layer, alias).map(|option| option.status);
-        match meant {
-            // The right one would change nothing either.
+    } else if let Some(full_key) = find_unprefixed_router_key(key, layer, alias) {
+        let remedy = match raw.get(&full_key) {
+            Some(_) => "remove this option".to_owned(),
+            None => format!("use {}", raw.dialect().spell_key(&full_key)),
+        };
+        let message =
+            "has no effect because event router options must be prefixed with the transform name";
+        report.warning(entry.origin(), &display_key, message, remedy);
+    } else if let Some(suggestion) = find_nearest(key, options::candidates(layer, alias)) {
+        let remedy = format!("did you mean {}?", raw.dialect().spell_key(&suggestion));
+        let suggestion = options::find(&suggestion, layer, alias).map(|option| option.status);
+        match suggestion {
+            // The correctly spelt key would have no effect either.
             Some(Status::NoEffect(_) | Status::Better(_) | Status::Renamed(_)) => {
-                let what = "there is no such key, and it has no effect";
-                report.warning(entry.origin(), &written, what, remedy);
+                let message = "unknown option, which has no effect";
+                report.warning(entry.origin(), &display_key, message, remedy);
             }
-            // Debezium passes over it, and does other than its writer thinks.
-            _ => report.problem(entry.origin(), &written, "there is no such key", remedy),
+            // Debezium silently ignores the key, so the user does not get the intended behaviour.
+            _ => report.problem(entry.origin(), &display_key, "unknown option", remedy),
         }
     } else {
         report.warning(
             entry.origin(),
-            &written,
-            "this key is not known and has no effect",
-            "leave it out, or correct it",
+            &display_key,
+            "this option is unknown and has no effect",
+            "check the spelling or remove the option",
         );
     }
 }
 
-/// The event router's key that was written as its documentation lists it, `table.field.event.key`.
-fn without_its_prefix(key: &str, layer: Layer, alias: Option<&str>) -> Option<String> {
-    let whole = format!("transforms.{}.{key}", alias.unwrap_or("outbox"));
-    let found = options::find(&whole, layer, alias)?;
-    // One word alone can be anything.
-    (found.section == Section::Router && key.contains('.')).then_some(whole)
+/// Returns the full name of an event router option that was specified without its prefix, the way
+/// Debezium's documentation lists it (`table.field.event.key`).
+fn find_unprefixed_router_key(key: &str, layer: Layer, alias: Option<&str>) -> Option<String> {
+    let full_key = format!("transforms.{}.{key}", alias.unwrap_or("outbox"));
+    let option = options::find(&full_key, layer, alias)?;
+    // A single word is too ambiguous.
+    (option.section == Section::Router && key.contains('.')).then_some(full_key)
 }
 
-/// Whether a key is there for whoever reads the file, as people do in JSON, which has no comments.
+/// Returns whether the key serves as a comment, a common workaround in JSON files.
 pub(super) fn is_comment(key: &str) -> bool {
     key.starts_with(['/', '#', '_', '$']) || key.to_ascii_lowercase().ends_with("comment")
 }

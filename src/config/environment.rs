@@ -1,3 +1,5 @@
+//! Environment variables from the process and from env files.
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,62 +8,63 @@ pub(super) mod file;
 
 use file::LineError;
 
-/// The variables of a process, as they were when it started, and those of a file over them.
+/// The process's environment variables at startup, optionally overridden by env files.
 #[derive(Clone, Default)]
 pub struct Environment {
-    variables: BTreeMap<String, Variable>,
+    variables: BTreeMap<String, EnvVariable>,
 }
 
 #[derive(Clone)]
-struct Variable {
+struct EnvVariable {
     value: String,
-    /// The file and its line, where it is written in one.
-    place: Option<(Arc<str>, usize)>,
+    /// The file name and line number, if the variable comes from an env file.
+    location: Option<(Arc<str>, usize)>,
 }
 
-/// Why a file of variables cannot be used.
+/// An error loading an env file.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvFileError {
-    /// It cannot be read.
-    #[error("the variables in {} cannot be read: {source}", .file.display())]
+    /// The file cannot be read.
+    #[error("could not read env file {}: {source}", .file.display())]
     Unreadable {
         file: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// It is none.
-    #[error("{}:{}: {reason}. An env file has one NAME=value a line", .file.display(), .reason.line())]
+    /// The file has a syntax error.
+    #[error("{}:{}: {reason}. An env file must contain one NAME=value assignment per line", .file.display(), .reason.line())]
     Malformed {
         file: PathBuf,
-        /// Where, and why.
-        reason: Malformed,
+        /// The location and cause of the error.
+        reason: MalformedLine,
     },
 }
 
-/// A line that is no variable.
+/// A syntax error in a line of an env file.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct Malformed(#[from] LineError);
+pub struct MalformedLine(#[from] LineError);
 
-impl Malformed {
+impl MalformedLine {
     fn line(&self) -> usize {
         self.0.line()
     }
 }
 
 impl Environment {
-    /// This process's; what is not text counts as not set.
-    pub fn of_process() -> Self {
-        let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+    /// Captures the environment of this process. Variables that are not valid Unicode are ignored.
+    pub fn from_process() -> Self {
+        let to_strings = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         };
-        std::env::vars_os().filter_map(text).collect()
+        std::env::vars_os().filter_map(to_strings).collect()
     }
 
-    /// The same with the variables of a file over them, as `docker run --env-file` sets them.
+    /// Adds the variables of an env file, as `docker run --env-file` does, overriding existing
+    /// ones.
     ///
     /// # Errors
-    /// When the file cannot be read, or has a line that is no variable.
+    /// Fails if the file cannot be read or has a malformed line.
     pub fn with_file(mut self, path: &Path) -> Result<Self, EnvFileError> {
         let file = || path.to_owned();
         let text = std::fs::read_to_string(path).map_err(|source| EnvFileError::Unreadable {
@@ -74,38 +77,40 @@ impl Environment {
         })?;
         let name: Arc<str> = path.to_string_lossy().into();
         for line in lines {
-            // A name alone stands for the variable of the process.
+            // A name without a value inherits the variable from the process.
             if let Some(value) = line.value {
-                let place = Some((Arc::clone(&name), line.number));
-                self.variables.insert(line.name, Variable { value, place });
+                let location = Some((Arc::clone(&name), line.number));
+                self.variables
+                    .insert(line.name, EnvVariable { value, location });
             }
         }
         Ok(self)
     }
 
-    /// The value of a variable.
+    /// Returns the value of a variable.
     pub fn get(&self, name: &str) -> Option<&str> {
         let variable = self.variables.get(name)?;
         Some(&variable.value)
     }
 
-    /// All of them, by name.
+    /// Iterates over all variables, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let variables = self.variables.iter();
         variables.map(|(name, variable)| (name.as_str(), variable.value.as_str()))
     }
 
-    /// Whether there is the variable without which no Debezium Server starts.
-    pub fn is_of_server(&self) -> bool {
+    /// Returns whether `DEBEZIUM_SINK_TYPE`, which Debezium Server requires, is set.
+    pub fn is_debezium_server(&self) -> bool {
         let mut names = self.variables.keys();
         names.any(|name| name.to_uppercase().replace('.', "_") == "DEBEZIUM_SINK_TYPE")
     }
 
-    /// Where a variable is written: a file and its line, or else its name, and no line.
-    pub(super) fn place(&self, name: &str) -> (Arc<str>, usize) {
+    /// Returns the file and line that define a variable, or the variable's name and line 0 if it
+    /// does not come from a file.
+    pub(super) fn location(&self, name: &str) -> (Arc<str>, usize) {
         let variable = self.variables.get(name);
-        let place = variable.and_then(|variable| variable.place.clone());
-        place.unwrap_or_else(|| (name.into(), 0))
+        let location = variable.and_then(|variable| variable.location.clone());
+        location.unwrap_or_else(|| (name.into(), 0))
     }
 }
 
@@ -120,17 +125,17 @@ impl<const N: usize> From<[(&str, &str); N]> for Environment {
 
 impl<N: Into<String>> FromIterator<(N, String)> for Environment {
     fn from_iter<T: IntoIterator<Item = (N, String)>>(variables: T) -> Self {
-        let variable = |(name, value): (N, String)| {
-            let place = None;
-            (name.into(), Variable { value, place })
+        let to_entry = |(name, value): (N, String)| {
+            let location = None;
+            (name.into(), EnvVariable { value, location })
         };
         Self {
-            variables: variables.into_iter().map(variable).collect(),
+            variables: variables.into_iter().map(to_entry).collect(),
         }
     }
 }
 
-/// Shows no value: any can be a secret.
+/// Omits the values, because any of them may be a secret.
 impl std::fmt::Debug for Environment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.variables.keys()).finish()
@@ -142,33 +147,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_files_variables_go_over_the_process_s_and_know_their_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("outbox.env");
+    fn env_file_overrides_process_variables_and_records_line_numbers() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("outbox.env");
         std::fs::write(&path, "# ours\nA=file\nB\n").unwrap();
         let environment = Environment::from([("A", "process"), ("B", "b"), ("C", "c")]);
         let environment = environment.with_file(&path).unwrap();
         let values = ["A", "B", "C"].map(|name| environment.get(name));
         assert_eq!(values, [Some("file"), Some("b"), Some("c")]);
-        let (file, line) = environment.place("A");
+        let (file, line) = environment.location("A");
         assert_eq!((&*file, line), (path.to_str().unwrap(), 2));
-        assert_eq!(environment.place("C"), ("C".into(), 0));
+        assert_eq!(environment.location("C"), ("C".into(), 0));
     }
 
     #[test]
-    fn a_file_that_is_none_is_named_with_its_line() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("outbox.env");
-        let read = |path: &Path| {
+    fn invalid_env_file_is_reported_with_line_number() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("outbox.env");
+        let error_message = |path: &Path| {
             Environment::default()
                 .with_file(path)
                 .unwrap_err()
                 .to_string()
         };
-        assert!(read(&path).contains("outbox.env"), "{}", read(&path));
+        assert!(
+            error_message(&path).contains("outbox.env"),
+            "{}",
+            error_message(&path)
+        );
         std::fs::write(&path, "A=1\nhunter2 hunter3\n").unwrap();
-        let said = read(&path);
-        assert!(said.contains("outbox.env:2: "), "{said}");
-        assert!(!said.contains("hunter2"), "{said}");
+        let message = error_message(&path);
+        assert!(message.contains("outbox.env:2: "), "{message}");
+        assert!(!message.contains("hunter2"), "{message}");
     }
 }

@@ -1,254 +1,202 @@
+//! Describes how outboxd handles each property of a configuration (`outboxd explain`).
+
 mod differences;
+mod reference;
 
 use std::path::Path;
 
 use serde::Serialize;
 
 use super::environment::Environment;
-use super::options::{self, KnownOption, Section, Standing, Status};
+use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Status};
 use super::raw::RawConfig;
 use super::raw::entry::Entry;
-use super::report::{ConfigFinding, Report};
+use super::report::{ConfigFinding, ConfigReport};
 use super::transforms::Transforms;
-use super::{check, gather, understand};
-use differences::differences;
+use super::{check, load_raw, resolve_raw};
+use differences::list_differences;
+pub use reference::reference;
 
-/// What stands in place of a secret.
+/// The text shown in place of a secret.
 const MASK: &str = "********";
 
-/// What becomes of every property of a configuration, whether it can be used or not.
+/// A report on every property of a configuration, which may be invalid.
 #[derive(Debug, Serialize)]
 pub struct Explanation {
-    /// What the connector's file is, in a few words; empty where it cannot be read.
+    /// A short description of the connector file's format; empty if the file cannot be read.
     pub form: &'static str,
-    /// Every property that is written anywhere, in the order of the inputs.
-    pub properties: Vec<Explained>,
-    /// What keeps the configuration from being used, one sentence each.
+    /// All configured properties, in input order.
+    pub properties: Vec<ExplainedProperty>,
+    /// Errors that make the configuration invalid, one sentence each.
     pub problems: Vec<String>,
-    /// What does not do what it says, and what is left unsaid, one sentence each.
+    /// Warnings about ineffective or missing settings, one sentence each.
     pub warnings: Vec<String>,
-    /// Where a relay with this configuration does other than Debezium would.
+    /// Differences from Debezium's behaviour with this configuration.
     pub differences: Vec<String>,
 }
 
-/// One property.
+/// The explanation of a single property.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Explained {
-    /// As it is written.
+pub struct ExplainedProperty {
+    /// The key as the user specified it.
     pub key: String,
-    /// As it is written, or a mask where it is or may be a secret.
+    /// The configured value, masked if it may be a secret.
     pub value: String,
-    /// Where it is written.
+    /// The location of the property, such as a file and line.
     pub origin: String,
-    /// What becomes of it.
-    pub status: Standing,
-    /// Why, where it is not simply honoured.
+    /// The outcome for the property.
+    pub status: PropertyStatus,
+    /// The reason for the status; empty if the property is honoured.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
     pub meaning: String,
 }
 
-/// Explains every property; the inputs are those of [`load`](super::load).
+/// Explains every property. Accepts the same inputs as [`load`](super::load).
 pub fn explain(
     connector: &Path,
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
 ) -> Explanation {
-    let mut report = Report::default();
-    let Some(raw) = gather(connector, worker, overrides, environment, &mut report) else {
+    let mut report = ConfigReport::default();
+    let Some(raw) = load_raw(connector, worker, overrides, environment, &mut report) else {
         return Explanation {
             form: "",
             properties: Vec::new(),
-            problems: said(report.problems()),
-            warnings: said(report.warnings()),
+            problems: sorted_messages(report.problems()),
+            warnings: sorted_messages(report.warnings()),
             differences: Vec::new(),
         };
     };
-    let (transforms, config) = understand(&raw, connector, worker, &mut report);
-    let mut found: Vec<(&Entry, Explained)> = Vec::new();
+    let (transforms, config) = resolve_raw(&raw, connector, worker, &mut report);
+    let mut properties: Vec<(&Entry, ExplainedProperty)> = Vec::new();
     for (key, entry) in raw.iter() {
-        found.push((entry, of_entry(&raw, key, entry, &transforms, &report)));
+        properties.push((entry, explain_entry(&raw, key, entry, &transforms, &report)));
     }
-    for passed in raw.passed_over() {
-        let written = passed.entry.written().unwrap_or(&passed.key);
+    for ignored_entry in raw.ignored_entries() {
+        let display_key = ignored_entry
+            .entry
+            .original_key()
+            .unwrap_or(&ignored_entry.key);
         let row = options::find(
-            &passed.key,
-            passed.entry.origin().layer(),
-            transforms.outbox(),
+            &ignored_entry.key,
+            ignored_entry.entry.origin().layer(),
+            transforms.router_alias(),
         );
-        found.push((
-            &passed.entry,
-            Explained {
-                key: written.to_owned(),
-                value: masked(&passed.entry),
-                origin: passed.entry.origin().to_string(),
-                status: passed.standing,
-                why: passed.why.clone(),
+        properties.push((
+            &ignored_entry.entry,
+            ExplainedProperty {
+                key: display_key.to_owned(),
+                value: masked_value(&ignored_entry.entry),
+                origin: ignored_entry.entry.origin().to_string(),
+                status: ignored_entry.status,
+                why: ignored_entry.reason.clone(),
                 meaning: row.map_or_else(String::new, |row| row.meaning.to_owned()),
             },
         ));
     }
-    found.sort_by(|(a, _), (b, _)| a.origin().cmp(b.origin()));
-    let differences = config.map_or_else(Vec::new, |config| differences(&config, &raw));
+    properties.sort_by(|(a, _), (b, _)| a.origin().cmp(b.origin()));
+    let differences = config.map_or_else(Vec::new, |config| list_differences(&config, &raw));
     Explanation {
         form: raw.form(),
-        properties: found.into_iter().map(|(_, explained)| explained).collect(),
-        problems: said(report.problems()),
-        warnings: said(report.warnings()),
+        properties: properties
+            .into_iter()
+            .map(|(_, property)| property)
+            .collect(),
+        problems: sorted_messages(report.problems()),
+        warnings: sorted_messages(report.warnings()),
         differences,
     }
 }
 
-fn of_entry(
+fn explain_entry(
     raw: &RawConfig,
     key: &str,
     entry: &Entry,
     transforms: &Transforms,
-    report: &Report,
-) -> Explained {
-    let written = raw.spelled(key);
-    let row = options::find(key, entry.origin().layer(), transforms.outbox());
-    let problem = report
-        .problems()
-        .iter()
-        .find(|problem| problem.key == written && problem.origin == *entry.origin());
-    let (status, why) = match (problem, row) {
+    report: &ConfigReport,
+) -> ExplainedProperty {
+    let display_key = raw.display_key(key);
+    let is_decoder_key = |alias| key.starts_with(&format!("transforms.{alias}."));
+    let row = match transforms.is_known_key(key) {
+        true => transforms
+            .decoder()
+            .is_some_and(is_decoder_key)
+            .then_some(&MESSAGE_DECODER),
+        false => options::find(key, entry.origin().layer(), transforms.router_alias()),
+    };
+    let (status, reason) = match (report.find_problem(entry.origin(), &display_key), row) {
         (Some(problem), _) => (
-            Standing::Refused,
+            PropertyStatus::Refused,
             format!("{}; {}", problem.what, problem.remedy),
         ),
-        (None, _) if transforms.knows(key) => (Standing::Honoured, String::new()),
+        (None, None) if transforms.is_known_key(key) => (PropertyStatus::Honoured, String::new()),
         (None, None) if check::is_comment(key) => {
-            (Standing::NoEffect, "it is a comment".to_owned())
+            (PropertyStatus::NoEffect, "this key is a comment".to_owned())
         }
-        (None, None) => (Standing::Unknown, "it changes nothing".to_owned()),
-        (None, Some(row))
-            if is_what_happens(row, entry) || row.is_honoured_only_by(raw.product()) =>
-        {
-            (Standing::Honoured, String::new())
-        }
-        (None, Some(row)) if let Some(whose) = row.is_of_another(raw.product()) => {
-            (Standing::NoEffect, format!("only {whose} connector has it"))
-        }
-        (None, Some(row)) => standing(row),
+        (None, None) => (PropertyStatus::Unknown, "this option is ignored".to_owned()),
+        (None, Some(row)) => match row.effect(raw.source()) {
+            effect if is_supported_default(row, &effect, entry) => {
+                (PropertyStatus::Honoured, String::new())
+            }
+            effect => classify_effect(&effect),
+        },
     };
-    let meaning = match (transforms.knows(key), row) {
-        (true, _) => "A setting of a transform or a predicate beside the event router.".to_owned(),
-        (false, Some(row)) => row.meaning.to_owned(),
-        (false, None) => String::new(),
+    let meaning = match row {
+        Some(row) => row.meaning.to_owned(),
+        None if transforms.is_known_key(key) => {
+            "Option for a predicate, or for a transform other than the event router.".to_owned()
+        }
+        None => String::new(),
     };
-    Explained {
-        key: written,
-        value: masked(entry),
+    ExplainedProperty {
+        key: display_key,
+        value: masked_value(entry),
         origin: entry.origin().to_string(),
         status,
-        why,
+        why: reason,
         meaning,
     }
 }
 
-/// Whether a property that can ask for something else asks for what happens anyway.
-fn is_what_happens(row: &KnownOption, entry: &Entry) -> bool {
-    matches!(row.status, Status::Instead(..)) && row.is_default(entry.text())
+/// Returns whether an option with status `Instead` has its default value, which outboxd honours.
+fn is_supported_default(row: &OptionRow, effect: &Effect, entry: &Entry) -> bool {
+    matches!(effect, Effect::Status(Status::Instead(..))) && row.is_default(entry.text())
 }
 
-/// What becomes of a property that is not refused for its value.
-fn standing(row: &KnownOption) -> (Standing, String) {
-    match row.status {
-        Status::Honoured | Status::OnlyDefault(_) => (Standing::Honoured, String::new()),
-        Status::Better(why) => (Standing::Better, why.to_owned()),
-        Status::NoEffect(why) | Status::Overruled(why) => (Standing::NoEffect, why.to_owned()),
-        Status::Instead(what, remedy) => (Standing::NoEffect, format!("{what}; {remedy}")),
-        Status::Renamed(new) => (
-            Standing::NoEffect,
-            format!("Debezium 2 renamed it to {new}"),
+/// Returns the status and reason for a property whose value was not rejected.
+fn classify_effect(effect: &Effect) -> (PropertyStatus, String) {
+    let status = match effect {
+        Effect::Status(status) => *status,
+        Effect::Ignored { reason, .. } => return (PropertyStatus::NoEffect, reason.to_string()),
+    };
+    match status {
+        Status::Honoured | Status::OnlyDefault(_) => (PropertyStatus::Honoured, String::new()),
+        Status::Better(reason) => (PropertyStatus::Better, reason.to_owned()),
+        Status::NoEffect(reason) | Status::Overruled(reason) => {
+            (PropertyStatus::NoEffect, reason.to_owned())
+        }
+        Status::Instead(message, remedy) => {
+            (PropertyStatus::NoEffect, format!("{message}; {remedy}"))
+        }
+        Status::Renamed(new_key) => (
+            PropertyStatus::NoEffect,
+            format!("renamed to {new_key} in Debezium 2"),
         ),
-        Status::Refused(why) => (Standing::Refused, why.to_owned()),
+        Status::Refused(reason) => (PropertyStatus::Refused, reason.to_owned()),
     }
 }
 
-fn masked(entry: &Entry) -> String {
+fn masked_value(entry: &Entry) -> String {
     match entry.is_hidden() {
         true => MASK.to_owned(),
         false => entry.text().to_owned(),
     }
 }
 
-fn said(findings: &[ConfigFinding]) -> Vec<String> {
-    let mut said: Vec<String> = findings.iter().map(ToString::to_string).collect();
-    said.sort();
-    said
-}
-
-/// All known options as a Markdown document.
-pub fn reference() -> String {
-    let mut text = String::from(
-        "# All options\n\nMade by `outboxd explain --all`. Defaults are those of Debezium 3.6, of Kafka Connect 4.4 and of the \
-         Kafka client. In Debezium Server's `application.properties` the same keys stand below `debezium.source.`, \
-         `debezium.transforms.`, `debezium.format.` and `debezium.sink.kafka.producer.`.\n",
-    );
-    for (section, title, how) in [
-        (Section::Connector, "The connector", "As they are written."),
-        (
-            Section::SqlServer,
-            "SQL Server",
-            "Only of the connector `io.debezium.connector.sqlserver.SqlServerConnector`, as they are written.",
-        ),
-        (
-            Section::Router,
-            "The outbox event router",
-            "Below `transforms.<alias>.`.",
-        ),
-        (
-            Section::Converter,
-            "Converters",
-            "Below `key.converter`, `value.converter` and `header.converter`.",
-        ),
-        (
-            Section::Client,
-            "The Kafka producer",
-            "Below `producer.override.` in a connector, below `producer.` in a worker's file. Both the Java client's names and librdkafka's.",
-        ),
-        (
-            Section::Worker,
-            "Kafka Connect's worker",
-            "In the file of `--worker`.",
-        ),
-        (
-            Section::Own,
-            "outboxd's own",
-            "In the connector's file, or by `--set`.",
-        ),
-    ] {
-        text.push_str(&format!(
-            "\n## {title}\n\n{how}\n\n| key | default | what becomes of it | what it means |\n| --- | --- | --- | --- |\n"
-        ));
-        for row in options::OPTIONS.iter().filter(|row| row.section == section) {
-            text.push_str(&table_row(row));
-        }
-    }
-    text
-}
-
-fn table_row(row: &KnownOption) -> String {
-    let becomes = match row.status {
-        Status::OnlyDefault(why) => format!("refused unless it is the default: {why}"),
-        Status::Refused(instead) => format!("refused: {instead}"),
-        _ => match standing(row) {
-            (standing, why) if why.is_empty() => standing.words().to_owned(),
-            (standing, why) => format!("{}: {why}", standing.words()),
-        },
-    };
-    let code = |text: &str| match text {
-        "" => String::new(),
-        text => format!("`{text}`"),
-    };
-    let key = match row.key {
-        "" => "(itself)".to_owned(),
-        key => code(key),
-    };
-    let cells = [key, code(row.default), becomes, row.meaning.to_owned()];
-    let cells = cells.map(|cell| cell.replace('|', "\\|"));
-    format!("| {} |\n", cells.join(" | "))
+fn sorted_messages(findings: &[ConfigFinding]) -> Vec<String> {
+    let mut sorted_messages: Vec<String> = findings.iter().map(ToString::to_string).collect();
+    sorted_messages.sort();
+    sorted_messages
 }

@@ -1,6 +1,8 @@
-//! The forms in which people have a configuration, each with a reader in a file of its own. All
-//! give the same: a connector's keys and perhaps its worker's, each with the line it stands on.
-//! Nothing behind this module knows in which form they were written.
+//! Readers for the supported configuration file formats.
+//!
+//! Each format has its own module. Every reader returns the same structure: the connector's
+//! properties and, optionally, the worker's, each with its line number. Code outside this module
+//! does not depend on the source format.
 
 mod choice;
 mod document;
@@ -11,13 +13,13 @@ mod file;
 mod json;
 mod manifest;
 mod pairs;
-#[doc(hidden)] // open to tests/fuzz alone
+#[doc(hidden)] // public only for tests/fuzz
 pub mod properties;
-mod refusals;
 mod script;
 mod server;
 mod shell;
 pub(super) mod text;
+mod unsupported;
 mod variables;
 mod yaml;
 
@@ -26,89 +28,89 @@ use std::path::Path;
 use super::environment::Environment;
 use super::origin::{Layer, Origin};
 use super::raw::entry::{Entries, Entry};
-use super::report::Report;
-use document::{Document, Input, Reader, Remark};
+use super::report::ConfigReport;
+use document::{Diagnostic, Document, FormatReader, Input};
 use file::File;
 pub(super) use server::Dialect;
 
-/// Every form but `.properties`, which is whatever no other reader knows for its own. The first
-/// that does has it.
-const READERS: [Reader; 9] = [
-    script::read_guide,
-    refusals::read_wrapping,
+/// The format readers, in the order they are tried. The first one that recognises the input wins;
+/// `.properties` is the fallback.
+const READERS: [FormatReader; 9] = [
+    script::read_markdown,
+    unsupported::read_wrapper,
     manifest::read,
     script::read,
     json::read,
     env_file::read,
     script::read_variables,
     pairs::read,
-    refusals::read,
+    unsupported::read,
 ];
 
-/// Stands for a connector that has no file, but variables alone.
-const OF_ENVIRONMENT: &str = "";
+/// The path used for a connector that is configured only through environment variables.
+const ENVIRONMENT_ONLY_PATH: &str = "";
 
-/// What the connector's file says.
-pub(super) struct Given {
-    /// What the file is, for people.
+/// The properties read from a connector file.
+pub(super) struct ConnectorInput {
+    /// A human-readable description of the file format.
     pub(super) form: &'static str,
     pub(super) dialect: Dialect,
     pub(super) connector: Entries,
-    /// What it says of the Connect worker besides.
+    /// The Connect worker properties, if the file contains any.
     pub(super) worker: Option<Entries>,
 }
 
-impl Given {
-    /// Adds what the process's variables say of the Connect worker, where nothing else says
-    /// anything of one; and where nothing else names the brokers, those of `BOOTSTRAP_SERVERS`,
-    /// which other programs have too.
+impl ConnectorInput {
+    /// Adds the Connect worker properties from the process environment, unless a worker is already
+    /// configured. If no other source specifies the brokers, falls back to `BOOTSTRAP_SERVERS`,
+    /// which other applications also use.
     pub(super) fn add_variables(
         &mut self,
-        set: &Entries,
+        overrides: &Entries,
         environment: &Environment,
-        report: &mut Report,
+        report: &mut ConfigReport,
     ) {
         if self.dialect != Dialect::Connect {
             return;
         }
-        let entries = |layer, members, report: &mut Report| {
+        let entries = |layer, properties, report: &mut ConfigReport| {
             let file = File::new(Path::new(""), layer);
-            file.entries(members, report)
+            file.entries(properties, report)
         };
         if self.worker.is_none() {
-            let members = env_file::worker_of(environment);
-            self.worker = members.map(|members| entries(Layer::Worker, members, report));
+            let properties = env_file::worker_from_env(environment);
+            self.worker = properties.map(|properties| entries(Layer::Worker, properties, report));
         }
-        let known = self.connector.iter().chain(self.worker.iter().flatten());
-        let known = known.chain(set);
-        let mut known = known.map(|(key, _)| key.as_str());
-        let is_elsewhere = |key: &str| {
+        let keys = self.connector.iter().chain(self.worker.iter().flatten());
+        let keys = keys.chain(overrides);
+        let mut keys = keys.map(|(key, _)| key.as_str());
+        let is_sink_key = |key: &str| {
             let names = ["bootstrap.servers", "producer.override.bootstrap.servers"];
             names.contains(&key) || key == "outboxd.sink.type"
         };
-        if !known.any(is_elsewhere)
-            && let Some(member) = env_file::brokers_of(environment)
+        if !keys.any(is_sink_key)
+            && let Some(property) = env_file::brokers_from_env(environment)
         {
-            let brokers = entries(Layer::Connector, vec![member], report);
+            let brokers = entries(Layer::Connector, vec![property], report);
             self.connector.extend(brokers);
         }
     }
 }
 
-/// Reads a connector's file. `None` when nothing of it can be used.
+/// Reads a connector file. Returns `None` if the file is unusable.
 pub(super) fn connector(
     path: &Path,
     environment: &Environment,
-    report: &mut Report,
-) -> Option<Given> {
-    if path == OF_ENVIRONMENT {
+    report: &mut ConfigReport,
+) -> Option<ConnectorInput> {
+    if path == ENVIRONMENT_ONLY_PATH {
         let mut connector = server::translate(Entries::new(), environment);
         if !connector.iter().any(|(key, _)| key == "name") {
             let name = Entry::new("name", "debezium-server".to_owned(), Origin::default());
             connector.insert(0, ("name".to_owned(), name));
         }
-        return Some(Given {
-            form: "the variables of the environment, as a Debezium Server takes them",
+        return Some(ConnectorInput {
+            form: "Debezium Server environment variables",
             dialect: Dialect::Server,
             connector,
             worker: None,
@@ -116,25 +118,25 @@ pub(super) fn connector(
     }
     let file = File::new(path, Layer::Connector);
     let document = file.read(environment, report)?;
-    let worker = document.worker.map(|members| {
+    let worker = document.worker.map(|properties| {
         let file = File::new(path, Layer::Worker);
-        file.entries(members, report)
+        file.entries(properties, report)
     });
-    let members = file.only(document.connectors, report)?;
-    if let Some(trouble) = choice::of_a_worker(&members) {
-        file.problem(trouble, report);
+    let properties = file.select_connector(document.connectors, report)?;
+    if let Some(error) = choice::check_worker_file(&properties) {
+        file.report_error(error, report);
         return None;
     }
-    let entries = file.entries(members, report);
-    let dialect = Dialect::of(&entries, environment);
+    let entries = file.entries(properties, report);
+    let dialect = Dialect::detect(&entries, environment);
     let connector = match dialect {
         Dialect::Connect => entries,
         Dialect::Server => {
-            let entries = server::layers(&file, entries, environment, report);
+            let entries = server::apply_layers(&file, entries, environment, report);
             server::translate(entries, environment)
         }
     };
-    Some(Given {
+    Some(ConnectorInput {
         form: document.form,
         dialect,
         connector,
@@ -142,53 +144,57 @@ pub(super) fn connector(
     })
 }
 
-/// Reads the Connect worker's file: what it says of the worker, or else all of it. `None` when
-/// nothing of it can be used.
+/// Reads a Connect worker file. Returns its worker section, or all of its properties if it has no
+/// such section, or `None` if the file is unusable.
 pub(super) fn worker(
     path: &Path,
     environment: &Environment,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) -> Option<Entries> {
     let file = File::new(path, Layer::Worker);
     let document = file.read(environment, report)?;
-    let members = match document.worker {
-        Some(members) => members,
-        None => file.only(document.connectors, report)?,
+    let properties = match document.worker {
+        Some(properties) => properties,
+        None => file.select_connector(document.connectors, report)?,
     };
-    Some(file.entries(members, report))
+    Some(file.entries(properties, report))
 }
 
-/// What a file of these bytes says: each key with its line, or else the line of what is wrong with
-/// it; 0 stands for the whole file.
-#[doc(hidden)] // open to tests/fuzz alone
-pub fn keys_of(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
-    let text = text::plain(bytes).map_err(|trouble| trouble.line)?;
-    let document = understand(&Input {
+/// Parses `bytes` as a configuration file and returns each key with its line number. On error,
+/// returns the offending line number, where 0 refers to the whole file.
+#[doc(hidden)] // public only for tests/fuzz
+pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
+    let text = text::from_bytes(bytes).map_err(|error| error.line)?;
+    let document = parse_document(&Input {
         text: &text.content,
-        first_other_line: text.first_other_line,
+        first_non_utf8_line: text.first_non_utf8_line,
         path: Path::new("-"),
         environment: &Environment::default(),
     });
-    let members = document.and_then(|found| choice::one(found.connectors, None));
-    let members = members.map_err(|trouble| trouble.line)?;
-    Ok(members.into_iter().map(|it| (it.key, it.line)).collect())
+    let properties = document.and_then(|parsed| choice::select_connector(parsed.connectors, None));
+    let properties = properties.map_err(|error| error.line)?;
+    Ok(properties
+        .into_iter()
+        .map(|property| (property.key, property.line))
+        .collect())
 }
 
-/// Whether a file is text that speaks of a connector for PostgreSQL.
-pub fn names_a_connector(path: &Path) -> bool {
-    text::of_file(path).is_ok_and(|text| text.content.contains("PostgresConnector"))
+/// Returns whether the file is a text file that mentions a PostgreSQL connector.
+pub fn mentions_connector(path: &Path) -> bool {
+    text::read_file(path).is_ok_and(|text| text.content.contains("PostgresConnector"))
 }
 
-/// What a text says, by the first reader that knows it for its own. Only `.properties` can have a
-/// line that is not UTF-8.
-fn understand(input: &Input<'_>) -> Result<Document, Remark> {
-    let found = READERS.iter().find_map(|read| read(input));
-    match (found, input.first_other_line) {
+/// Parses the input with the first reader that recognises it. Only `.properties` files may contain
+/// lines that are not valid UTF-8.
+fn parse_document(input: &Input<'_>) -> Result<Document, Diagnostic> {
+    let parsed = READERS.iter().find_map(|read| read(input));
+    match (parsed, input.first_non_utf8_line) {
         (Some(_), Some(line)) => {
-            let what = "this line is not UTF-8, but in an encoding such as Windows-1252";
-            Err(Remark::new(line, what, "save the file as UTF-8"))
+            let message =
+                "this line is not valid UTF-8; the file may use an encoding such as Windows-1252";
+            Err(Diagnostic::new(line, message, "save the file as UTF-8"))
         }
-        (Some(found), None) => found,
+        (Some(parsed), None) => parsed,
         (None, _) => properties::read(input),
     }
 }

@@ -1,28 +1,31 @@
-//! Keys that are written outside of files: variables of the environment, arguments.
+//! Settings from environment variables and command-line arguments.
 
 use super::environment::Environment;
 use super::origin::Origin;
 use super::raw::entry::{Entries, Entry};
-use super::report::Report;
+use super::report::ConfigReport;
 
-/// The variables that stand for a key wherever a process is told its place by its environment.
-const VARIABLES: [(&str, &str); 2] = [
+/// Environment variables that set an option, for platforms that assign the listen address.
+const OPTION_VARIABLES: [(&str, &str); 2] = [
     ("OUTBOXD_HTTP_HOST", "outboxd.http.host"),
     ("OUTBOXD_HTTP_PORT", "outboxd.http.port"),
 ];
 
-/// Reads the environment variables that stand for a key.
+/// Reads the environment variables that set an option.
 pub(super) fn read_variables(environment: &Environment) -> Entries {
-    let read = |(name, key): (&str, &str)| {
+    let read_variable = |(name, key): (&str, &str)| {
         let value = environment.get(name)?.to_owned();
         let entry = Entry::new(key, value, Origin::variable(name, environment));
         Some((key.to_owned(), entry))
     };
-    VARIABLES.into_iter().filter_map(read).collect()
+    OPTION_VARIABLES
+        .into_iter()
+        .filter_map(read_variable)
+        .collect()
 }
 
-/// Reads the `key=value` arguments of `--set`; the last one of a key counts.
-pub(super) fn read_overrides(overrides: &[String], report: &mut Report) -> Entries {
+/// Reads the `key=value` arguments of `--set`. The last value of a key wins.
+pub(super) fn read_overrides(overrides: &[String], report: &mut ConfigReport) -> Entries {
     let mut entries = Entries::new();
     for (argument, index) in overrides.iter().zip(1..) {
         let origin = Origin::set(index);
@@ -32,10 +35,10 @@ pub(super) fn read_overrides(overrides: &[String], report: &mut Report) -> Entri
                 let entry = Entry::new(&key, value.to_owned(), origin);
                 entries.push((key, entry));
             }
-            // Not quoted: it may be a password on its own.
+            // Do not quote the argument: it may be a bare password.
             _ => {
-                let what = format!("argument {index} has no key before a =");
-                report.problem(&origin, "", what, "write --set key=value");
+                let message = format!("argument {index} is missing a key before =");
+                report.problem(&origin, "", message, "use --set key=value");
             }
         }
     }

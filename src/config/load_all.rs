@@ -1,75 +1,85 @@
+//! Loads several connectors for one process and detects conflicts between them.
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::environment::Environment;
 use super::origin::{Layer, Origin};
-use super::report::{ConfigErrors, ConfigFinding, Report};
-use super::{AnyConfig, read};
+use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
+use super::{AnyConfig, Source, load_connector};
 
-/// Reads the connectors of one process, one a file, as [`load`](super::load) reads one; and what
-/// there is to warn of.
+/// Loads one connector per file, as [`load`](super::load) does. Returns the configurations and
+/// their warnings.
 ///
 /// # Errors
-/// Everything that is wrong with any of them, and what two of them cannot share.
+/// Returns the problems of all connectors, including conflicts between them.
 pub fn load_all(
     connectors: &[PathBuf],
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
 ) -> Result<(Vec<AnyConfig>, Vec<ConfigFinding>), ConfigErrors> {
-    let mut report = Report::default();
-    let mut known: Vec<(&Path, AnyConfig)> = Vec::new();
+    let mut report = ConfigReport::default();
+    let mut loaded_configs: Vec<(&Path, AnyConfig)> = Vec::new();
     for connector in connectors {
-        let config = read(connector, worker, overrides, environment, &mut report);
+        let config = load_connector(connector, worker, overrides, environment, &mut report);
         let Some(config) = config else { continue };
-        for (other_file, other) in &known {
-            compare(connector, &config, other_file, other, &mut report);
+        for (other_file, other) in &loaded_configs {
+            report_conflicts(connector, &config, other_file, other, &mut report);
         }
-        if let Some((first_file, first)) = known.first()
+        if let Some((first_file, first)) = loaded_configs.first()
             && first.http != config.http
         {
-            let what = format!(
-                "metrics and health of all connectors are answered where {} says",
+            let message = format!(
+                "metrics and health checks for all connectors are served at the address configured in {}",
                 first_file.display()
             );
-            let origin = whole_file(connector);
-            report.warning(&origin, "outboxd.http.port", what, "write it there alone");
+            let origin = file_origin(connector);
+            report.warning(
+                &origin,
+                "outboxd.http.port",
+                message,
+                "set this option only in that file",
+            );
         }
-        known.push((connector, config));
+        loaded_configs.push((connector, config));
     }
-    let configs = known.into_iter().map(|(_, config)| config).collect();
+    let configs = loaded_configs
+        .into_iter()
+        .map(|(_, config)| config)
+        .collect();
     report.finish(Some(configs))
 }
 
-/// Reports what two connectors cannot both have.
-fn compare(
+/// Reports settings that must differ between two connectors but do not.
+fn report_conflicts(
     file: &Path,
     config: &AnyConfig,
     other_file: &Path,
     other: &AnyConfig,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) {
-    let mut clash = |key: &str, value: &str, remedy: &str| {
-        let what = format!("{value} is what {} has too", other_file.display());
-        report.problem(&whole_file(file), key, what, remedy);
+    let mut report_conflict = |key: &str, value: &str, remedy: &str| {
+        let message = format!("{value} is also used by {}", other_file.display());
+        report.problem(&file_origin(file), key, message, remedy);
     };
     if config.name == other.name {
-        let remedy =
-            "give each connector a name of its own, by which logs and metrics tell them apart";
-        clash("name", &config.name, remedy);
+        let remedy = "give each connector a unique name to identify it in logs and metrics";
+        report_conflict("name", &config.name, remedy);
     }
-    let (AnyConfig::Postgres(config), AnyConfig::Postgres(other)) = (config, other) else {
+    // Only connectors that read the WAL have a slot.
+    let sources = (config.source(), other.source());
+    let (Source::PostgresLog(config), Source::PostgresLog(other)) = sources else {
         return;
     };
     let (source, other) = (&config.source, &other.source);
     if source.slot == other.slot && source.servers == other.servers {
-        let remedy =
-            "give each connector a slot of its own; two of them would take each other's events";
-        clash("slot.name", &source.slot.to_string(), remedy);
+        let remedy = "give each connector its own slot; connectors that share a slot would consume each other's events";
+        report_conflict("slot.name", &source.slot.to_string(), remedy);
     }
 }
 
-fn whole_file(path: &Path) -> Origin {
+fn file_origin(path: &Path) -> Origin {
     let name: Arc<str> = path.to_string_lossy().into();
     Origin::file(Layer::Connector, &name)
 }

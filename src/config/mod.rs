@@ -1,15 +1,16 @@
-//! From files and flags to one typed [`Config`], in two stages.
+//! Loads a typed [`Config`] from files and command-line flags.
+//!
+//! Loading has two stages:
 //!
 //! 1. *Raw*: the connector's file (Kafka Connect JSON or `.properties`), the Connect worker's
-//!    properties and `--set` become one ordered map from key to text, each with its [`Origin`];
-//!    then config providers (`${file:…}`, `${dir:…}`, `${env:…}`) are replaced.
-//! 2. *Resolved*: every key is looked up in the one table of [`OPTIONS`], and the texts become
-//!    the types that the other modules take.
+//!    properties and `--set` are merged into one ordered map of strings, each with its [`Origin`].
+//!    Config provider references (`${file:…}`, `${dir:…}`, `${env:…}`) are then expanded.
+//! 2. *Resolved*: every key is looked up in [`OPTIONS`], and the strings are parsed into the types
+//!    that the other modules use.
 //!
-//! All problems are reported at once, each with its origin and its remedy. Nothing but files is
-//! read: no network.
+//! All problems are reported together, each with its origin and a fix. Loading only reads files; it
+//! never accesses the network.
 
-mod again;
 mod check;
 mod environment;
 mod explain;
@@ -18,16 +19,17 @@ mod inputs;
 mod load_all;
 mod options;
 mod origin;
-mod polling;
 mod provider;
 mod raw;
 mod reader;
+mod reload;
 mod report;
 mod resolve;
+mod source;
 #[cfg(test)]
 mod tests;
 mod transforms;
-mod unsaid;
+mod worker_settings;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,16 +38,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+pub use crate::source::poll::{Instances, OnRefusal, Polling};
 pub use environment::{EnvFileError, Environment};
-pub use explain::{Explained, Explanation, explain, reference};
-pub use forms::names_a_connector;
-#[doc(hidden)] // open to tests/fuzz alone
-pub use forms::{keys_of, properties};
-pub use options::{KnownOption, OPTIONS, Section, Standing, Status};
+pub use explain::{ExplainedProperty, Explanation, explain, reference};
+pub use forms::mentions_connector;
+#[doc(hidden)] // public only for tests/fuzz
+pub use forms::{parse_keys, properties};
+pub use options::{KnownOption, OPTIONS, PropertyStatus, Section, Status};
 pub use origin::{Layer, Origin};
-pub use polling::{Instances, OnRefusal, Polling};
 pub use report::{ConfigErrors, ConfigFinding};
-// The names that other programs know them by.
+pub(crate) use source::{PollConfig, RelayMode, Source};
+// Aliases for the released names.
 pub use self::DeliveryOptions as Delivery;
 pub use load_all::load_all;
 pub use report::ConfigFinding as Finding;
@@ -53,161 +56,170 @@ pub use report::ConfigFinding as Finding;
 use crate::model::{TableName, TopicName};
 use crate::sink::SinkOptions;
 use crate::source::cosmos::CosmosOptions;
-use crate::source::postgres::{Password, SourceOptions};
+use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 use crate::{convert, router};
 use raw::RawConfig;
-use reader::Reader;
-use report::Report;
+use reader::ConfigReader;
+use report::ConfigReport;
 use transforms::Transforms;
 
-/// One connector's configuration, valid as far as can be told without a connection. The database that
-/// it reads decides what else there is to say.
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    ExplainedProperty as Explained, LoadedConfig as Loaded, PropertyStatus as Standing,
+    mentions_connector as names_a_connector, parse_keys as keys_of,
+};
+
+/// The configuration of one connector, validated as far as possible without a connection. The
+/// variant depends on the source database.
 #[derive(Clone)]
 pub enum AnyConfig {
-    /// It reads PostgreSQL.
+    /// A PostgreSQL connector.
     Postgres(Config),
-    /// It reads SQL Server or Azure SQL.
+    /// A SQL Server or Azure SQL connector.
     SqlServer(SqlServerConfig),
-    /// It polls a container of Cosmos DB.
+    /// A connector that polls a Cosmos DB container.
     Cosmos(CosmosConfig),
 }
 
-/// A connector that polls a container of Cosmos DB.
+/// The configuration of a connector that polls a Cosmos DB container.
 #[derive(Clone)]
 pub struct CosmosConfig {
-    /// Where events come from.
+    /// The source settings.
     pub source: CosmosOptions,
-    /// How they are polled.
+    /// The polling settings.
     pub polling: Polling,
-    /// What does not depend on the source.
+    /// The source-independent settings.
     pub common: Common,
 }
 
-/// A connector that reads SQL Server or Azure SQL, and what all connectors have.
+/// The configuration of a SQL Server or Azure SQL connector.
 #[derive(Clone)]
 pub struct SqlServerConfig {
-    /// Where events come from.
+    /// The source settings.
     pub source: SqlServerOptions,
-    /// How its tables are polled; `None` reads the change tables.
+    /// The polling settings, or `None` to read the change tables.
     pub polling: Option<Polling>,
-    /// How change tables are read.
+    /// The settings for reading change tables.
     pub changes: ChangeTables,
-    /// What does not depend on the source.
+    /// The source-independent settings.
     pub common: Common,
 }
 
-/// A connector that reads PostgreSQL, and what all connectors have.
+/// The configuration of a PostgreSQL connector.
 #[derive(Clone)]
 pub struct Config {
-    /// Where events come from.
+    /// The source settings.
     pub source: SourceOptions,
-    /// How its tables are polled; `None` reads the log.
+    /// The polling settings, or `None` to read the WAL.
     pub polling: Option<Polling>,
-    /// How old the records of rows are that are deleted; `None` deletes none (`outboxd.cleanup.after`).
+    /// The minimum age of a record before its outbox row is deleted, or `None` to keep all rows
+    /// (`outboxd.cleanup.after`).
     pub cleanup_after: Option<Duration>,
-    /// What does not depend on the source.
+    /// The source-independent settings.
     pub common: Common,
 }
 
-/// What every connector has, whatever it reads.
+/// The settings shared by connectors of every source.
 #[derive(Clone)]
 pub struct Common {
-    /// The connector's name (`name`), else its file's without the extension.
+    /// The connector's name (`name`). Defaults to the file name without its extension.
     pub name: String,
-    /// The file it was read from, for commands that are printed.
+    /// The connector's file, used in suggested commands.
     pub file: PathBuf,
-    /// The Connect worker's file that was read with it, likewise.
+    /// The Connect worker file, if any, used in suggested commands.
     pub worker: Option<PathBuf>,
-    /// How they are routed.
+    /// The event router's settings.
     pub router: router::Options,
-    /// What else is done to records, before and behind the router.
+    /// The transforms applied before and after the router.
     pub transforms: Arc<router::Chain>,
-    /// Whether and how JSON payloads become structures (`table.expand.json.payload`).
+    /// The settings for expanding JSON payloads, if enabled (`table.expand.json.payload`).
     pub expansion: Option<convert::Expansion>,
-    /// How the content of logical decoding messages becomes an event's fields
-    /// (`DecodeLogicalDecodingMessageContent`), where they are read.
+    /// The settings for decoding logical decoding messages into event fields
+    /// (`DecodeLogicalDecodingMessageContent`).
     pub decoding: convert::Expansion,
-    /// How they become bytes.
+    /// The converters that serialise records.
     pub convert: convert::Options,
-    /// What Debezium's context headers say; `None` sends none (`extended.headers.enabled`).
+    /// The values of Debezium's context headers, or `None` to omit them
+    /// (`extended.headers.enabled`).
     pub context_headers: Option<ContextHeaders>,
     /// The logical name of the source (`topic.prefix`).
     pub topic_prefix: String,
-    /// Where records go.
+    /// The destination of records.
     pub sink: SinkOptions,
-    /// What bounds the way between.
+    /// The limits on events in flight.
     pub delivery: DeliveryOptions,
-    /// What happens after a failure that only a person can fix (`outboxd.on.fatal`; rule R9).
+    /// The action taken on a failure that needs manual intervention (`outboxd.on.fatal`; rule R9).
     pub on_fatal: OnFatal,
-    /// Whether a header without a value is sent; Debezium Server leaves it out
+    /// Whether headers with a null value are sent. Debezium Server omits them
     /// (`KafkaChangeConsumer`).
     pub null_headers: bool,
-    /// Whether an event without a value is sent; Debezium Server's sink for Event Hubs leaves it out
+    /// Whether events with a null value are sent. Debezium Server's Event Hubs sink omits them
     /// (`EventHubsChangeConsumer`).
     pub null_values: bool,
-    /// Whether each record says where its event stands in the log (`outboxd.position.headers`).
+    /// Whether records carry their event's WAL position in headers (`outboxd.position.headers`).
     pub position_headers: bool,
-    /// Signs of life; `None` without (`heartbeat.interval.ms`).
+    /// The heartbeat settings, or `None` if heartbeats are disabled (`heartbeat.interval.ms`).
     pub heartbeat: Option<Heartbeat>,
-    /// What happens to an event that can never be sent as it is.
+    /// The policy for poison events.
     pub poison: PoisonPolicy,
-    /// What is logged, and how.
+    /// The log level and format.
     pub log: Log,
-    /// Where Debezium keeps how far it is, which only `outboxd adopt` looks at.
+    /// The location of Debezium's offsets. Only `outboxd adopt` reads them.
     pub offsets: OffsetStore,
-    /// Where metrics and health are answered; `None` with `outboxd.http.port=off`.
+    /// The metrics and health listener, or `None` with `outboxd.http.port=off`.
     pub http: Option<Http>,
-    /// What is written, for whoever asks the process: the connector's keys with their texts, and
-    /// `[hidden]` for those that are or may hold secrets.
+    /// The connector's configured keys and values, as reported by the running process. Values that
+    /// may contain secrets are replaced with `[hidden]`.
     pub settings: BTreeMap<String, String>,
 }
 
-/// Where metrics and health are answered.
+/// The settings of the HTTP listener for metrics and health checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Http {
-    /// Address or name of this machine (`outboxd.http.host`, 127.0.0.1).
+    /// The address or host name to listen on (`outboxd.http.host`, 127.0.0.1).
     pub host: String,
-    /// TCP port; 0 takes a free one (`outboxd.http.port`, 8080).
+    /// The TCP port; 0 selects a free port (`outboxd.http.port`, 8080).
     pub port: u16,
-    /// Whether other machines may pause, resume and restart connectors (`outboxd.http.verbs`).
+    /// Whether remote clients may pause, resume and restart connectors (`outboxd.http.verbs`).
     pub verbs: bool,
 }
 
-/// Signs of life in a topic of their own, and a statement with each (Debezium's `HeartbeatImpl`).
+/// The settings for heartbeat records and their action query (Debezium's `HeartbeatImpl`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The time between two (`heartbeat.interval.ms`).
+    /// The interval between heartbeats (`heartbeat.interval.ms`).
     pub every: Duration,
-    /// Where they go (`topic.heartbeat.prefix`, `topic.heartbeat.name`).
+    /// The heartbeat topic (`topic.heartbeat.prefix`, `topic.heartbeat.name`).
     pub topic: TopicName,
-    /// Kafka Connect's first one; a Debezium Server leaves it to the key.
+    /// The target partition. Kafka Connect uses partition 0; Debezium Server partitions by key.
     pub partition: Option<i32>,
-    /// What runs in the database with each (`heartbeat.action.query`).
+    /// The statement to execute with each heartbeat (`heartbeat.action.query`).
     pub action: Option<String>,
 }
 
-/// What the process logs where neither `OUTBOXD_LOG` nor `--log-format` says it.
+/// Logging settings that apply unless `OUTBOXD_LOG` or `--log-format` overrides them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Log {
-    /// `quarkus.log.level`, in our words.
+    /// The value of `quarkus.log.level`, mapped to an outboxd log level.
     pub level: &'static str,
-    /// `quarkus.log.console.json`.
+    /// The value of `quarkus.log.console.json`.
     pub json: Option<bool>,
 }
 
-/// Where Debezium keeps its offsets (`offset.storage`).
+/// The location of Debezium's offsets (`offset.storage`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OffsetStore {
-    /// In a topic of a Kafka Connect worker (`offset.storage.topic`, `offsets.storage.topic`).
+    /// A Kafka Connect worker's topic (`offset.storage.topic`, `offsets.storage.topic`).
     Topic(String),
-    /// In a file of a Debezium Server or a standalone worker (`offset.storage.file.filename`).
+    /// The offsets file of Debezium Server or a standalone worker (`offset.storage.file.filename`).
     File(PathBuf),
-    /// In something else: the class, or what there is to say.
+    /// Any other store, identified by its class name or a description.
     Elsewhere(String),
 }
 
-/// What Debezium's context headers (`__debezium.context.*`) say that is configured.
+/// The configurable values of Debezium's context headers (`__debezium.context.*`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContextHeaders {
     /// `connectorLogicalName`: `topic.prefix`.
@@ -215,7 +227,7 @@ pub struct ContextHeaders {
 }
 
 impl ContextHeaders {
-    /// Their names in order (Debezium's `ExtendedHeaders`, of 3.4 and later).
+    /// The header names, in order (`ExtendedHeaders` in Debezium 3.4 and later).
     pub const NAMES: [&str; 4] = [
         "__debezium.context.connectorLogicalName",
         "__debezium.context.taskId",
@@ -224,61 +236,62 @@ impl ContextHeaders {
     ];
 }
 
-/// `outboxd.on.fatal`, for failures after the first event could have been streamed.
+/// The value of `outboxd.on.fatal`, which applies only to failures after the connector is ready to
+/// stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnFatal {
-    /// The process stays up, failed, and looks again every 30 s whether the cause is gone.
+    /// The process keeps running in the failed state and rechecks the cause every 30 s.
     Stay,
-    /// The process ends with code 1.
+    /// The process exits with code 1.
     Exit,
 }
 
-/// `outboxd.poison.policy`: what happens to an event that can never be sent as it is.
+/// The policy for events that can never be sent unchanged (`outboxd.poison.policy`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PoisonPolicy {
-    /// It holds up everything behind it until its cause is fixed.
+    /// The event blocks all later events until the cause is fixed.
     Stop,
-    /// It goes to this topic (`outboxd.poison.topic`) with what stood against it.
+    /// The event is sent to this topic together with the error (`outboxd.poison.topic`).
     DeadLetter(TopicName),
 }
 
-/// Bounds on what is between database and broker (rule R5), and how long a stop waits for it.
+/// Limits on events in flight between the database and the broker (rule R5), and related timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeliveryOptions {
-    /// Most events in flight (`max.queue.size`, 8192).
+    /// The maximum number of events in flight (`max.queue.size`, 8192).
     pub max_queue_size: usize,
-    /// Most bytes in flight (`max.queue.size.in.bytes`; absent or 0: 64 MiB).
+    /// The maximum number of bytes in flight (`max.queue.size.in.bytes`; absent or 0: 64 MiB).
     pub max_queue_bytes: usize,
-    /// How many transactions handed over are recognised when they come again after a lost
-    /// connection (`outboxd.resume.transactions`, 65,536; 0 for none; rule R4).
+    /// The number of sent transactions that are recognised when the server resends them after a
+    /// reconnect (`outboxd.resume.transactions`, 65,536; 0 for none; rule R4).
     pub resume_transactions: usize,
-    /// How long a stop waits for what is in flight (`outboxd.shutdown.timeout.ms`, 10 s).
+    /// The maximum wait for in-flight events on shutdown (`outboxd.shutdown.timeout.ms`, 10 s).
     pub shutdown_timeout: Duration,
-    /// How long a database server that shuts down is held up for what is in flight
+    /// The maximum time by which events in flight may delay a database server's shutdown
     /// (`outboxd.server.shutdown.grace.ms`, 5 s; rule R11).
     pub server_shutdown_grace: Duration,
-    /// An event that waits longer for its acknowledgement makes the connector not ready
+    /// The maximum time an event may remain unacknowledged before the connector is not ready
     /// (`outboxd.ready.max.unacknowledged.ms`, 10 s).
     pub ready_max_unacknowledged: Duration,
 }
 
-/// What [`load`] gives.
+/// The result of [`load`].
 #[derive(Debug, Clone)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The configuration.
     pub config: AnyConfig,
-    /// What is written and does not do what it says, sorted by origin.
+    /// Warnings about settings that do not have their expected effect, sorted by origin.
     pub warnings: Vec<ConfigFinding>,
 }
 
-/// Shows no value: any of them can come from a config provider.
+/// Omits the values, because any of them may come from a config provider.
 impl fmt::Debug for AnyConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AnyConfig").finish_non_exhaustive()
     }
 }
 
-/// Shows no value, as [`AnyConfig`].
+/// Omits the values, like [`AnyConfig`].
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Config").finish_non_exhaustive()
@@ -286,7 +299,7 @@ impl fmt::Debug for Config {
 }
 
 impl AnyConfig {
-    /// The configuration of a connector that reads PostgreSQL.
+    /// Returns the PostgreSQL configuration, or `None` for another database.
     #[must_use]
     pub fn into_postgres(self) -> Option<Config> {
         match self {
@@ -309,23 +322,23 @@ impl Deref for AnyConfig {
     }
 }
 
-/// How the change tables of SQL Server are read.
+/// The settings for reading SQL Server change tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeTables {
-    /// The table that keeps how far everything is delivered (`outboxd.position.table`).
+    /// The table that stores the delivered position (`outboxd.position.table`).
     pub kept_in: TableName,
-    /// Where a connector begins that has delivered nothing (`snapshot.mode`).
+    /// The starting point of a connector that has no stored position (`snapshot.mode`).
     pub first: FirstChange,
-    /// The pause between two looks for changes (`poll.interval.ms`).
+    /// The interval between polls for changes (`poll.interval.ms`).
     pub pause: Duration,
 }
 
-/// `snapshot.mode` of a connector that reads change tables.
+/// The `snapshot.mode` of a connector that reads change tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FirstChange {
-    /// With the oldest change that there is.
+    /// Start with the oldest available change.
     Oldest,
-    /// With the next one.
+    /// Start with the first change made after startup.
     Next,
 }
 
@@ -358,20 +371,20 @@ impl From<Config> for AnyConfig {
 }
 
 impl Config {
-    /// When the access tokens in use expire, by what they are used for.
+    /// Returns the purpose and expiry time of each access token in use.
     pub fn token_expiries(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
-        let kafka = self.sink.tokens();
-        let database = match &self.source.password {
-            Some(Password::Token(tokens)) => Some(tokens),
-            _ => None,
-        };
-        let all = [("kafka", kafka), ("database", database)].into_iter();
-        all.filter_map(|(purpose, tokens)| Some((purpose, tokens?.expires()?)))
+        self.token_expiries_with(&self.source)
     }
 }
 
 impl Common {
-    /// Which converters are in force, in one line.
+    /// Returns whether the connector's configuration sets this key to a non-blank value.
+    pub(crate) fn is_set(&self, key: &str) -> bool {
+        let value = self.settings.get(key);
+        value.is_some_and(|value| !value.trim().is_empty())
+    }
+
+    /// Returns a one-line description of the converters in use.
     pub fn converters(&self) -> String {
         let convert::Options {
             key, value, header, ..
@@ -380,85 +393,88 @@ impl Common {
     }
 }
 
-/// Reads one connector: its file, what the Connect worker had, and `--set` arguments
-/// (`key=value`), each over the one before. `environment` looks up what `${env:NAME}` names. An empty
-/// path stands for a Debezium Server that is configured by variables alone.
+/// Loads one connector from the Connect worker's file, the connector's file and the `--set`
+/// arguments (`key=value`), in increasing order of precedence. `${env:NAME}` is looked up in
+/// `environment`. An empty path selects a Debezium Server configured only by environment variables.
 ///
 /// # Errors
-/// Everything that is wrong, at once; see [`ConfigErrors`].
+/// Returns all problems together; see [`ConfigErrors`].
 pub fn load(
     connector: &Path,
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
-) -> Result<Loaded, ConfigErrors> {
-    let mut report = Report::default();
-    let config = read(connector, worker, overrides, environment, &mut report);
+) -> Result<LoadedConfig, ConfigErrors> {
+    let mut report = ConfigReport::default();
+    let config = load_connector(connector, worker, overrides, environment, &mut report);
     let (config, warnings) = report.finish(config)?;
-    Ok(Loaded { config, warnings })
+    Ok(LoadedConfig { config, warnings })
 }
 
-/// Both stages; without a configuration where that is reported.
-fn read(
+/// Runs both loading stages. Returns `None` only if a problem has been reported.
+fn load_connector(
     connector: &Path,
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) -> Option<AnyConfig> {
-    let raw = gather(connector, worker, overrides, environment, report)?;
-    understand(&raw, connector, worker, report).1
+    let raw = load_raw(connector, worker, overrides, environment, report)?;
+    resolve_raw(&raw, connector, worker, report).1
 }
 
-/// The second stage: what the keys mean; without a configuration where that is reported.
-fn understand(
+/// Runs the second loading stage. The configuration is `None` only if a problem was reported.
+fn resolve_raw(
     raw: &RawConfig,
     connector: &Path,
     worker: Option<&Path>,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) -> (Transforms, Option<AnyConfig>) {
-    let transforms = Transforms::read(&mut Reader::new(raw, report));
+    let transforms = Transforms::read(&mut ConfigReader::new(raw, report));
     let config = resolve::resolve(raw, &transforms, connector, worker, report);
     (transforms, config)
 }
 
-/// The first stage: every key with its text, from all inputs.
-fn gather(
+/// Runs the first loading stage, which collects the keys and values from all inputs.
+fn load_raw(
     connector: &Path,
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) -> Option<RawConfig> {
     let worker_file = worker.map(|worker| forms::worker(worker, environment, report));
-    let given = forms::connector(connector, environment, report);
-    // What was typed for this one run wins over what is always there.
-    let mut set = inputs::read_variables(environment);
-    set.extend(inputs::read_overrides(overrides, report));
-    // Without one of its files everything would be missing.
+    let input = forms::connector(connector, environment, report);
+    // Command-line arguments take precedence over environment variables.
+    let mut override_entries = inputs::read_variables(environment);
+    override_entries.extend(inputs::read_overrides(overrides, report));
+    // Stop if a file is unreadable; otherwise all of its keys would be reported as missing.
     let worker_file = match worker_file {
         Some(None) => return None,
-        Some(given) => given,
+        Some(input) => input,
         None => None,
     };
-    let mut given = given?;
-    let is_elsewhere = worker_file.is_some() || set.iter().any(|(key, _)| key == "topic.prefix");
-    if given.connector.is_empty() && !is_elsewhere {
+    let mut input = input?;
+    let has_other_input = worker_file.is_some()
+        || override_entries
+            .iter()
+            .any(|(key, _)| key == "topic.prefix");
+    if input.connector.is_empty() && !has_other_input {
         let file = Origin::file(Layer::Connector, &connector.to_string_lossy().into());
-        let remedy = "write the connector's settings into it";
-        report.problem(&file, "", "there is nothing in this file", remedy);
+        let remedy = "add the connector settings";
+        report.problem(&file, "", "the file contains no settings", remedy);
         return None;
     }
-    // What is given for the worker alone wins over what stands beside the connector.
+    // The `--worker` file takes precedence over worker settings in the connector's file.
     if let Some(worker_file) = worker_file {
-        given.worker.get_or_insert_default().extend(worker_file);
+        input.worker.get_or_insert_default().extend(worker_file);
     }
-    given.add_variables(&set, environment, report);
-    let mut raw = RawConfig::layered(connector, given, set, environment, report);
-    raw.report_unusable(report);
+    input.add_variables(&override_entries, environment, report);
+    let mut raw = RawConfig::merge(connector, input, override_entries, environment, report);
+    raw.report_invalid(report);
     provider::resolve(&mut raw, environment, report);
-    raw::old_names::take_over(&mut raw, report);
-    raw::old_names::take_over_of_cosmos(&mut raw);
-    unsaid::warn(&raw, report);
+    raw::old_names::apply_debezium_aliases(&mut raw, report);
+    raw::old_names::apply_cosmos_aliases(&mut raw);
+    worker_settings::warn_if_missing(&raw, report);
     Some(raw)
 }

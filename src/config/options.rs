@@ -1,79 +1,93 @@
-//! The one table of all known keys, and how a written key finds its row.
+//! The table of known options, and lookup by key.
 
-pub(super) mod product;
+mod row;
 mod table;
 
-pub use table::OPTIONS;
+pub(super) use row::{Effect, OptionRow, source_names};
+pub(super) use table::{MESSAGE_DECODER, ROWS};
 
 use serde::Serialize;
 
 use super::origin::Layer;
-use product::Product;
 
-/// A key that means something to Debezium, Kafka Connect, the Kafka client or outboxd.
+/// All known options. Names and defaults follow Debezium 3.6 (`PostgresConnector.config()`,
+/// `EventRouterConfigDefinition`), Kafka Connect 4.4 and librdkafka 2.12.
+#[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
+pub static OPTIONS: &[KnownOption] = &{
+    let mut options = [ROWS[0].option; ROWS.len()];
+    let mut index = 1;
+    while index < ROWS.len() {
+        options[index] = ROWS[index].option;
+        index += 1;
+    }
+    options
+};
+
+/// An option of Debezium, Kafka Connect, the Kafka client or outboxd.
 #[derive(Debug, Clone, Copy)]
 pub struct KnownOption {
-    /// Where the key belongs, and thereby how it is written.
+    /// The section, which determines the key's prefix.
     pub section: Section,
-    /// The key below its section's prefix. A final `.*` stands for everything below.
+    /// The key without its section's prefix. A trailing `.*` matches any suffix.
     pub key: &'static str,
-    /// What holds when the key is absent; empty when nothing does.
+    /// The default value; empty if the option has no default.
     pub default: &'static str,
-    /// What this version does with it.
+    /// The level of support in this version.
     pub status: Status,
-    /// What it means, in one sentence.
+    /// The description shown in the option reference.
     pub meaning: &'static str,
 }
 
-/// Where a key belongs.
+/// A group of options that share a prefix and configure the same component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Section {
-    /// Debezium's connector and Connect's per-connector keys, written as they are.
+    /// Debezium's connector options and Kafka Connect's per-connector options, without a prefix.
     Connector,
-    /// Those that only Debezium's connector for SQL Server has, written as they are.
+    /// Options specific to Debezium's SQL Server connector, without a prefix.
     SqlServer,
-    /// The outbox event router's, below `transforms.<alias>.`.
+    /// Outbox event router options, prefixed with `transforms.<alias>.`.
     Router,
-    /// A converter's, below `key.converter`, `value.converter` or `header.converter`.
+    /// Converter options, prefixed with `key.converter`, `value.converter` or `header.converter`.
     Converter,
-    /// The Kafka producer's, below `producer.override.` (connector) or `producer.` (worker);
-    /// in a worker file TLS and SASL also bare.
+    /// Kafka producer options, prefixed with `producer.override.` (connector) or `producer.`
+    /// (worker). In a worker's file, TLS and SASL options may omit the prefix.
     Client,
-    /// Kafka Connect's worker's, written as they are.
+    /// Kafka Connect worker options, without a prefix.
     Worker,
-    /// outboxd's own, below `outboxd.`.
+    /// Options specific to outboxd, starting with `outboxd.`.
     Own,
 }
 
-/// What this version does with a key.
+/// The level of support for an option in this version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// It has its meaning.
+    /// The option works as documented.
     Honoured,
-    /// Leaving it out changes nothing, for this reason; accepted without a word.
+    /// The option has no effect, for the given reason. It is accepted silently.
     NoEffect(&'static str),
-    /// It is not needed: outboxd does better without it, as this says; accepted without a word.
+    /// The option is unnecessary in outboxd, for the given reason. It is accepted silently.
     Better(&'static str),
-    /// What it asks for does not happen, for this reason; a warning unless it asks for the default.
+    /// The option is ignored, for the given reason. A non-default value causes a warning.
     Overruled(&'static str),
-    /// Something else happens than what it asks for, as the first text says; the second says what to
-    /// do. A warning unless it asks for the default.
+    /// outboxd behaves differently than requested. The fields are the actual behaviour and the fix.
+    /// A non-default value causes a warning.
     Instead(&'static str, &'static str),
-    /// Debezium 2 gave it this name, and has passed over the old one since (`raw/old_names.rs`); a warning.
+    /// Debezium 2 renamed the option to the given name and ignores the old one
+    /// (`raw/old_names.rs`). It causes a warning.
     Renamed(&'static str),
-    /// Anything but the default is refused for now, for this reason.
+    /// Non-default values are currently rejected, for the given reason.
     OnlyDefault(&'static str),
-    /// Always refused; what to do instead.
+    /// The option is always rejected. The field contains the suggested fix.
     Refused(&'static str),
 }
 
-/// The row of a written key: its own, or that of the family it belongs to. Router keys are
-/// looked up below `alias`; while no alias is known, below any.
-pub(super) fn find(key: &str, layer: Layer, alias: Option<&str>) -> Option<&'static KnownOption> {
-    let (section, rest) = place(key, layer, alias);
+/// Returns the row for a key: an exact match, or otherwise a wildcard match. Router keys are looked
+/// up under `alias`, or under any alias if it is `None`.
+pub(super) fn find(key: &str, layer: Layer, alias: Option<&str>) -> Option<&'static OptionRow> {
+    let (section, rest) = split_prefix(key, layer, alias);
     let sections = match section {
         Some(section) => vec![section],
-        // A few names mean one thing to a worker and another to a connector.
+        // A few names have different meanings for a worker and for a connector.
         None if layer == Layer::Worker => vec![
             Section::Own,
             Section::Worker,
@@ -87,32 +101,28 @@ pub(super) fn find(key: &str, layer: Layer, alias: Option<&str>) -> Option<&'sta
             Section::Worker,
         ],
     };
-    let within = |section| {
-        OPTIONS
-            .iter()
-            .filter(move |option| option.section == section)
-    };
+    let rows_in = |section| ROWS.iter().filter(move |option| option.section == section);
     sections.into_iter().find_map(|section| {
-        let exact = within(section).find(|option| option.key == rest);
-        exact.or_else(|| within(section).find(|option| option.covers(rest)))
+        let exact_match = rows_in(section).find(|option| option.key == rest);
+        exact_match.or_else(|| rows_in(section).find(|option| option.matches_wildcard(rest)))
     })
 }
 
-/// The Kafka client's name for a key, if it is one of its keys.
+/// Returns the unprefixed name if the key is a Kafka client option.
 pub(super) fn client_name(key: &str, layer: Layer) -> Option<&str> {
-    match place(key, layer, None) {
+    match split_prefix(key, layer, None) {
         (Some(Section::Client), name) => Some(name),
         _ => None,
     }
 }
 
-/// The section that a key's prefix names, if any, and the key below it.
-fn place<'a>(key: &'a str, layer: Layer, alias: Option<&str>) -> (Option<Section>, &'a str) {
-    let router = key
+/// Splits a key into the section that its prefix selects, if any, and the remainder.
+fn split_prefix<'a>(key: &'a str, layer: Layer, alias: Option<&str>) -> (Option<Section>, &'a str) {
+    let router_key = key
         .strip_prefix("transforms.")
         .and_then(|rest| rest.split_once('.'));
-    if let Some((named, rest)) = router
-        && alias.is_none_or(|alias| alias == named)
+    if let Some((key_alias, rest)) = router_key
+        && alias.is_none_or(|alias| alias == key_alias)
     {
         return (Some(Section::Router), rest);
     }
@@ -147,13 +157,13 @@ fn place<'a>(key: &'a str, layer: Layer, alias: Option<&str>) -> (Option<Section
     (None, key)
 }
 
-/// What a converter can be for.
+/// The parts of a record that have a converter.
 pub(super) const ROLES: [&str; 3] = ["key", "value", "header"];
 
-/// Every full key that could have been meant in this layer.
+/// Returns every full key that is valid in this layer, as candidates for spelling suggestions.
 pub(super) fn candidates(layer: Layer, alias: Option<&str>) -> impl Iterator<Item = String> {
-    let single = OPTIONS.iter().filter(|option| !option.key.ends_with(".*"));
-    single.flat_map(move |option| {
+    let exact_options = OPTIONS.iter().filter(|option| !option.key.ends_with(".*"));
+    exact_options.flat_map(move |option| {
         let key = option.key;
         match option.section {
             Section::Connector | Section::SqlServer | Section::Worker | Section::Own => {
@@ -178,9 +188,9 @@ pub(super) fn candidates(layer: Layer, alias: Option<&str>) -> impl Iterator<Ite
     })
 }
 
-/// Whether a key's value is or may be a secret: password, token, key material.
+/// Returns whether the key's value may be a secret, such as a password, token or key material.
 pub(super) fn is_secret(key: &str) -> bool {
-    const MARKS: [&str; 15] = [
+    const SECRET_MARKERS: [&str; 15] = [
         "pass",
         "pwd",
         "secret",
@@ -198,106 +208,61 @@ pub(super) fn is_secret(key: &str) -> bool {
         "login.command",
     ];
     let key = key.to_ascii_lowercase();
-    MARKS.iter().any(|mark| key.contains(mark))
+    SECRET_MARKERS.iter().any(|marker| key.contains(marker))
 }
 
-/// Whether a value says a password in passing, as the address of a database can.
-pub(super) fn has_a_password(value: &str) -> bool {
-    let in_an_address = value.split("://").skip(1).any(|behind| {
-        let authority = behind.split(['/', '?']).next().unwrap_or_default();
+/// Returns whether the value embeds a password, as a database URL can.
+pub(super) fn contains_password(value: &str) -> bool {
+    let is_in_url = value.split("://").skip(1).any(|rest| {
+        let authority = rest.split(['/', '?']).next().unwrap_or_default();
         let user = authority.rsplit_once('@').map(|(user, _)| user);
         user.is_some_and(|user| user.contains(':'))
     });
     let value = value.to_ascii_lowercase();
-    let names = ["password=", "accountkey=", "sharedaccesskey="];
-    in_an_address || names.iter().any(|name| value.contains(name))
+    let secret_parameters = ["password=", "accountkey=", "sharedaccesskey="];
+    is_in_url || secret_parameters.iter().any(|name| value.contains(name))
 }
 
 impl KnownOption {
-    /// Whether a key below the section belongs to this row's family.
-    fn covers(&self, key: &str) -> bool {
+    /// Returns whether this option's wildcard matches the unprefixed key.
+    fn matches_wildcard(&self, key: &str) -> bool {
         self.key
             .strip_suffix('*')
-            .is_some_and(|family| key.starts_with(family))
+            .is_some_and(|prefix| key.starts_with(prefix))
     }
 
-    /// Whose connector alone has it, if it is not that of this product.
-    pub(super) fn is_of_another(&self, product: Product) -> Option<&'static str> {
-        match product {
-            Product::SqlServer if self.is_of_postgres() => Some("PostgreSQL's"),
-            Product::Cosmos if self.is_of_postgres() => Some("PostgreSQL's"),
-            Product::Postgres | Product::Cosmos if self.section == Section::SqlServer => {
-                Some("SQL Server's")
-            }
-            Product::Postgres | Product::SqlServer if self.is_of_cosmos() => Some("Cosmos DB's"),
-            _ => None,
-        }
-    }
-
-    /// Whether this product's connector follows it, although PostgreSQL's has no use for it.
-    pub(super) fn is_honoured_only_by(&self, product: Product) -> bool {
-        product == Product::SqlServer
-            && ["poll.interval.ms", "database.query.timeout.ms"].contains(&self.key)
-    }
-
-    fn is_of_cosmos(&self) -> bool {
-        const BEGINNINGS: [&str; 3] = ["azure.cosmos.", "connect.cosmos.", "outboxd.cosmos."];
-        BEGINNINGS.iter().any(|it| self.key.starts_with(it))
-    }
-
-    fn is_of_postgres(&self) -> bool {
-        const BEGINNINGS: [&str; 13] = [
-            "slot.",
-            "publication.",
-            "plugin.name",
-            "database.ssl",
-            "database.tcpKeepAlive",
-            "status.update.",
-            "hstore.",
-            "interval.",
-            "message.prefix.",
-            "outboxd.server.shutdown.",
-            "outboxd.cleanup.",
-            "outboxd.position.headers",
-            "outboxd.snapshot.order.",
-        ];
-        self.status == Status::Honoured
-            && matches!(self.section, Section::Connector | Section::Own)
-            && BEGINNINGS.iter().any(|it| self.key.starts_with(it))
-    }
-
-    /// Whether a value asks for what would happen anyway.
+    /// Returns whether the value equals the default.
     pub(super) fn is_default(&self, value: &str) -> bool {
         value.trim().eq_ignore_ascii_case(self.default)
     }
 }
 
-/// What becomes of a property.
+/// The outcome for a configured property, as reported by `explain`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Standing {
-    /// It has its meaning.
+pub enum PropertyStatus {
+    /// The property works as documented.
     Honoured,
-    /// It is not needed here.
+    /// The property is unnecessary in outboxd.
     Better,
-    /// It changes nothing here.
+    /// The property has no effect.
     NoEffect,
-    /// It cannot be used; the configuration is refused.
+    /// The property is invalid, and the configuration is rejected.
     Refused,
-    /// Another input says it too, and wins.
+    /// An input with higher precedence sets the same key.
     Overridden,
-    /// Nobody knows it.
+    /// The key is unknown.
     Unknown,
 }
 
-impl Standing {
-    /// In words.
-    pub const fn words(self) -> &'static str {
+impl PropertyStatus {
+    /// Returns the human-readable label.
+    pub const fn label(self) -> &'static str {
         match self {
             Self::Honoured => "honoured",
-            Self::Better => "better here",
+            Self::Better => "not needed here",
             Self::NoEffect => "no effect here",
-            Self::Refused => "refused",
+            Self::Refused => "rejected",
             Self::Overridden => "overridden",
             Self::Unknown => "unknown",
         }
@@ -315,17 +280,17 @@ mod tests {
     }
 
     #[test]
-    fn every_row_is_unique_and_says_what_it_means() {
-        let mut seen = HashSet::new();
+    fn every_option_is_unique_and_has_a_description() {
+        let mut seen_keys = HashSet::new();
         for option in OPTIONS {
             assert!(
-                seen.insert((option.section as u8, option.key)),
-                "{} twice",
+                seen_keys.insert((option.section as u8, option.key)),
+                "duplicate option {}",
                 option.key
             );
             assert!(option.meaning.ends_with('.'), "{}", option.key);
-            // A misspelt key of a family would count as honoured; of a topic's settings only the
-            // broker knows what there is, and config providers have the names they are given.
+            // A misspelt key would count as honoured if it matched a wildcard. The two exceptions
+            // are topic settings, which only the broker can validate, and user-named providers.
             assert!(
                 !option.key.ends_with(".*")
                     || option.status != Status::Honoured
@@ -337,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn every_candidate_is_found_again() {
+    fn every_producer_candidate_resolves_to_a_row() {
         for layer in [Layer::Worker, Layer::Connector, Layer::Set] {
             for key in candidates(layer, Some("outbox")).filter(|key| key.contains("producer")) {
                 assert!(find(&key, layer, Some("outbox")).is_some(), "{key}");
@@ -382,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn knows_secrets_by_name() {
+    fn detects_secrets_by_key_name() {
         for key in [
             "database.password",
             "producer.sasl.jaas.config",

@@ -1,9 +1,12 @@
-//! Config providers: `${provider:path:key}` inside a value, as Connect's `ConfigTransformer`
-//! reads it. `${routedByValue}`, which has no colon, is the router's and stays.
+//! Expands config provider references (`${provider:path:key}`) in values.
 //!
-//! The three that Kafka brings are always there under their usual names, and under those that
-//! `config.providers.NAME.class` gives them. What they give is taken for a secret. Unlike in Connect, a
-//! name that is no provider is an error: a literal `${vault:…}` is never the password that was meant.
+//! The syntax follows Kafka Connect's `ConfigTransformer`. `${routedByValue}` has no colon and is
+//! left for the router.
+//!
+//! Kafka's three built-in providers are always available under their usual names, and under any
+//! name assigned with `config.providers.NAME.class`. Their values are treated as secrets. Unlike in
+//! Kafka Connect, an unknown provider is an error, because a literal `${vault:…}` is never the
+//! intended password.
 
 mod error;
 mod files;
@@ -18,97 +21,105 @@ use super::forms::Dialect;
 use super::options::{self, Section, Status};
 use super::raw::RawConfig;
 use super::raw::entry::Entry;
-use super::report::Report;
+use super::report::ConfigReport;
 use placeholder::Placeholder;
 use template::{Providers, Template};
 
-/// The group that a topic's name has where no pattern is written (`route.topic.regex`).
-const ROUTED: &str = "(?<routedByValue>";
+/// The capture group of the default `route.topic.regex`.
+const DEFAULT_ROUTE_GROUP: &str = "(?<routedByValue>";
 
-/// Replaces the variables in every value.
-pub(super) fn resolve(raw: &mut RawConfig, environment: &Environment, report: &mut Report) {
+/// Expands the variables in every value.
+pub(super) fn resolve(raw: &mut RawConfig, environment: &Environment, report: &mut ConfigReport) {
     let mut providers = Providers::new(environment);
     let mut patterns = BTreeMap::new();
     for (key, entry) in raw.iter() {
-        providers.learn(key, entry.text().trim());
-        if let Some(route) = key.strip_suffix(".regex") {
-            patterns.insert(route.to_owned(), entry.text().to_owned());
+        providers.register(key, entry.text().trim());
+        if let Some(key_prefix) = key.strip_suffix(".regex") {
+            patterns.insert(key_prefix.to_owned(), entry.text().to_owned());
         }
     }
-    // A Debezium Server's own expressions are replaced already, and what is left is meant so.
+    // Debezium Server expressions are already expanded, so any remaining ones are literal.
     let has_variables = raw.dialect() == Dialect::Connect;
     for (key, entry) in raw.iter_mut().filter(|(_, entry)| entry.is_usable()) {
-        if has_variables && can_be_a_placeholder(key, entry) {
-            fill_in(key, entry, environment, report);
+        if has_variables && may_contain_placeholder(key, entry) {
+            expand_placeholder(key, entry, environment, report);
         }
-        if let Some(route) = key.strip_suffix(".replacement").filter(|_| has_variables) {
-            let pattern = patterns.get(route).map_or(ROUTED, String::as_str);
-            let filled = placeholder::fill_topic(entry.text(), pattern, environment);
-            if let Some((text, said)) = filled {
-                report.warning(entry.origin(), key, said.what, said.remedy);
+        if let Some(key_prefix) = key.strip_suffix(".replacement").filter(|_| has_variables) {
+            let pattern = patterns
+                .get(key_prefix)
+                .map_or(DEFAULT_ROUTE_GROUP, String::as_str);
+            let expansion = placeholder::expand_topic(entry.text(), pattern, environment);
+            if let Some((text, diagnostic)) = expansion {
+                report.warning(entry.origin(), key, diagnostic.message, diagnostic.remedy);
                 entry.expand(text, false);
             }
         }
         if !entry.is_usable() {
             continue;
         }
-        let provided = Template::parse(entry.text(), &providers).and_then(|found| {
-            found
-                .map(|template| Ok((template.expand()?, template)))
-                .transpose()
-        });
-        match provided {
+        let provider_result =
+            Template::parse(entry.text(), &providers).and_then(|maybe_template| {
+                maybe_template
+                    .map(|template| Ok((template.expand()?, template)))
+                    .transpose()
+            });
+        match provider_result {
             Ok(None) => {}
-            Ok(Some((text, template))) => entry.provide(template, text),
-            // What means nothing here keeps nobody from running.
-            Err(_) if !is_of_use(key, entry) => entry.hide(),
+            Ok(Some((text, template))) => entry.set_provider_value(template, text),
+            // An error in an unused key must not prevent startup.
+            Err(_) if !is_used_key(key, entry) => entry.hide(),
             Err(error) => {
                 report.problem(entry.origin(), key, error.to_string(), error.remedy());
-                entry.spoil();
+                entry.mark_invalid();
             }
         }
     }
 }
 
-/// Whether a key means something here. Transforms and predicates have names and keys of their own.
-fn is_of_use(key: &str, entry: &Entry) -> bool {
+/// Returns whether the key has an effect. Transform and predicate keys always count as used.
+fn is_used_key(key: &str, entry: &Entry) -> bool {
     let option = options::find(key, entry.origin().layer(), None);
-    let is_passed_over = option.is_none_or(|option| {
+    let is_ignored = option.is_none_or(|option| {
         matches!(
             option.status,
             Status::NoEffect(_) | Status::Better(_) | Status::Overruled(_) | Status::Renamed(_)
         )
     });
-    !is_passed_over || key.starts_with("transforms.") || key.starts_with("predicates.")
+    !is_ignored || key.starts_with("transforms.") || key.starts_with("predicates.")
 }
 
-/// Whether a value means something here, and is neither the router's, whose own variables it has, nor
-/// a text in another language.
-fn can_be_a_placeholder(key: &str, entry: &Entry) -> bool {
-    const OTHER_LANGUAGES: [&str; 2] = [".query", ".command"];
+/// Returns whether to look for placeholders in the value. Unused keys, router options (which have
+/// their own variables), SQL queries and commands are excluded.
+fn may_contain_placeholder(key: &str, entry: &Entry) -> bool {
+    const CODE_SUFFIXES: [&str; 2] = [".query", ".command"];
     let option = options::find(key, entry.origin().layer(), None);
     let is_used = option.is_some_and(|option| {
         option.status == Status::Honoured && option.section != Section::Router
     });
-    is_used && !OTHER_LANGUAGES.iter().any(|end| key.ends_with(end))
+    is_used && !CODE_SUFFIXES.iter().any(|suffix| key.ends_with(suffix))
 }
 
-/// Replaces what another program was to replace, where the environment says it; else reports it.
-fn fill_in(key: &str, entry: &mut Entry, environment: &Environment, report: &mut Report) {
+/// Expands a leftover placeholder from the environment, or reports it if that is not possible.
+fn expand_placeholder(
+    key: &str,
+    entry: &mut Entry,
+    environment: &Environment,
+    report: &mut ConfigReport,
+) {
     let is_secret = options::is_secret(key);
     let origin = entry.origin().clone();
     match placeholder::find(entry.text(), is_secret, environment) {
         None => {}
-        Some(Placeholder::Filled { text, said }) => {
-            report.warning(&origin, key, said.what, said.remedy);
+        Some(Placeholder::Substituted { text, diagnostic }) => {
+            report.warning(&origin, key, diagnostic.message, diagnostic.remedy);
             entry.expand(text, true);
         }
-        Some(Placeholder::Perhaps(said)) => {
-            report.warning(&origin, key, said.what, said.remedy);
+        Some(Placeholder::Ambiguous(diagnostic)) => {
+            report.warning(&origin, key, diagnostic.message, diagnostic.remedy);
         }
-        Some(Placeholder::Open(said)) => {
-            report.problem(&origin, key, said.what, said.remedy);
-            entry.spoil();
+        Some(Placeholder::Unresolved(diagnostic)) => {
+            report.problem(&origin, key, diagnostic.message, diagnostic.remedy);
+            entry.mark_invalid();
         }
     }
 }

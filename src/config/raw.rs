@@ -1,4 +1,4 @@
-//! The first stage: every key with its text and its origin, nothing understood yet.
+//! The first loading stage: every key with its unparsed value and origin.
 
 pub(super) mod entry;
 pub(super) mod old_names;
@@ -8,98 +8,102 @@ use std::collections::btree_map;
 use std::path::Path;
 
 use super::environment::Environment;
-use super::forms::{Dialect, Given};
-use super::options::product::{CLASS, Product};
-use super::options::{self, Section, Standing, Status};
+use super::forms::{ConnectorInput, Dialect};
+use super::options::{self, PropertyStatus, Section, Status};
 use super::origin::{Layer, Origin};
-use super::report::Report;
+use super::report::ConfigReport;
+use super::resolve::polling::MODE;
+use crate::model::{ConnectorClass, DatabaseKind, SourceKind};
 use entry::{Entries, Entry};
 
-/// Every key in force: the worker's, overridden by the connector's, overridden by `--set`.
+/// The effective settings, merged from the worker file, the connector file and `--set`, in
+/// increasing order of precedence.
 pub(super) struct RawConfig {
     entries: BTreeMap<String, Entry>,
     connector: Origin,
     has_worker: bool,
     form: &'static str,
     dialect: Dialect,
-    passed_over: Vec<PassedOver>,
-    /// What platforms tell a process that keys stand for, too.
+    ignored_entries: Vec<IgnoredEntry>,
+    /// The environment variables, through which platforms can supply values for some keys.
     environment: Environment,
 }
 
-/// A key that is written and does not count.
-pub(super) struct PassedOver {
+/// A configured key that was ignored or overridden while merging the inputs.
+pub(super) struct IgnoredEntry {
     pub(super) key: String,
     pub(super) entry: Entry,
-    pub(super) standing: Standing,
-    pub(super) why: String,
+    pub(super) status: PropertyStatus,
+    pub(super) reason: String,
 }
 
 impl RawConfig {
-    /// Lays the inputs over one another. Converters go as a whole, as in Connect
-    /// (`Worker.startTask`): a connector that names its own has nothing from the worker's.
-    pub(super) fn layered(
+    /// Merges the inputs. As in Kafka Connect (`Worker.startTask`), converters are overridden as a
+    /// unit: a connector that specifies a converter inherits none of the worker's settings for it.
+    pub(super) fn merge(
         connector_file: &Path,
-        given: Given,
-        set: Entries,
+        input: ConnectorInput,
+        overrides: Entries,
         environment: &Environment,
-        report: &mut Report,
+        report: &mut ConfigReport,
     ) -> Self {
-        let Given {
+        let ConnectorInput {
             form,
             dialect,
             mut connector,
             worker,
-        } = given;
+        } = input;
         let has_worker = worker.is_some();
-        let mut passed_over = Vec::new();
-        let mut pass_over = |(key, entry), standing, why: String| {
-            passed_over.push(PassedOver {
+        let mut ignored_entries = Vec::new();
+        let mut ignore = |(key, entry), status, reason: String| {
+            ignored_entries.push(IgnoredEntry {
                 key,
                 entry,
-                standing,
-                why,
+                status,
+                reason,
             });
         };
         let mut worker = worker.unwrap_or_default();
-        for misplaced in worker.extract_if(.., |(key, entry)| is_misplaced(key, entry, report)) {
-            let why = "it stands in the worker's file and belongs in the connector's";
-            pass_over(misplaced, Standing::NoEffect, why.to_owned());
+        for misplaced_entry in
+            worker.extract_if(.., |(key, entry)| is_misplaced(key, entry, report))
+        {
+            let reason = "this option belongs in the connector file, not the worker file";
+            ignore(misplaced_entry, PropertyStatus::NoEffect, reason.to_owned());
         }
-        for of_its_own in worker.extract_if(.., |(key, _)| is_of_the_worker(key)) {
-            let why = "in a worker's file it is about the worker";
-            pass_over(of_its_own, Standing::NoEffect, why.to_owned());
+        for worker_entry in worker.extract_if(.., |(key, _)| is_worker_specific(key)) {
+            let reason = "in a worker file, this option configures the worker itself";
+            ignore(worker_entry, PropertyStatus::NoEffect, reason.to_owned());
         }
         for role in options::ROLES {
             let class = format!("{role}.converter");
-            let names = |entries: &Entries| entries.iter().any(|(key, _)| *key == class);
-            if names(&connector) || names(&set) {
-                for idle in worker.extract_if(.., |(key, _)| is_below(key, &class)) {
-                    let why = "the connector names a converter of its own".to_owned();
-                    pass_over(idle, Standing::NoEffect, why);
+            let has_class = |entries: &Entries| entries.iter().any(|(key, _)| *key == class);
+            if has_class(&connector) || has_class(&overrides) {
+                for unused_entry in worker.extract_if(.., |(key, _)| has_key_prefix(key, &class)) {
+                    let reason = "the connector specifies its own converter".to_owned();
+                    ignore(unused_entry, PropertyStatus::NoEffect, reason);
                 }
                 continue;
             }
-            for idle in connector.extract_if(.., |(key, _)| is_below(key, &class)) {
-                let (key, entry) = &idle;
+            for unused_entry in connector.extract_if(.., |(key, _)| has_key_prefix(key, &class)) {
+                let (key, entry) = &unused_entry;
                 if options::find(key, Layer::Connector, None).is_some() {
                     report.warning(
                         entry.origin(),
                         key,
-                        "it has no effect here, because the connector does not name the converter",
-                        format!("write {class} beside it, or leave it out"),
+                        "has no effect because the connector does not specify the converter",
+                        format!("set {class} as well, or remove this option"),
                     );
                 }
-                let why = "the connector does not name the converter".to_owned();
-                pass_over(idle, Standing::NoEffect, why);
+                let reason = "the connector does not specify the converter".to_owned();
+                ignore(unused_entry, PropertyStatus::NoEffect, reason);
             }
         }
         let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
-        for (key, entry) in worker.into_iter().chain(connector).chain(set) {
+        for (key, entry) in worker.into_iter().chain(connector).chain(overrides) {
             let origin = entry.origin().clone();
-            if let Some(before) = entries.insert(key.clone(), entry) {
-                let why = format!("{origin} says it too");
-                pass_over((key, before), Standing::Overridden, why);
+            if let Some(previous) = entries.insert(key.clone(), entry) {
+                let reason = format!("also set by {origin}");
+                ignore((key, previous), PropertyStatus::Overridden, reason);
             }
         }
         let connector = match connector_file.to_string_lossy() {
@@ -113,66 +117,72 @@ impl RawConfig {
             has_worker,
             form,
             dialect,
-            passed_over,
+            ignored_entries,
             environment: environment.clone(),
         }
     }
 
-    /// Reports the values that cannot be used, but for those that another input says anew.
-    pub(super) fn report_unusable(&self, report: &mut Report) {
+    /// Reports invalid values, except those overridden by another input.
+    pub(super) fn report_invalid(&self, report: &mut ConfigReport) {
         for (key, entry) in &self.entries {
-            if let Some((what, remedy)) = &entry.trouble {
-                report.problem(entry.origin(), &self.spelled(key), what, remedy);
+            if let Some((message, remedy)) = &entry.error {
+                report.problem(entry.origin(), &self.display_key(key), message, remedy);
             }
         }
     }
 
-    /// The same keys, of which some have other entries.
-    pub(super) fn with(&self, changed: impl IntoIterator<Item = (String, Entry)>) -> Self {
+    /// Returns a copy with the given entries replaced.
+    pub(super) fn with_entries(
+        &self,
+        replacements: impl IntoIterator<Item = (String, Entry)>,
+    ) -> Self {
         let mut entries = self.entries.clone();
-        entries.extend(changed);
+        entries.extend(replacements);
         Self {
             entries,
             connector: self.connector.clone(),
             has_worker: self.has_worker,
             form: self.form,
             dialect: self.dialect,
-            passed_over: Vec::new(),
+            ignored_entries: Vec::new(),
             environment: self.environment.clone(),
         }
     }
 
-    /// A variable of the process.
+    /// Returns the value of an environment variable.
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
         self.environment.get(name)
     }
 
-    /// The connector's keys that count, with their texts or `[hidden]`, which is Kafka's word for a
-    /// password (`Password`).
+    /// Returns the connector's effective keys and values. Secrets are replaced with `[hidden]`, as
+    /// in Kafka's `Password`.
     pub(super) fn settings(&self) -> BTreeMap<String, String> {
-        let of_connector = |(_, entry): &(&String, &Entry)| {
+        let is_connector_entry = |(_, entry): &(&String, &Entry)| {
             entry.is_usable() && entry.origin().layer() != Layer::Worker
         };
-        let shown = |(key, entry): (&String, &Entry)| {
+        let mask = |(key, entry): (&String, &Entry)| {
             let text = match entry.is_hidden() {
                 true => "[hidden]",
                 false => entry.text(),
             };
             (key.clone(), text.to_owned())
         };
-        let entries = self.entries.iter().filter(of_connector);
-        entries.map(shown).collect()
+        let entries = self.entries.iter().filter(is_connector_entry);
+        entries.map(mask).collect()
     }
 
-    /// What is written and does not count.
-    pub(super) fn passed_over(&self) -> &[PassedOver] {
-        &self.passed_over
+    /// Returns the keys that were ignored or overridden.
+    pub(super) fn ignored_entries(&self) -> &[IgnoredEntry] {
+        &self.ignored_entries
     }
 
-    /// What the connector reads; PostgreSQL where that is not known.
-    pub(super) fn product(&self) -> Product {
-        let class = self.get(CLASS).map(|class| class.text().trim());
-        class.and_then(Product::of).unwrap_or(Product::Postgres)
+    /// Returns the source selected by the connector class and mode. An unknown class is treated as
+    /// PostgreSQL.
+    pub(super) fn source(&self) -> SourceKind {
+        let text = |key| self.get(key).map(|entry| entry.text().trim());
+        let class = text(ConnectorClass::KEY).and_then(ConnectorClass::find);
+        let database = class.map_or(DatabaseKind::Postgres, |class| class.database);
+        database.source(text(MODE).is_some_and(|mode| mode.eq_ignore_ascii_case("poll")))
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Entry> {
@@ -187,74 +197,76 @@ impl RawConfig {
         self.entries.iter_mut()
     }
 
-    /// Lets a key count as another one that is not written; what it says, if it is written itself.
-    pub(super) fn rename(&mut self, old: &str, new: &str) -> Option<&Entry> {
-        if self.entries.contains_key(new) {
+    /// Renames a key and returns its entry. Returns `None` if `old` is absent or `new` is already
+    /// set.
+    pub(super) fn rename(&mut self, old_key: &str, new_key: &str) -> Option<&Entry> {
+        if self.entries.contains_key(new_key) {
             return None;
         }
-        let mut entry = self.entries.remove(old)?;
-        entry.written.get_or_insert_with(|| old.to_owned());
-        self.entries.insert(new.to_owned(), entry);
-        self.get(new)
+        let mut entry = self.entries.remove(old_key)?;
+        entry.original_key.get_or_insert_with(|| old_key.to_owned());
+        self.entries.insert(new_key.to_owned(), entry);
+        self.get(new_key)
     }
 
-    /// Lets a key count that is not written and follows from another one.
-    pub(super) fn imply(&mut self, key: &str, entry: Entry) {
+    /// Inserts a key that is implied by another key, unless it is already set.
+    pub(super) fn insert_implied(&mut self, key: &str, entry: Entry) {
         self.entries.entry(key.to_owned()).or_insert(entry);
     }
 
-    /// The connector's file, where a missing key belongs.
+    /// Returns the origin of the connector's file, used to report missing keys.
     pub(super) fn connector(&self) -> &Origin {
         &self.connector
     }
 
-    /// A key as the user wrote it, or would have to write it.
-    pub(super) fn spelled(&self, key: &str) -> String {
-        let written = self.get(key).and_then(Entry::written);
-        written.map_or_else(|| self.dialect.spelled(key), str::to_owned)
+    /// Returns the key as the user specified it, or would need to specify it.
+    pub(super) fn display_key(&self, key: &str) -> String {
+        let original_key = self.get(key).and_then(Entry::original_key);
+        original_key.map_or_else(|| self.dialect.spell_key(key), str::to_owned)
     }
 
-    /// What the connector's file is, for people.
+    /// Returns a human-readable description of the connector file's format.
     pub(super) fn form(&self) -> &'static str {
         self.form
     }
 
-    /// How the connector's keys are spelled.
+    /// Returns the naming convention of the connector's keys.
     pub(super) fn dialect(&self) -> Dialect {
         self.dialect
     }
 
-    /// Whether a worker's properties were given.
+    /// Returns whether worker properties were supplied.
     pub(super) fn has_worker(&self) -> bool {
         self.has_worker
     }
 }
 
-fn is_below(key: &str, class: &str) -> bool {
+fn has_key_prefix(key: &str, class: &str) -> bool {
     key.strip_prefix(class)
         .is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Whether a key of the worker's file means something only in a connector's.
-fn is_misplaced(key: &str, entry: &Entry, report: &mut Report) -> bool {
+/// Returns whether a key in the worker's file belongs in the connector's file, and warns if so.
+fn is_misplaced(key: &str, entry: &Entry, report: &mut ConfigReport) -> bool {
     let section = options::find(key, Layer::Worker, None).map(|option| option.section);
-    let misplaced = matches!(section, Some(Section::Connector | Section::Router));
-    if misplaced {
+    let is_connector_option = matches!(section, Some(Section::Connector | Section::Router));
+    if is_connector_option {
         report.warning(
             entry.origin(),
             key,
-            "it has no effect in a worker's file",
-            "move it to the connector's file",
+            "this option has no effect in a worker file",
+            "move it to the connector file",
         );
     }
-    misplaced
+    is_connector_option
 }
 
-/// Whether a key means one thing in a worker's file and another in a connector's.
-fn is_of_the_worker(key: &str) -> bool {
-    let found = |layer| options::find(key, layer, None);
-    let of_worker = found(Layer::Worker).is_some_and(|option| {
+/// Returns whether the key has different meanings in a worker's file and a connector's file.
+fn is_worker_specific(key: &str) -> bool {
+    let find_in = |layer| options::find(key, layer, None);
+    let is_worker_option = find_in(Layer::Worker).is_some_and(|option| {
         option.section == Section::Worker && matches!(option.status, Status::NoEffect(_))
     });
-    of_worker && found(Layer::Connector).is_some_and(|option| option.section == Section::Connector)
+    is_worker_option
+        && find_in(Layer::Connector).is_some_and(|option| option.section == Section::Connector)
 }

@@ -1,3 +1,5 @@
+//! Typed access to raw configuration values.
+
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -6,18 +8,18 @@ use super::options;
 use super::origin::{Layer, Origin};
 use super::raw::RawConfig;
 use super::raw::entry::Entry;
-use super::report::Report;
+use super::report::ConfigReport;
 
-/// Reads typed values out of a [`RawConfig`], with the defaults of the table of options, and
-/// reports what cannot be read. `None` always means that this has been reported or that the key
-/// is absent without a default.
-pub(super) struct Reader<'a> {
+/// A reader that parses values from a [`RawConfig`], applies the option table's defaults and
+/// reports invalid values. `None` always means that a problem was reported, or that the key is
+/// absent and has no default.
+pub(super) struct ConfigReader<'a> {
     raw: &'a RawConfig,
-    report: &'a mut Report,
+    report: &'a mut ConfigReport,
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn new(raw: &'a RawConfig, report: &'a mut Report) -> Self {
+impl<'a> ConfigReader<'a> {
+    pub(super) fn new(raw: &'a RawConfig, report: &'a mut ConfigReport) -> Self {
         Self { raw, report }
     }
 
@@ -25,19 +27,19 @@ impl<'a> Reader<'a> {
         self.raw
     }
 
-    /// What is written, without blanks around it, as Kafka's `ConfigDef` reads a string.
-    pub(super) fn written(&self, key: &str) -> Option<&'a str> {
-        self.usable(key).map(|entry| entry.text().trim())
+    /// Returns the configured value, trimmed as Kafka's `ConfigDef` trims strings.
+    pub(super) fn configured_value(&self, key: &str) -> Option<&'a str> {
+        self.usable_entry(key).map(|entry| entry.text().trim())
     }
 
-    /// What is written, or else what platforms tell a process by this variable; not blank.
-    pub(super) fn written_or_variable(&self, key: &str, variable: &str) -> Option<&'a str> {
-        self.written(key)
+    /// Returns the configured value, falling back to an environment variable. Ignores blank values.
+    pub(super) fn configured_or_env(&self, key: &str, variable: &str) -> Option<&'a str> {
+        self.configured_value(key)
             .filter(|text| !text.is_empty())
             .or_else(|| self.variable(variable))
     }
 
-    /// A variable of the process that is not blank.
+    /// Returns the value of an environment variable, unless it is blank.
     pub(super) fn variable(&self, name: &str) -> Option<&'a str> {
         self.raw
             .variable(name)
@@ -45,48 +47,48 @@ impl<'a> Reader<'a> {
             .filter(|text| !text.is_empty())
     }
 
-    /// What is written and not blank, or else the default.
+    /// Returns the configured value, or the default if the value is absent or blank.
     pub(super) fn text(&self, key: &str) -> Option<&'a str> {
         let default = || {
             let option = options::find(key, Layer::Set, None)?;
             (!option.default.is_empty()).then_some(option.default)
         };
-        match self.raw.get(key) {
+        match self.entry(key) {
             Some(entry) if !entry.is_usable() => None,
             Some(_) => self
-                .written(key)
+                .configured_value(key)
                 .filter(|text| !text.is_empty())
                 .or_else(default),
             None => default(),
         }
     }
 
-    /// What is written, which must not be blank.
+    /// Returns the configured value, and reports a problem if it is absent or blank.
     pub(super) fn required(&mut self, key: &str, remedy: &str) -> Option<&'a str> {
-        let written = self.written(key).filter(|text| !text.is_empty());
-        if written.is_none() && self.may_be_absent(key) {
-            self.problem(key, "it is required", remedy);
+        let value = self.configured_value(key).filter(|text| !text.is_empty());
+        if value.is_none() && self.has_no_error(key) {
+            self.problem(key, "this option is required", remedy);
         }
-        written
+        value
     }
 
-    /// What is written exactly, blanks and all, as for a password.
-    pub(super) fn exact(&self, key: &str) -> Option<&'a str> {
-        self.usable(key).map(Entry::text)
+    /// Returns the configured value without trimming it, as required for passwords.
+    pub(super) fn untrimmed(&self, key: &str) -> Option<&'a str> {
+        self.usable_entry(key).map(Entry::text)
     }
 
-    /// Whether nothing has been reported about the key yet.
-    pub(super) fn may_be_absent(&self, key: &str) -> bool {
+    /// Returns whether no problem has been reported for the key yet.
+    pub(super) fn has_no_error(&self, key: &str) -> bool {
         self.raw.get(key).is_none_or(Entry::is_usable)
     }
 
-    /// Whether the value is not to be shown, or not to be used at all.
+    /// Returns whether the value is secret or invalid, and so must not be displayed.
     pub(super) fn is_hidden(&self, key: &str) -> bool {
         self.raw.get(key).is_some_and(Entry::is_hidden)
     }
 
-    /// A value that `parse` makes of the text.
-    pub(super) fn parsed<T, E: Display>(
+    /// Parses the value with `parse`, and reports a problem if that fails.
+    pub(super) fn parse_with<T, E: Display>(
         &mut self,
         key: &str,
         remedy: &str,
@@ -95,49 +97,57 @@ impl<'a> Reader<'a> {
         match parse(self.text(key)?) {
             Ok(value) => Some(value),
             Err(error) => {
-                let reason = format!("{} cannot be used: {error}", self.shown(key));
-                self.unusable(key, &reason, remedy);
+                let reason = format!("{} is invalid: {error}", self.display_value(key));
+                self.report_invalid(key, &reason, remedy);
                 None
             }
         }
     }
 
-    /// Reports why a value was not accepted. The reason may quote it, so it stays out where the
-    /// value is not to be shown.
-    pub(super) fn unusable(&mut self, key: &str, reason: &dyn Display, remedy: &str) {
-        let what = if self.is_hidden(key) {
-            format!("{} cannot be used", self.shown(key))
+    /// Reports an invalid value. The reason may quote the value, so it is omitted for hidden
+    /// values.
+    pub(super) fn report_invalid(&mut self, key: &str, reason: &dyn Display, remedy: &str) {
+        let message = if self.is_hidden(key) {
+            format!("{} is invalid", self.display_value(key))
         } else {
             reason.to_string()
         };
-        self.problem(key, what, remedy);
+        self.problem(key, message, remedy);
     }
 
-    /// One of some words, in any case. A word can be known and refused, with what to do instead.
+    /// Matches the value against a list of choices, ignoring case. A choice mapped to `Err` is
+    /// recognised but unsupported; the error is the suggested fix.
     pub(super) fn choice<T: Copy>(
         &mut self,
         key: &str,
-        words: &[(&str, Result<T, &str>)],
+        choices: &[(&str, Result<T, &str>)],
     ) -> Option<T> {
         let text = self.text(key)?;
-        match words
+        match choices
             .iter()
-            .find(|(word, _)| word.eq_ignore_ascii_case(text))
+            .find(|(name, _)| name.eq_ignore_ascii_case(text))
         {
             Some((_, Ok(value))) => Some(*value),
-            Some((_, Err(instead))) => {
-                let what = format!("{} is not supported by this version", self.shown(key));
-                self.problem(key, what, *instead);
+            Some((_, Err(fix))) => {
+                let message = format!(
+                    "{} is not supported by this version",
+                    self.display_value(key)
+                );
+                self.problem(key, message, *fix);
                 None
             }
             None => {
-                let possible: Vec<&str> = words
+                let supported_names: Vec<&str> = choices
                     .iter()
                     .filter(|(_, value)| value.is_ok())
-                    .map(|(word, _)| *word)
+                    .map(|(name, _)| *name)
                     .collect();
-                let what = format!("{} is not one of the possible values", self.shown(key));
-                self.problem(key, what, format!("write {}", possible.join(", ")));
+                let message = format!("{} is not a valid value", self.display_value(key));
+                self.problem(
+                    key,
+                    message,
+                    format!("use one of: {}", supported_names.join(", ")),
+                );
                 None
             }
         }
@@ -154,12 +164,15 @@ impl<'a> Reader<'a> {
             .ok()
             .filter(|number| range.contains(number));
         if number.is_none() {
-            let what = format!("{} is not a number that can be used", self.shown(key));
+            let message = format!(
+                "{} is not a valid number for this option",
+                self.display_value(key)
+            );
             self.problem(
                 key,
-                what,
+                message,
                 format!(
-                    "write a whole number from {} to {}",
+                    "specify an integer from {} to {}",
                     range.start(),
                     range.end()
                 ),
@@ -168,50 +181,68 @@ impl<'a> Reader<'a> {
         number
     }
 
-    pub(super) fn milliseconds(&mut self, key: &str, least: u64) -> Option<Duration> {
+    pub(super) fn milliseconds(&mut self, key: &str, min: u64) -> Option<Duration> {
         /// Java's largest `int`; 24 days.
-        const MOST: u64 = 2_147_483_647;
-        self.number(key, least..=MOST).map(Duration::from_millis)
+        const MAX_MILLIS: u64 = 2_147_483_647;
+        self.number(key, min..=MAX_MILLIS)
+            .map(Duration::from_millis)
     }
 
-    /// The value as a message may show it.
-    pub(super) fn shown(&self, key: &str) -> String {
+    /// Returns the value formatted for a message, or a substitute if it is hidden.
+    pub(super) fn display_value(&self, key: &str) -> String {
         self.raw
             .get(key)
-            .map_or_else(|| "the default".to_owned(), Entry::shown)
+            .map_or_else(|| "the default".to_owned(), Entry::display_value)
     }
 
-    /// Where the key is written, or else the connector's file.
+    /// Returns the key's origin, or the connector's file if the key is absent.
     fn origin(&self, key: &str) -> &'a Origin {
         self.raw
             .get(key)
             .map_or_else(|| self.raw.connector(), Entry::origin)
     }
 
-    /// Reports a problem where the key is written, or else in the connector's file.
+    /// Reports a problem at the key's origin.
     pub(super) fn problem(
         &mut self,
         key: &str,
-        what: impl Into<String>,
+        message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
         let origin = self.origin(key);
-        let key = self.raw.spelled(key);
-        self.report.problem(origin, &key, what, remedy);
+        let key = self.raw.display_key(key);
+        self.report.problem(origin, &key, message, remedy);
     }
 
+    /// Returns whether the key applies to the connector's source.
+    pub(super) fn is_applicable(&self, key: &str) -> bool {
+        let row = options::find(key, Layer::Set, None);
+        row.is_none_or(|row| row.applies_to(self.raw.source()))
+    }
+
+    /// Warns about a value, unless the source ignores the key, in which case `check` reports it.
     pub(super) fn warning(
         &mut self,
         key: &str,
-        what: impl Into<String>,
+        message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
+        if !self.is_applicable(key) {
+            return;
+        }
         let origin = self.origin(key);
-        let key = self.raw.spelled(key);
-        self.report.warning(origin, &key, what, remedy);
+        let key = self.raw.display_key(key);
+        self.report.warning(origin, &key, message, remedy);
     }
 
-    fn usable(&self, key: &str) -> Option<&'a Entry> {
-        self.raw.get(key).filter(|entry| entry.is_usable())
+    fn usable_entry(&self, key: &str) -> Option<&'a Entry> {
+        self.entry(key).filter(|entry| entry.is_usable())
+    }
+
+    /// Returns the entry for a key. All reads go through this method so that tests can record them.
+    fn entry(&self, key: &str) -> Option<&'a Entry> {
+        #[cfg(test)]
+        super::tests::option_matrix::record_read(key);
+        self.raw.get(key)
     }
 }

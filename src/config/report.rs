@@ -1,18 +1,20 @@
+//! Problems and warnings found while loading a configuration.
+
 use std::fmt;
 
 use super::origin::Origin;
 
-/// One thing to tell the user about one key. Never holds a secret: values are shown only for
-/// keys that cannot be one, and never when they came from a config provider.
+/// A problem or warning about one key. Never contains a secret: values are included only if the key
+/// is not secret and the value did not come from a config provider.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigFinding {
-    /// Where the key was written, or the file it is missing from.
+    /// The location of the key, or the file that it is missing from.
     pub origin: Origin,
     /// The key; empty when the finding is about a whole file or argument.
     pub key: String,
-    /// What is the matter.
+    /// The description of the problem.
     pub what: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub remedy: String,
 }
 
@@ -26,15 +28,15 @@ impl fmt::Display for ConfigFinding {
     }
 }
 
-/// Everything that keeps a configuration from being used, in the order of the inputs.
-/// Displays as a list, one problem a line.
+/// All problems that make a configuration invalid, in input order. Displayed as a list with one
+/// problem per line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigErrors {
     problems: Vec<ConfigFinding>,
 }
 
 impl ConfigErrors {
-    /// The problems, sorted by origin; at least one.
+    /// Returns the problems, sorted by origin. The list is never empty.
     pub fn problems(&self) -> &[ConfigFinding] {
         &self.problems
     }
@@ -52,52 +54,58 @@ impl fmt::Display for ConfigErrors {
     }
 }
 
-/// Collects findings while the configuration is read, so that the user sees all of them at once.
+/// A collector of findings, so that all of them can be reported together.
 #[derive(Debug, Default)]
-pub(super) struct Report {
+pub(super) struct ConfigReport {
     problems: Vec<ConfigFinding>,
     warnings: Vec<ConfigFinding>,
 }
 
-impl Report {
+impl ConfigReport {
     pub(super) fn problem(
         &mut self,
         origin: &Origin,
         key: &str,
-        what: impl Into<String>,
+        message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
         self.problems
-            .push(finding(origin, key, what.into(), remedy.into()));
+            .push(new_finding(origin, key, message.into(), remedy.into()));
     }
 
     pub(super) fn warning(
         &mut self,
         origin: &Origin,
         key: &str,
-        what: impl Into<String>,
+        message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
         self.warnings
-            .push(finding(origin, key, what.into(), remedy.into()));
+            .push(new_finding(origin, key, message.into(), remedy.into()));
     }
 
-    /// What was found so far that keeps the configuration from being used.
+    /// Returns the problems found so far.
     pub(super) fn problems(&self) -> &[ConfigFinding] {
         &self.problems
     }
 
-    /// What was found so far that does not do what it says.
+    /// Returns the first problem for this key and origin.
+    pub(super) fn find_problem(&self, origin: &Origin, key: &str) -> Option<&ConfigFinding> {
+        let mut problems = self.problems.iter();
+        problems.find(|problem| problem.key == key && problem.origin == *origin)
+    }
+
+    /// Returns the warnings found so far.
     pub(super) fn warnings(&self) -> &[ConfigFinding] {
         &self.warnings
     }
 
-    /// The result with its warnings, or all problems.
+    /// Returns the result with its warnings, or all problems if there are any.
     pub(super) fn finish<T>(
         mut self,
         result: Option<T>,
     ) -> Result<(T, Vec<ConfigFinding>), ConfigErrors> {
-        // Connectors that share a file tell the same of it.
+        // Connectors that share a file produce duplicate findings.
         self.warnings.sort();
         self.warnings.dedup();
         self.problems.sort();
@@ -111,11 +119,11 @@ impl Report {
     }
 }
 
-fn finding(origin: &Origin, key: &str, what: String, remedy: String) -> ConfigFinding {
+fn new_finding(origin: &Origin, key: &str, message: String, remedy: String) -> ConfigFinding {
     ConfigFinding {
         origin: origin.clone(),
         key: key.to_owned(),
-        what,
+        what: message,
         remedy,
     }
 }

@@ -1,4 +1,4 @@
-//! The second stage: from the raw keys to what each module is given.
+//! The second configuration stage, which resolves raw keys to typed options for each module.
 
 mod cleanup;
 mod connection_string;
@@ -24,10 +24,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::forms::Dialect;
-use super::options::product::Product;
 use super::raw::RawConfig;
-use super::reader::Reader;
-use super::report::Report;
+use super::reader::ConfigReader;
+use super::report::ConfigReport;
 use super::transforms::Transforms;
 use super::{
     AnyConfig, Common, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, check,
@@ -36,52 +35,57 @@ use crate::model::TopicName;
 use crate::router::TopicMap;
 use crate::sink::SinkOptions;
 
-use selection::{Changes, outboxes};
+use read::ResolvedSource;
+use selection::{ChangeContext, outboxes};
 
+const POSITION_HEADERS: &str = "outboxd.position.headers";
 const CONTEXT_HEADERS: &str = "extended.headers.enabled";
-/// What `max.queue.size.in.bytes` is when nothing is said: rule R5's bound.
+/// The default for `max.queue.size.in.bytes`, which bounds memory use (rule R5).
 const DEFAULT_QUEUE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Everything at once, so that all problems are found in one go. `file` names a connector that
-/// does not name itself.
+/// Resolves the whole configuration, reporting all problems in one pass. The name of `file` is the
+/// default connector name.
 pub(super) fn resolve(
     raw: &RawConfig,
     transforms: &Transforms,
     file: &Path,
     worker: Option<&Path>,
-    report: &mut Report,
+    report: &mut ConfigReport,
 ) -> Option<AnyConfig> {
-    let mut reader = Reader::new(raw, report);
+    let mut reader = ConfigReader::new(raw, report);
     let reader = &mut reader;
-    let product = Product::read(reader);
+    let database = read::database(reader);
     let file_name = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = reader.text("name").unwrap_or(&file_name).to_owned();
-    let topic_prefix = match reader.written(polling::MODE) {
+    let topic_prefix = match reader.configured_value(polling::MODE) {
         Some(_) => Some(reader.text("topic.prefix").unwrap_or(&name)),
         None => reader.required(
             "topic.prefix",
-            "write the source's logical name, such as claims-db",
+            "specify the source's logical name, such as claims-db",
         ),
     };
     let topic_prefix = topic_prefix.map(str::to_owned);
-    let context_headers = match (transforms.outbox(), reader.written(CONTEXT_HEADERS)) {
-        // They are the event router's, which is not there.
+    let context_headers = match (
+        transforms.router_alias(),
+        reader.configured_value(CONTEXT_HEADERS),
+    ) {
+        // Context headers belong to the event router, which is not configured.
         (None, None) => Some(false),
         _ => reader.boolean(CONTEXT_HEADERS),
     };
-    let position_headers = reader.boolean("outboxd.position.headers");
-    let decoding = transforms.decoding(reader, topic_prefix.as_deref());
-    let read = product.options(reader, decoding.is_some());
-    let mut router = router::options(reader, transforms.outbox());
-    if let (Product::Cosmos, Some(router)) = (product, &mut router) {
-        cosmos::route(reader, router);
+    let position_headers = reader.boolean(POSITION_HEADERS);
+    let decoding = transforms.read_decoding_options(reader, topic_prefix.as_deref());
+    let source = ResolvedSource::resolve(reader, database, decoding.is_some());
+    let mut router = router::options(reader, transforms.router_alias());
+    if let Some(router) = &mut router {
+        read::apply_router_defaults(reader, database, router);
     }
     let is_server = raw.dialect() == Dialect::Server;
-    if let (true, Some(router), Some(alias)) = (is_server, &mut router, transforms.outbox()) {
-        let by_placement = eventhubs::goes_by_placement(reader);
-        router::as_server_sends(reader, alias, router, by_placement);
+    if let (true, Some(router), Some(alias)) = (is_server, &mut router, transforms.router_alias()) {
+        let routes_by_partition_id = eventhubs::routes_by_partition_id(reader);
+        router::apply_server_sink_limits(reader, alias, router, routes_by_partition_id);
     }
-    let expansion = router::expansion(reader, transforms.outbox());
+    let expansion = router::expansion(reader, transforms.router_alias());
     let convert = converters::options(reader);
     schemas::check(reader, convert.as_ref(), router.as_ref());
     let heartbeat =
@@ -99,28 +103,32 @@ pub(super) fn resolve(
     let http = http(reader);
     check::check(raw, transforms, report);
 
-    let Destination {
+    let ResolvedSink {
         sink,
-        only_topic,
+        fixed_topic,
         null_values,
     } = sink?;
     let mut chain = transforms.chain()?;
-    let mut read = read?;
+    let mut source = source?;
     let (router, has_context) = (router?, context_headers?);
-    let changes = Changes {
+    let changes = ChangeContext {
         topic_prefix: topic_prefix.clone()?,
         has_context,
     };
-    let reader = &mut Reader::new(raw, report);
-    let tables = read.tables();
+    let reader = &mut ConfigReader::new(raw, report);
+    let tables = source.tables_mut();
     *tables = outboxes(reader, tables.clone(), &chain, &router, changes);
-    read.routed_by(&router);
-    let map = match only_topic {
+    source.set_router_columns(&router);
+    let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),
-        None => topic_map?.or_else(|| read.topic(transforms.outbox()).map(TopicMap::to_one)),
+        None => topic_map?.or_else(|| {
+            source
+                .topic(transforms.router_alias())
+                .map(TopicMap::to_one)
+        }),
     };
     if let Some(map) = map {
-        chain = Arc::new(chain.ending_in(map));
+        chain = Arc::new(chain.with_topic_map(map));
     }
     let topic_prefix = topic_prefix?;
     let logical_name = topic_prefix.clone();
@@ -136,8 +144,7 @@ pub(super) fn resolve(
         context_headers: has_context.then_some(ContextHeaders { logical_name }),
         null_headers: !is_server,
         null_values,
-        // They have positions of PostgreSQL's log.
-        position_headers: position_headers? && product == Product::Postgres,
+        position_headers: position_headers? && reader.is_applicable(POSITION_HEADERS),
         heartbeat: heartbeat?,
         topic_prefix,
         sink,
@@ -149,31 +156,31 @@ pub(super) fn resolve(
         http: http?,
         settings: raw.settings(),
     };
-    Some(read.with(common))
+    Some(source.into_config(common))
 }
 
-/// Where records go.
-struct Destination {
+/// The sink and its constraints on records.
+struct ResolvedSink {
     sink: SinkOptions,
-    /// The topic that all of them go to, where there is one.
-    only_topic: Option<TopicName>,
-    /// Whether one without a value goes too.
+    /// The single topic for all records, if the sink has one.
+    fixed_topic: Option<TopicName>,
+    /// Whether records with a null value are sent.
     null_values: bool,
 }
 
-impl Destination {
-    fn of(sink: SinkOptions) -> Self {
+impl ResolvedSink {
+    fn new(sink: SinkOptions) -> Self {
         Self {
             sink,
-            only_topic: None,
+            fixed_topic: None,
             null_values: true,
         }
     }
 }
 
-fn sink(reader: &mut Reader<'_>) -> Option<Destination> {
+fn sink(reader: &mut ConfigReader<'_>) -> Option<ResolvedSink> {
     #[derive(Clone, Copy)]
-    enum Kind {
+    enum SinkKind {
         Kafka,
         EventHubs,
         ServiceBus,
@@ -181,70 +188,73 @@ fn sink(reader: &mut Reader<'_>) -> Option<Destination> {
         Null,
     }
     let kinds = [
-        ("kafka", Ok(Kind::Kafka)),
-        ("eventhubs", Ok(Kind::EventHubs)),
-        ("servicebus", Ok(Kind::ServiceBus)),
-        ("stdout", Ok(Kind::Stdout)),
-        ("null", Ok(Kind::Null)),
+        ("kafka", Ok(SinkKind::Kafka)),
+        ("eventhubs", Ok(SinkKind::EventHubs)),
+        ("servicebus", Ok(SinkKind::ServiceBus)),
+        ("stdout", Ok(SinkKind::Stdout)),
+        ("null", Ok(SinkKind::Null)),
     ];
     let kind = reader.choice("outboxd.sink.type", &kinds)?;
-    if !matches!(kind, Kind::EventHubs) {
-        eventhubs::warn_without(reader);
+    if !matches!(kind, SinkKind::EventHubs) {
+        eventhubs::warn_unused_keys(reader);
     }
-    if !matches!(kind, Kind::ServiceBus) {
-        servicebus::warn_without(reader);
+    if !matches!(kind, SinkKind::ServiceBus) {
+        servicebus::warn_unused_keys(reader);
     }
     match kind {
-        Kind::Kafka => Some(Destination::of(SinkOptions::Kafka(kafka::options(
+        SinkKind::Kafka => Some(ResolvedSink::new(SinkOptions::Kafka(kafka::options(
             reader, None,
         )?))),
-        Kind::EventHubs => {
-            let hubs = eventhubs::options(reader);
-            // What is wrong with the client's settings is said too.
-            let (base, hub) = hubs.map(|hubs| (hubs.kafka, hubs.hub)).unzip();
+        SinkKind::EventHubs => {
+            let event_hubs = eventhubs::options(reader);
+            // Resolve the client settings even on error, so that their problems are reported too.
+            let (base, hub) = event_hubs
+                .map(|event_hubs| (event_hubs.kafka, event_hubs.hub))
+                .unzip();
             let kafka = kafka::options(reader, base);
-            Some(Destination {
-                only_topic: Some(hub?),
+            Some(ResolvedSink {
+                fixed_topic: Some(hub?),
                 null_values: false,
-                ..Destination::of(SinkOptions::Kafka(kafka?))
+                ..ResolvedSink::new(SinkOptions::Kafka(kafka?))
             })
         }
-        Kind::ServiceBus => {
-            let (options, only_topic) = servicebus::options(reader)?;
-            Some(Destination {
-                only_topic,
-                ..Destination::of(SinkOptions::ServiceBus(options))
+        SinkKind::ServiceBus => {
+            let (options, fixed_topic) = servicebus::options(reader)?;
+            Some(ResolvedSink {
+                fixed_topic,
+                ..ResolvedSink::new(SinkOptions::ServiceBus(options))
             })
         }
-        Kind::Stdout => Some(Destination::of(SinkOptions::Stdout)),
-        Kind::Null => Some(Destination::of(SinkOptions::Null)),
+        SinkKind::Stdout => Some(ResolvedSink::new(SinkOptions::Stdout)),
+        SinkKind::Null => Some(ResolvedSink::new(SinkOptions::Null)),
     }
 }
 
-/// `outboxd.topic.map`; the outer `None` is a problem.
-fn topic_map(reader: &mut Reader<'_>) -> Option<Option<TopicMap>> {
+/// Resolves `outboxd.topic.map`. The outer `None` means that a problem was reported.
+fn topic_map(reader: &mut ConfigReader<'_>) -> Option<Option<TopicMap>> {
     const KEY: &str = "outboxd.topic.map";
-    let Some(text) = reader.written(KEY).filter(|text| !text.is_empty()) else {
+    let Some(text) = reader.configured_value(KEY).filter(|text| !text.is_empty()) else {
         return Some(None);
     };
     match TopicMap::parse(text) {
         Ok(map) => Some(Some(map)),
         Err(error) => {
-            let remedy =
-                "write routed=topic, further ones behind commas, and *=topic for all others";
-            reader.unusable(KEY, &error, remedy);
+            let fix = "use a comma-separated list of source=destination pairs, with *=topic for all other topics";
+            reader.report_invalid(KEY, &error, fix);
             None
         }
     }
 }
 
-fn delivery(reader: &mut Reader<'_>) -> Option<DeliveryOptions> {
+fn delivery(reader: &mut ConfigReader<'_>) -> Option<DeliveryOptions> {
     let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    /// A queue that cannot be counted in 31 bits is a mistake, and Debezium's is a Java `int`.
-    const MOST_EVENTS: u64 = 2_147_483_647;
-    /// 24 MB of memory (rule R5).
-    const MOST_REMEMBERED: u64 = 1_000_000;
-    let events = reader.number("max.queue.size", 1..=MOST_EVENTS).map(count);
+    /// The limit of Debezium's setting, which is a Java `int`. A larger value is a mistake.
+    const MAX_QUEUE_SIZE: u64 = 2_147_483_647;
+    /// The upper limit, which corresponds to 24 MB of memory (rule R5).
+    const MAX_RESUME_TRANSACTIONS: u64 = 1_000_000;
+    let events = reader
+        .number("max.queue.size", 1..=MAX_QUEUE_SIZE)
+        .map(count);
     let bytes = reader.number("max.queue.size.in.bytes", 0..=u64::MAX);
     let bytes = bytes
         .map(|bytes| {
@@ -256,7 +266,7 @@ fn delivery(reader: &mut Reader<'_>) -> Option<DeliveryOptions> {
         })
         .map(count);
     let resume_transactions = reader
-        .number("outboxd.resume.transactions", 0..=MOST_REMEMBERED)
+        .number("outboxd.resume.transactions", 0..=MAX_RESUME_TRANSACTIONS)
         .map(count);
     let shutdown_timeout = reader.milliseconds("outboxd.shutdown.timeout.ms", 0);
     let server_shutdown_grace = reader.milliseconds("outboxd.server.shutdown.grace.ms", 0);
@@ -271,7 +281,7 @@ fn delivery(reader: &mut Reader<'_>) -> Option<DeliveryOptions> {
     })
 }
 
-fn poison(reader: &mut Reader<'_>, topic_prefix: Option<&str>) -> Option<PoisonPolicy> {
+fn poison(reader: &mut ConfigReader<'_>, topic_prefix: Option<&str>) -> Option<PoisonPolicy> {
     const TOPIC: &str = "outboxd.poison.topic";
     let policies = [("stop", Ok(false)), ("dead-letter", Ok(true))];
     if !reader.choice("outboxd.poison.policy", &policies)? {
@@ -284,15 +294,15 @@ fn poison(reader: &mut Reader<'_>, topic_prefix: Option<&str>) -> Option<PoisonP
     match TopicName::new(name) {
         Ok(topic) => Some(PoisonPolicy::DeadLetter(topic)),
         Err(error) => {
-            reader.unusable(TOPIC, &error, "name a topic");
+            reader.report_invalid(TOPIC, &error, "specify a valid topic name");
             None
         }
     }
 }
 
-/// What a Debezium Server is told of logging.
-fn log(reader: &mut Reader<'_>) -> Option<Log> {
-    // Quarkus takes java.util.logging's words too.
+/// Resolves the Debezium Server logging settings.
+fn log(reader: &mut ConfigReader<'_>) -> Option<Log> {
+    // Quarkus also accepts the java.util.logging level names.
     let levels = [
         ("off", "off"),
         ("fatal", "error"),
@@ -311,34 +321,36 @@ fn log(reader: &mut Reader<'_>) -> Option<Log> {
     ];
     let level = reader.choice(
         "quarkus.log.level",
-        &levels.map(|(word, ours)| (word, Ok(ours))),
+        &levels.map(|(name, level_name)| (name, Ok(level_name))),
     )?;
     let names = [
         "quarkus.log.console.json.enabled",
         "quarkus.log.console.json",
     ];
-    let written = names
+    let configured = names
         .into_iter()
-        .find(|name| reader.written(name).is_some());
-    let json = match written {
+        .find(|name| reader.configured_value(name).is_some());
+    let json = match configured {
         Some(name) => Some(reader.boolean(name)?),
         None => None,
     };
     Some(Log { level, json })
 }
 
-/// The outer `None` is a problem, the inner one a process without the endpoint.
-fn http(reader: &mut Reader<'_>) -> Option<Option<Http>> {
+/// Resolves the HTTP endpoint. Returns `None` on error and `Some(None)` if it is disabled.
+fn http(reader: &mut ConfigReader<'_>) -> Option<Option<Http>> {
     const PORT: &str = "outboxd.http.port";
     let host = reader.text("outboxd.http.host")?;
-    // An IPv6 address as it stands in a URL.
-    let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-    let host = bare.unwrap_or(host).to_owned();
+    // Accept an IPv6 address in brackets, as in a URL.
+    let unbracketed = host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    let host = unbracketed.unwrap_or(host).to_owned();
     if reader.text(PORT)?.eq_ignore_ascii_case("off") {
         return Some(None);
     }
-    let remedy = "write a port such as 8080, 0 for a free one, or off to run without metrics";
-    let port = reader.parsed(PORT, remedy, str::parse::<u16>)?;
+    let fix = "specify a port such as 8080, 0 for any free port, or off to run without metrics";
+    let port = reader.parse_with(PORT, fix, str::parse::<u16>)?;
     let verbs = reader.boolean("outboxd.http.verbs")?;
     Some(Some(Http { host, port, verbs }))
 }

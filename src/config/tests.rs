@@ -1,17 +1,22 @@
+//! Tests for loading configurations, and their shared fixtures.
+
 mod azure;
 mod containers;
 mod cosmos;
-mod explained;
+mod explanations;
 mod findings;
 mod forms;
-pub(super) mod known;
 mod layers;
-mod load_all;
+mod multiple_connectors;
+pub(super) mod option_matrix;
+mod released;
 mod secrets;
 mod selection;
 mod server;
 mod service_bus;
+mod sources;
 mod sqlserver;
+pub(super) mod upstream;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -28,8 +33,8 @@ use crate::source::postgres::{
     Authorities, Password, PublicationAutocreate, SnapshotMode, SslMode,
 };
 
-/// The connector of the exercise as people have it.
-const CLAIMS: &str = r#"{"name": "claims-outbox-connector", "config": {
+/// A typical Debezium outbox connector.
+const CLAIMS_JSON: &str = r#"{"name": "claims-outbox-connector", "config": {
   "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
   "database.hostname": "localhost", "database.port": "5432", "database.user": "debezium",
   "database.password": "${file:/secrets/db.properties:password}", "database.dbname": "claims", "database.sslmode": "require",
@@ -69,8 +74,8 @@ transforms.outbox.route.topic.replacement = claims.${routedByValue}.events
 transforms.outbox.table.fields.additional.placement = type:header:eventType
 ";
 
-/// The least a connector needs, one key a line from line 2 on, in alphabetical order.
-const LEAST: [(&str, &str); 8] = [
+/// The minimal connector settings, written to the file in alphabetical order starting at line 2.
+const MINIMAL_SETTINGS: [(&str, &str); 8] = [
     ("connector.class", "PostgresConnector"),
     ("database.dbname", "claims"),
     ("database.hostname", "db"),
@@ -84,22 +89,23 @@ const LEAST: [(&str, &str); 8] = [
     ),
 ];
 
-/// A connector's and perhaps a worker's file in a folder of their own, and what is set besides.
-struct Setup {
-    folder: TempDir,
+/// A connector file and an optional worker file in a temporary directory, with `--set` overrides
+/// and environment variables.
+struct ConfigFixture {
+    dir: TempDir,
     connector: PathBuf,
     worker: Option<PathBuf>,
     overrides: Vec<String>,
     variables: Vec<(&'static str, String)>,
 }
 
-impl Setup {
-    fn new(file: &str, text: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let connector = folder.path().join(file);
+impl ConfigFixture {
+    fn new_key(file: &str, text: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let connector = dir.path().join(file);
         std::fs::write(&connector, text).unwrap();
         Self {
-            folder,
+            dir,
             connector,
             worker: None,
             overrides: Vec::new(),
@@ -107,9 +113,9 @@ impl Setup {
         }
     }
 
-    /// [`LEAST`] with changes; an empty value takes a key away.
-    fn least(changes: &[(&str, &str)]) -> Self {
-        let mut pairs = BTreeMap::from(LEAST);
+    /// Creates a fixture from [`MINIMAL_SETTINGS`] with changes. An empty value removes a key.
+    fn minimal(changes: &[(&str, &str)]) -> Self {
+        let mut pairs = BTreeMap::from(MINIMAL_SETTINGS);
         for &(key, value) in changes {
             if value.is_empty() {
                 pairs.remove(key)
@@ -121,11 +127,11 @@ impl Setup {
             .iter()
             .map(|(key, value)| format!("  {key:?}: {value:?}"))
             .collect();
-        Self::new("c.json", &format!("{{\n{}\n}}", pairs.join(",\n")))
+        Self::new_key("c.json", &format!("{{\n{}\n}}", pairs.join(",\n")))
     }
 
     fn worker(mut self, text: &str) -> Self {
-        let worker = self.folder.path().join("worker.properties");
+        let worker = self.dir.path().join("worker.properties");
         std::fs::write(&worker, text).unwrap();
         self.worker = Some(worker);
         self
@@ -141,15 +147,17 @@ impl Setup {
         self
     }
 
-    /// What is loaded, but for the warnings that a connector without its worker gives.
-    fn load(&self) -> Result<Loaded, ConfigErrors> {
-        let mut loaded = self.load_alone()?;
-        let is_of_worker = |finding: &ConfigFinding| finding.remedy.contains("--worker FILE");
-        loaded.warnings.retain(|finding| !is_of_worker(finding));
+    /// Loads the configuration and drops the warnings about a missing worker file.
+    fn load(&self) -> Result<LoadedConfig, ConfigErrors> {
+        let mut loaded = self.load_with_all_warnings()?;
+        let is_worker_warning = |finding: &ConfigFinding| finding.remedy.contains("--worker FILE");
+        loaded
+            .warnings
+            .retain(|finding| !is_worker_warning(finding));
         Ok(loaded)
     }
 
-    fn load_alone(&self) -> Result<Loaded, ConfigErrors> {
+    fn load_with_all_warnings(&self) -> Result<LoadedConfig, ConfigErrors> {
         let environment: Environment = self.variables.iter().cloned().collect();
         load(
             &self.connector,
@@ -159,44 +167,44 @@ impl Setup {
         )
     }
 
-    /// The configuration, whatever there is to warn of.
-    fn usable(&self) -> Config {
+    /// Returns the configuration, ignoring any warnings.
+    fn config_ignoring_warnings(&self) -> Config {
         self.load().unwrap().config.into_postgres().unwrap()
     }
 
-    /// The configuration, which must come without a warning.
+    /// Returns the configuration and asserts that there are no warnings.
     fn config(&self) -> Config {
         let loaded = self.load().unwrap();
         assert_eq!(loaded.warnings, [], "warnings");
         loaded.config.into_postgres().unwrap()
     }
 
-    fn shown(&self, findings: &[ConfigFinding]) -> Vec<String> {
-        let folder = format!("{}/", self.folder.path().display());
+    fn format_findings(&self, findings: &[ConfigFinding]) -> Vec<String> {
+        let dir = format!("{}/", self.dir.path().display());
         findings
             .iter()
-            .map(|finding| finding.to_string().replace(&folder, ""))
+            .map(|finding| finding.to_string().replace(&dir, ""))
             .collect()
     }
 
     fn problems(&self) -> Vec<String> {
-        self.shown(self.load().unwrap_err().problems())
+        self.format_findings(self.load().unwrap_err().problems())
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.shown(&self.load().unwrap().warnings)
+        self.format_findings(&self.load().unwrap().warnings)
     }
 }
 
-fn kafka(config: &Common) -> (&str, BTreeMap<&str, &str>) {
-    let SinkOptions::Kafka(kafka) = &config.sink else {
+fn kafka_settings(config: &Common) -> (&str, BTreeMap<&str, &str>) {
+    let SinkOptions::Kafka(kafka_settings) = &config.sink else {
         panic!("not Kafka")
     };
-    let properties = kafka
+    let properties = kafka_settings
         .properties
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()));
-    (&kafka.bootstrap_servers, properties.collect())
+    (&kafka_settings.bootstrap_servers, properties.collect())
 }
 
 fn password(password: &Option<Password>) -> String {
@@ -207,17 +215,17 @@ fn password(password: &Option<Password>) -> String {
 }
 
 #[test]
-fn the_exercises_connector_is_read_as_it_is() {
+fn typical_debezium_connector_loads_unchanged() {
     for (file, text) in [
-        ("claims.json", CLAIMS),
+        ("claims.json", CLAIMS_JSON),
         ("claims.properties", CLAIMS_PROPERTIES),
     ] {
-        let mut setup = Setup::new(file, text);
-        let secrets = setup.folder.path().join("db.properties");
+        let mut fixture = ConfigFixture::new_key(file, text);
+        let secrets = fixture.dir.path().join("db.properties");
         std::fs::write(&secrets, "password=hunter2").unwrap();
         let text = text.replace("/secrets/db.properties", &secrets.to_string_lossy());
-        std::fs::write(&setup.connector, text).unwrap();
-        let config = setup.config();
+        std::fs::write(&fixture.connector, text).unwrap();
+        let config = fixture.config();
         assert_eq!(config.name, "claims-outbox-connector");
         assert_eq!(config.topic_prefix, "claims-db");
         assert_eq!(
@@ -257,12 +265,12 @@ fn the_exercises_connector_is_read_as_it_is() {
             router.route.route("claim").unwrap().as_str(),
             "claims.claim.events"
         );
-        let placed: Vec<_> = router
+        let placements: Vec<_> = router
             .placements
             .iter()
             .map(|placement| (&*placement.column, placement.place, &*placement.name))
             .collect();
-        assert_eq!(placed, [("type", Place::Header, "eventType")]);
+        assert_eq!(placements, [("type", Place::Header, "eventType")]);
         assert_eq!(
             (router.missing_column, router.on_update),
             (MissingColumn::Error, OnUpdate::Warn)
@@ -274,7 +282,7 @@ fn the_exercises_connector_is_read_as_it_is() {
         ] {
             assert_eq!(*converter, Converter::plain(role));
         }
-        assert_eq!(kafka(&config), ("localhost:9092", BTreeMap::new()));
+        assert_eq!(kafka_settings(&config), ("localhost:9092", BTreeMap::new()));
         let delivery = config.delivery;
         assert_eq!(
             (delivery.max_queue_size, delivery.max_queue_bytes),
@@ -283,21 +291,21 @@ fn the_exercises_connector_is_read_as_it_is() {
         assert_eq!(delivery.resume_transactions, 65_536);
         assert_eq!(delivery.shutdown_timeout, Duration::from_secs(10));
 
-        // What --set says is in the file's place, so the file's provider is not asked.
+        // `--set` overrides the file's value, so the file's provider is not called.
         std::fs::remove_file(&secrets).unwrap();
-        setup = setup
+        fixture = fixture
             .set("database.password= p=1 ")
             .set("database.port=1")
             .set("database.port=15432");
-        let source = setup.config().source;
+        let source = fixture.config().source;
         assert_eq!(password(&source.password), " p=1 ");
         assert_eq!(source.servers.to_string(), "localhost:15432");
     }
 }
 
 #[test]
-fn what_is_left_out_is_as_in_debezium() {
-    let config = Setup::least(&[]).config();
+fn omitted_options_use_debezium_defaults() {
+    let config = ConfigFixture::minimal(&[]).config();
     assert_eq!(config.name, "c");
     let source = &config.source;
     assert_eq!(
@@ -316,60 +324,73 @@ fn what_is_left_out_is_as_in_debezium() {
 }
 
 #[test]
-fn sslrootcert_decides_about_the_mode_as_in_libpq() {
-    let tls = |changes: &[(&str, &str)]| Setup::least(changes).config().source.tls;
-    let root = "database.sslrootcert";
-    let system = tls(&[(root, "system")]);
+fn sslrootcert_affects_sslmode_as_in_libpq() {
+    let tls = |changes: &[(&str, &str)]| ConfigFixture::minimal(changes).config().source.tls;
+    let root_cert_key = "database.sslrootcert";
+    let system = tls(&[(root_cert_key, "system")]);
     assert_eq!(
         (system.mode, system.authorities),
         (SslMode::VerifyFull, Authorities::System)
     );
-    let file = tls(&[(root, "ca.pem"), ("database.sslmode", "verify-ca")]);
+    let file = tls(&[(root_cert_key, "ca.pem"), ("database.sslmode", "verify-ca")]);
     assert_eq!(
         (file.mode, file.authorities),
         (SslMode::VerifyCa, Authorities::File("ca.pem".into()))
     );
-    let weak = Setup::least(&[(root, "system"), ("database.sslmode", "require")]).problems();
-    assert!(weak[0].contains("too weak"), "{weak:?}");
+    let problems =
+        ConfigFixture::minimal(&[(root_cert_key, "system"), ("database.sslmode", "require")])
+            .problems();
+    assert!(problems[0].contains("too weak"), "{problems:?}");
 }
 
 #[test]
-fn both_names_of_the_missing_column_option_are_taken() {
-    let (new, old) = (
+fn missing_column_option_accepts_both_names() {
+    let (new_key, old_key) = (
         "transforms.outbox.table.field.additional.missing",
         "transforms.outbox.table.fields.additional.error.on.missing",
     );
     for (changes, expected) in [
-        (&[(new, " IGNORE ")][..], MissingColumn::Ignore),
-        (&[(old, "false")], MissingColumn::Ignore),
-        (&[(new, "ignore"), (old, "false")], MissingColumn::Ignore),
-        (&[(old, "true")], MissingColumn::Error),
+        (&[(new_key, " IGNORE ")][..], MissingColumn::Ignore),
+        (&[(old_key, "false")], MissingColumn::Ignore),
+        (
+            &[(new_key, "ignore"), (old_key, "false")],
+            MissingColumn::Ignore,
+        ),
+        (&[(old_key, "true")], MissingColumn::Error),
     ] {
         assert_eq!(
-            Setup::least(changes).config().router.missing_column,
+            ConfigFixture::minimal(changes)
+                .config()
+                .router
+                .missing_column,
             expected,
             "{changes:?}"
         );
     }
-    assert!(Setup::least(&[(new, "error"), (old, "false")]).problems()[0].contains("contradicts"));
+    assert!(
+        ConfigFixture::minimal(&[(new_key, "error"), (old_key, "false")]).problems()[0]
+            .contains("conflicts with")
+    );
 }
 
 #[test]
 fn skipped_updates_never_stop_the_router() {
     let behaviour = ("transforms.outbox.table.op.invalid.behavior", "fatal");
     assert_eq!(
-        Setup::least(&[behaviour]).config().router.on_update,
+        ConfigFixture::minimal(&[behaviour])
+            .config()
+            .router
+            .on_update,
         OnUpdate::Fatal
     );
-    let skipped = Setup::least(&[behaviour, ("skipped.operations", "t,u")]);
-    assert_eq!(skipped.config().router.on_update, OnUpdate::Warn);
+    let fixture = ConfigFixture::minimal(&[behaviour, ("skipped.operations", "t,u")]);
+    assert_eq!(fixture.config().router.on_update, OnUpdate::Warn);
 }
 
-/// It says that this is all it takes.
 #[test]
-fn an_ipv6_address_can_have_the_brackets_of_a_url() {
+fn ipv6_listen_address_accepts_brackets() {
     for host in ["::1", "[::1]"] {
-        let config = Setup::least(&[("outboxd.http.host", host)]).config();
+        let config = ConfigFixture::minimal(&[("outboxd.http.host", host)]).config();
         assert_eq!(
             config.common.http.map(|http| http.host).as_deref(),
             Some("::1")
@@ -377,11 +398,11 @@ fn an_ipv6_address_can_have_the_brackets_of_a_url() {
     }
 }
 
-/// What a login needs, as it is after its files were changed.
+/// Reloading returns the current connection settings after the secret files change.
 #[test]
-fn logins_are_read_again_with_everything_that_belongs_to_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("login.properties");
+fn credentials_are_reloaded_with_related_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("login.properties");
     let write = |version: u32| {
         let text = format!(
             "host=db{version}\nuser=u{version}\npassword=secret{version}\nbrokers=kafka{version}:9092\n"
@@ -389,56 +410,56 @@ fn logins_are_read_again_with_everything_that_belongs_to_them() {
         std::fs::write(&file, text).unwrap();
     };
     write(1);
-    let from = |key: &str| format!("${{file:{}:{key}}}", file.display());
+    let reference = |key: &str| format!("${{file:{}:{key}}}", file.display());
     let jaas = format!(
         "x.PlainLoginModule required username=\"{}\" password=\"{}\";",
-        from("user"),
-        from("password")
+        reference("user"),
+        reference("password")
     );
-    let config = Setup::least(&[
-        ("database.hostname", &from("host")),
-        ("database.user", &from("user")),
-        ("database.password", &from("password")),
-        ("producer.override.bootstrap.servers", &from("brokers")),
+    let config = ConfigFixture::minimal(&[
+        ("database.hostname", &reference("host")),
+        ("database.user", &reference("user")),
+        ("database.password", &reference("password")),
+        ("producer.override.bootstrap.servers", &reference("brokers")),
         ("producer.override.sasl.mechanism", "PLAIN"),
         ("producer.override.sasl.jaas.config", &jaas),
         ("producer.override.batch.size", "1000"),
     ])
     .config();
     write(2);
-    let again = config.source.renewal.as_ref().unwrap();
-    let source = again.read(&config.source).unwrap();
+    let renewal = config.source.renewal.as_ref().unwrap();
+    let source = renewal.read(&config.source).unwrap();
     assert_eq!(source.servers.to_string(), "db2:5432");
     assert_eq!(source.user, "u2");
     assert_eq!(password(&source.password), "secret2");
-    let SinkOptions::Kafka(mut before) = config.sink.clone() else {
+    let SinkOptions::Kafka(mut original_options) = config.sink.clone() else {
         panic!("not Kafka")
     };
-    // As it is learnt from a topic.
-    before
+    // Simulate a value derived from a topic's configuration.
+    original_options
         .properties
         .push(("batch.size".to_owned(), "500".to_owned()));
-    let again = before.renewal.clone().unwrap();
-    let now = again.read(&before).unwrap();
-    assert_eq!(now.bootstrap_servers, "kafka2:9092");
-    let found = |name: &str| {
-        let mut properties = now.properties.iter().rev();
-        let found = properties.find(|(known, _)| known == name);
-        found.map(|(_, value)| value.as_str())
+    let renewal = original_options.renewal.clone().unwrap();
+    let reloaded = renewal.read(&original_options).unwrap();
+    assert_eq!(reloaded.bootstrap_servers, "kafka2:9092");
+    let property = |name: &str| {
+        let mut properties = reloaded.properties.iter().rev();
+        let property = properties.find(|(property_name, _)| property_name == name);
+        property.map(|(_, value)| value.as_str())
     };
-    assert_eq!(found("sasl.username"), Some("u2"));
-    assert_eq!(found("sasl.password"), Some("secret2"));
-    assert_eq!(found("batch.size"), Some("500"));
+    assert_eq!(property("sasl.username"), Some("u2"));
+    assert_eq!(property("sasl.password"), Some("secret2"));
+    assert_eq!(property("batch.size"), Some("500"));
 
-    // It is being written, and then gone.
+    // The file is partially written, then deleted.
     std::fs::write(&file, "user=\npassword=secret3\n").unwrap();
-    let said = config.source.renewal.as_ref().unwrap();
-    let said = said.read(&config.source).unwrap_err();
+    let result = config.source.renewal.as_ref().unwrap();
+    let result = result.read(&config.source).unwrap_err();
     assert!(
-        said.contains("database.") && !said.contains("secret3"),
-        "{said}"
+        result.contains("database.") && !result.contains("secret3"),
+        "{result}"
     );
     std::fs::remove_file(&file).unwrap();
-    let said = again.read(&before).unwrap_err();
-    assert!(said.contains("cannot be read"), "{said}");
+    let result = renewal.read(&original_options).unwrap_err();
+    assert!(result.contains("could not read file"), "{result}");
 }

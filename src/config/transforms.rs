@@ -1,14 +1,16 @@
+//! Parses the connector's transform chain.
+
 mod conditions;
 
 use std::sync::Arc;
 
-use conditions::{condition, flag, predicates, topic_regex};
+use conditions::{predicates, read_condition, read_flag, read_topic_regex};
 
-use super::reader::Reader;
+use super::reader::ConfigReader;
 use super::resolve::polling::MODE;
 use crate::convert::{Expansion, NullMembers};
 use crate::router::{
-    Action, Chain, Condition, Passing, Reached, Step, TopicRoute, TopicRouteError,
+    Action, Chain, Condition, PreRouteOutcome, Step, TopicRoute, TopicRouteError, TransformRecord,
 };
 
 const EVENT_ROUTER: &str = "io.debezium.transforms.outbox.EventRouter";
@@ -19,73 +21,83 @@ const DECODE_MESSAGE: &str =
     "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent";
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
 const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";
-/// Of these the script is not run here, but it can be told which topics they are for.
+/// outboxd does not run these transforms' scripts, but honours their `topic.regex` option.
 const SCRIPTED_FILTER: &str = "io.debezium.transforms.Filter";
 const SCRIPTED_ROUTER: &str = "io.debezium.transforms.ContentBasedRouter";
-/// The one `delete.tombstone.handling.mode` in which it lets records without a value through.
-const KEEPS_TOMBSTONES: &str = "rewrite-with-tombstone";
+/// The only `delete.tombstone.handling.mode` that preserves records with a null value.
+const KEEP_TOMBSTONES_MODE: &str = "rewrite-with-tombstone";
 
-/// What a transform or a predicate understands besides its class.
+/// The options that each transform accepts in addition to its class.
 const INSERT_HEADER_KEYS: &[&str] = &["header", "value.literal"];
 const DROP_HEADERS_KEYS: &[&str] = &["headers"];
 const REGEX_ROUTER_KEYS: &[&str] = &["regex", "replacement"];
 const DECODE_MESSAGE_KEYS: &[&str] = &["fields.null.include"];
 
-/// The transforms a connector names (`transforms`): exactly one outbox event router, and those
-/// of Connect's that make sense around it.
+/// The connector's `transforms`: exactly one outbox event router, and the supported Kafka Connect
+/// transforms before and after it.
 #[derive(Debug)]
 pub(super) struct Transforms {
-    outbox: Option<String>,
-    /// The transform that makes events of logical decoding messages.
-    decode: Option<String>,
+    router_alias: Option<String>,
+    /// The alias of the transform that converts logical decoding messages to events.
+    decoder_alias: Option<String>,
     chain: Option<Arc<Chain>>,
-    /// Further transforms and predicates: what their keys begin with, and which there are; none
-    /// for one that is refused as a whole.
-    others: Vec<(String, Option<&'static [&'static str]>)>,
+    /// The key prefix and accepted options of each remaining transform and predicate. `None` skips
+    /// the option check, for example because the whole transform was rejected.
+    known_options: Vec<(String, Option<&'static [&'static str]>)>,
 }
 
 impl Transforms {
-    /// Looks for the event router among the transforms, and reads those around it.
-    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
-        let mut others = Vec::new();
-        let predicates = predicates(reader, &mut others);
+    /// Finds the event router and reads the transforms before and after it.
+    pub(super) fn read(reader: &mut ConfigReader<'_>) -> Self {
+        let mut known_options = Vec::new();
+        let predicates = predicates(reader, &mut known_options);
         let mut routers: Vec<(String, Option<Condition>)> = Vec::new();
-        let (mut before, mut after) = (Vec::new(), Vec::new());
-        let mut decode = None;
+        let (mut steps_before, mut steps_after) = (Vec::new(), Vec::new());
+        let mut decoder_alias = None;
         let mut is_complete = true;
-        let aliases = listed(reader, "transforms");
+        let aliases = read_aliases(reader, "transforms");
         for alias in &aliases {
             let class_key = format!("transforms.{alias}.type");
-            let remedy = format!("write {class_key}={EVENT_ROUTER}");
+            let remedy = format!("set {class_key}={EVENT_ROUTER}");
             let class = reader.required(&class_key, &remedy);
-            let condition = condition(reader, &format!("transforms.{alias}"), &predicates);
+            let condition = read_condition(reader, &format!("transforms.{alias}"), &predicates);
             is_complete &= condition.is_some();
             if class == Some(EVENT_ROUTER) {
                 routers.push((alias.clone(), condition.flatten()));
                 continue;
             }
-            let below = |name: &str| format!("transforms.{alias}.{name}");
+            let full_key = |name: &str| format!("transforms.{alias}.{name}");
             let condition = match (class, condition) {
                 (Some(SCRIPTED_FILTER | SCRIPTED_ROUTER), Some(None)) => {
-                    topic_regex(reader, &below("topic.regex"))
+                    read_topic_regex(reader, &full_key("topic.regex"))
                 }
                 (_, condition) => condition,
             };
             let (action, keys) = match class {
-                Some(INSERT_HEADER) => (insert_header(reader, &below), Some(INSERT_HEADER_KEYS)),
-                Some(DROP_HEADERS) => (drop_headers(reader, &below), Some(DROP_HEADERS_KEYS)),
-                Some(REGEX_ROUTER) => (reroute(reader, &below), Some(REGEX_ROUTER_KEYS)),
+                Some(INSERT_HEADER) => (
+                    read_insert_header(reader, &full_key),
+                    Some(INSERT_HEADER_KEYS),
+                ),
+                Some(DROP_HEADERS) => (
+                    read_drop_headers(reader, &full_key),
+                    Some(DROP_HEADERS_KEYS),
+                ),
+                Some(REGEX_ROUTER) => (
+                    read_regex_router(reader, &full_key),
+                    Some(REGEX_ROUTER_KEYS),
+                ),
                 Some(DECODE_MESSAGE) => {
-                    let is_first = decode.replace(alias.clone()).is_none();
-                    let is_usable = may_decode(reader, &class_key, is_first, routers.is_empty());
+                    let is_first = decoder_alias.replace(alias.clone()).is_none();
+                    let is_usable =
+                        check_decoder_position(reader, &class_key, is_first, routers.is_empty());
                     let action = is_usable.then_some(Action::DecodeMessage);
                     (action, Some(DECODE_MESSAGE_KEYS))
                 }
                 Some(FILTER) => {
                     let action = match &condition {
                         Some(None) => {
-                            let what = "without a predicate it drops every record";
-                            reader.problem(&class_key, what, "write its predicate");
+                            let message = "without a predicate, this transform drops every record";
+                            reader.problem(&class_key, message, "configure a predicate");
                             None
                         }
                         _ => Some(Action::Drop),
@@ -93,46 +105,46 @@ impl Transforms {
                     (action, Some(&[][..]))
                 }
                 Some(UNWRAP) if !routers.is_empty() => {
-                    let mode = reader.written(&below("delete.tombstone.handling.mode"));
-                    if mode.is_some_and(|mode| mode.eq_ignore_ascii_case(KEEPS_TOMBSTONES)) {
-                        others.push((format!("transforms.{alias}."), None));
+                    let mode = reader.configured_value(&full_key("delete.tombstone.handling.mode"));
+                    if mode.is_some_and(|mode| mode.eq_ignore_ascii_case(KEEP_TOMBSTONES_MODE)) {
+                        known_options.push((format!("transforms.{alias}."), None));
                         continue;
                     }
                     (Some(Action::DropNull), None)
                 }
                 Some(UNWRAP) if matches!(condition, Some(None)) => {
-                    let what = "it stands before the event router, which would pass over every event: what it leaves is no change of a table any more";
+                    let message = "this transform runs before the event router, which would skip every event because unwrapped records are no longer change events";
                     let remedy = format!(
-                        "leave {alias} out of transforms, or give it a predicate for other tables"
+                        "remove {alias} from transforms, or restrict it to other tables with a predicate"
                     );
-                    reader.problem(&class_key, what, remedy);
+                    reader.problem(&class_key, message, remedy);
                     (None, None)
                 }
                 Some(UNWRAP) => (Some(Action::Unwrap), None),
-                // For other records perhaps, which are none of ours.
+                // The predicate may restrict the transform to records that outboxd never sends.
                 Some(_) if matches!(condition, Some(Some(_))) => {
                     (Some(Action::Unknown(alias.as_str().into())), None)
                 }
                 Some(_) => {
-                    let what = format!(
+                    let message = format!(
                         "the transform {} is not supported",
-                        reader.shown(&class_key)
+                        reader.display_value(&class_key)
                     );
                     let remedy = format!(
-                        "leave {alias} out of transforms; besides {EVENT_ROUTER} there are InsertHeader, DropHeaders, RegexRouter, Filter and Debezium's DecodeLogicalDecodingMessageContent; others need a predicate that keeps them from outbox events"
+                        "remove {alias} from transforms; the supported transforms are {EVENT_ROUTER}, InsertHeader, DropHeaders, RegexRouter, Filter and Debezium's DecodeLogicalDecodingMessageContent; any other transform requires a predicate that excludes outbox events"
                     );
-                    reader.problem(&class_key, what, remedy);
+                    reader.problem(&class_key, message, remedy);
                     (None, None)
                 }
                 None => (None, None),
             };
-            others.push((format!("transforms.{alias}."), keys));
+            known_options.push((format!("transforms.{alias}."), keys));
             match (action, condition) {
                 (Some(action), Some(condition)) => {
                     let steps = if routers.is_empty() {
-                        &mut before
+                        &mut steps_before
                     } else {
-                        &mut after
+                        &mut steps_after
                     };
                     steps.push(Step { action, condition });
                 }
@@ -142,65 +154,65 @@ impl Transforms {
         if routers.len() > 1 {
             reader.problem(
                 "transforms",
-                "it names more than one outbox event router",
-                "leave one of them",
+                "more than one outbox event router is listed",
+                "keep only one of them",
             );
         }
-        let needs_router = reader.written(MODE).is_none();
+        let needs_router = reader.configured_value(MODE).is_none();
         if routers.is_empty() && needs_router && is_complete && !reader.is_hidden("transforms") {
             let remedy = format!("add transforms=outbox and transforms.outbox.type={EVENT_ROUTER}");
             reader.problem("transforms", "no outbox event router is configured", remedy);
         }
         let mut routers = routers.into_iter();
-        let (outbox, condition) = match routers.next() {
+        let (router_alias, condition) = match routers.next() {
             Some((alias, condition)) => (Some(alias), condition),
             None => (None, None),
         };
-        others.extend(routers.map(|(alias, _)| (format!("transforms.{alias}."), None)));
+        known_options.extend(routers.map(|(alias, _)| (format!("transforms.{alias}."), None)));
         Self {
-            outbox,
-            decode,
-            chain: is_complete.then(|| Arc::new(Chain::new(before, condition, after))),
-            others,
+            router_alias,
+            decoder_alias,
+            chain: is_complete.then(|| Arc::new(Chain::new(steps_before, condition, steps_after))),
+            known_options,
         }
     }
 
-    /// The event router's alias.
-    pub(super) fn outbox(&self) -> Option<&str> {
-        self.outbox.as_deref()
+    /// Returns the event router's alias.
+    pub(super) fn router_alias(&self) -> Option<&str> {
+        self.router_alias.as_deref()
     }
 
-    /// How the content of logical decoding messages becomes an event's fields; `None` where no
-    /// transform does it, or what it is given is reported.
-    pub(super) fn decoding(
+    /// Returns the settings for decoding logical decoding messages into event fields. Returns
+    /// `None` if no decoder is configured or its settings were reported as invalid.
+    pub(super) fn read_decoding_options(
         &self,
-        reader: &mut Reader<'_>,
+        reader: &mut ConfigReader<'_>,
         topic_prefix: Option<&str>,
     ) -> Option<Expansion> {
-        let alias = self.decode.as_deref()?;
-        let with_nulls = flag(reader, &format!("transforms.{alias}.fields.null.include"))?;
+        let alias = self.decoder_alias.as_deref()?;
+        let includes_nulls = read_flag(reader, &format!("transforms.{alias}.fields.null.include"))?;
         if let (Some(chain), Some(topic_prefix)) = (&self.chain, topic_prefix) {
             let topic = Chain::message_topic(topic_prefix);
-            let mut message = Passing::bare(topic.clone());
-            let what = match chain.reach_router(&mut message) {
-                Ok(Reached::Router) => None,
-                Ok(Reached::PassedOver | Reached::Dropped) => Some(format!(
-                    "no message becomes an event, because of the predicate of {alias}, or of the event router: their topic is {topic}"
+            let mut message = TransformRecord::bare(topic.clone());
+            let problem = match chain.apply_before_router(&mut message) {
+                Ok(PreRouteOutcome::Router) => None,
+                Ok(PreRouteOutcome::PassedOver | PreRouteOutcome::Dropped) => Some(format!(
+                    "no logical decoding messages would be delivered, because the predicate of {alias} or of the event router excludes topic {topic}"
                 )),
                 Err(error) => Some(error.to_string()),
             };
-            if let Some(what) = what {
+            if let Some(problem) = problem {
                 let key = format!("transforms.{alias}.type");
                 reader.problem(
                     &key,
-                    what,
-                    "correct the predicate, or leave the transform out",
+                    problem,
+                    "correct the predicate, or remove the transform",
                 );
                 return None;
             }
         }
         Some(Expansion {
-            null_members: match with_nulls {
+            null_members: match includes_nulls {
                 true => NullMembers::OptionalBytes,
                 false => NullMembers::Ignore,
             },
@@ -208,31 +220,36 @@ impl Transforms {
         })
     }
 
-    /// The transforms around the router; `None` where some of them are reported.
+    /// Returns the transform chain, or `None` if a problem was reported for any transform.
     pub(super) fn chain(&self) -> Option<Arc<Chain>> {
         self.chain.clone()
     }
 
-    /// Whether a key needs no look: it belongs to another transform or a predicate, and is one
-    /// of its keys, or that one is refused as a whole.
-    pub(super) fn knows(&self, key: &str) -> bool {
-        self.others.iter().any(|(prefix, keys)| {
-            let common = ["type", "predicate", "negate"];
+    /// Returns the alias of the transform that decodes logical decoding messages.
+    pub(super) fn decoder(&self) -> Option<&str> {
+        self.decoder_alias.as_deref()
+    }
+
+    /// Returns whether the key needs no further check, because it is a valid option of another
+    /// transform or predicate, or belongs to one whose options are not checked.
+    pub(super) fn is_known_key(&self, key: &str) -> bool {
+        self.known_options.iter().any(|(prefix, keys)| {
+            let common_options = ["type", "predicate", "negate"];
             key.strip_prefix(prefix.as_str()).is_some_and(|name| {
-                keys.is_none_or(|keys| keys.contains(&name) || common.contains(&name))
+                keys.is_none_or(|keys| keys.contains(&name) || common_options.contains(&name))
             })
         })
     }
 }
 
-/// The names in a comma-separated list of aliases.
-pub(super) fn listed(reader: &mut Reader<'_>, key: &str) -> Vec<String> {
+/// Returns the aliases in a comma-separated list.
+pub(super) fn read_aliases(reader: &mut ConfigReader<'_>, key: &str) -> Vec<String> {
     let text = match reader.text(key) {
         Some(_) if reader.is_hidden(key) => {
             reader.problem(
                 key,
-                "it comes from a config provider",
-                "write the aliases: they are in other keys",
+                "the value cannot come from a config provider",
+                "specify the aliases literally, because they are part of other option names",
             );
             ""
         }
@@ -245,29 +262,44 @@ pub(super) fn listed(reader: &mut Reader<'_>, key: &str) -> Vec<String> {
     aliases.map(str::to_owned).collect()
 }
 
-/// Messages are decoded once, before the router.
-fn may_decode(reader: &mut Reader<'_>, key: &str, is_first: bool, is_before: bool) -> bool {
-    if !is_before {
-        let what = "it stands behind the event router, which would pass over the messages";
-        reader.problem(key, what, "name it before the router in transforms");
+/// Checks that messages are decoded only once, and before the router.
+fn check_decoder_position(
+    reader: &mut ConfigReader<'_>,
+    key: &str,
+    is_first: bool,
+    is_before_router: bool,
+) -> bool {
+    if !is_before_router {
+        let message = "this transform runs after the event router, which would skip logical decoding messages";
+        reader.problem(
+            key,
+            message,
+            "list it before the event router in transforms",
+        );
     } else if !is_first {
-        let what = "messages are decoded by a transform before it";
-        reader.problem(key, what, "leave one of them");
+        let message = "an earlier transform already parses logical decoding messages";
+        reader.problem(key, message, "keep only one of these transforms");
     }
-    is_first && is_before
+    is_first && is_before_router
 }
 
-fn insert_header(reader: &mut Reader<'_>, below: &dyn Fn(&str) -> String) -> Option<Action> {
-    let name = reader.required(&below("header"), "write the header's name");
-    let literal = reader.required(&below("value.literal"), "write the header's value");
+fn read_insert_header(
+    reader: &mut ConfigReader<'_>,
+    full_key: &dyn Fn(&str) -> String,
+) -> Option<Action> {
+    let name = reader.required(&full_key("header"), "specify the header name");
+    let literal = reader.required(&full_key("value.literal"), "specify the header value");
     Some(Action::InsertHeader {
         name: name?.into(),
         literal: literal?.into(),
     })
 }
 
-fn drop_headers(reader: &mut Reader<'_>, below: &dyn Fn(&str) -> String) -> Option<Action> {
-    let names = reader.required(&below("headers"), "write the headers' names")?;
+fn read_drop_headers(
+    reader: &mut ConfigReader<'_>,
+    full_key: &dyn Fn(&str) -> String,
+) -> Option<Action> {
+    let names = reader.required(&full_key("headers"), "specify the header names")?;
     let names: Arc<[String]> = names
         .split(',')
         .map(|name| name.trim().to_owned())
@@ -275,25 +307,28 @@ fn drop_headers(reader: &mut Reader<'_>, below: &dyn Fn(&str) -> String) -> Opti
     Some(Action::DropHeaders(names))
 }
 
-fn reroute(reader: &mut Reader<'_>, below: &dyn Fn(&str) -> String) -> Option<Action> {
-    let (regex, replacement) = (below("regex"), below("replacement"));
-    let pattern = reader.required(&regex, "write a Java regular expression");
-    // Without a value it is no replacement; an empty one cannot be a topic.
-    let with = reader.required(
+fn read_regex_router(
+    reader: &mut ConfigReader<'_>,
+    full_key: &dyn Fn(&str) -> String,
+) -> Option<Action> {
+    let (regex, replacement) = (full_key("regex"), full_key("replacement"));
+    let pattern = reader.required(&regex, "specify a Java regular expression");
+    // The replacement is required, because a topic name cannot be empty.
+    let template = reader.required(
         &replacement,
-        "write the new topic, with groups as $1 or ${name}",
+        "specify the new topic name, referring to capture groups as $1 or ${name}",
     );
-    match TopicRoute::new(pattern?, with?) {
+    match TopicRoute::new(pattern?, template?) {
         Ok(route) => Some(Action::Reroute(Box::new(route))),
         Err(TopicRouteError::Regex(error)) => {
-            reader.unusable(&regex, &error, "write a Java regular expression");
+            reader.report_invalid(&regex, &error, "specify a Java regular expression");
             None
         }
         Err(TopicRouteError::Replacement(error)) => {
-            reader.unusable(
+            reader.report_invalid(
                 &replacement,
                 &error,
-                "name groups of the regex, as ${name} or $1",
+                "refer to capture groups as ${name} or $1",
             );
             None
         }

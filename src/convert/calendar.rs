@@ -1,24 +1,26 @@
-//! Dates, times and intervals in PostgreSQL's text form (`DateStyle` ISO, `IntervalStyle`
-//! postgres) and in Java's ISO 8601.
+//! Parsing and formatting of dates, times and intervals.
+//!
+//! Input is in PostgreSQL's text format (`DateStyle` ISO, `IntervalStyle` postgres). Output is
+//! Java-style ISO 8601.
 
 use time::{Date, Month};
 
 pub(super) const MICROS_PER_DAY: i64 = 86_400_000_000;
 pub(super) const NANOS_PER_DAY: i64 = 86_400 * NANOS_PER_SECOND;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
-/// 1970-01-01 (Julian day number).
+/// The Julian day number of 1970-01-01.
 const EPOCH_JULIAN_DAY: i64 = 2_440_588;
 
 /// A point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Moment {
+pub(super) struct UtcDateTime {
     date: Date,
     nanos_of_day: i64,
 }
 
-impl Moment {
-    /// Midnight of a day, counted from 1970.
-    pub(super) fn of_days(days: i64) -> Option<Self> {
+impl UtcDateTime {
+    /// Returns midnight on the day `days` days after the Unix epoch.
+    pub(super) fn from_days(days: i64) -> Option<Self> {
         let julian = i32::try_from(days.checked_add(EPOCH_JULIAN_DAY)?).ok()?;
         Some(Self {
             date: Date::from_julian_day(julian).ok()?,
@@ -26,38 +28,38 @@ impl Moment {
         })
     }
 
-    /// Reads `2020-02-03 04:05:06.789`, with ` BC` behind it where it is so.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    /// Parses a timestamp such as `2020-02-03 04:05:06.789`, with an optional ` BC` suffix.
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let (text, era) = match text.strip_suffix(" BC") {
             Some(text) => (text, " BC"),
             None => (text, ""),
         };
         let (date, time) = text.split_once(' ')?;
         Some(Self {
-            date: read_civil(&format!("{date}{era}"))?,
-            nanos_of_day: read_time(time)?,
+            date: parse_date(&format!("{date}{era}"))?,
+            nanos_of_day: parse_time(time)?,
         })
     }
 
-    /// Reads the same with an offset from UTC.
-    pub(super) fn read_zoned(text: &str) -> Option<Self> {
+    /// Parses a timestamp with a UTC offset.
+    pub(super) fn parse_zoned(text: &str) -> Option<Self> {
         let (text, era) = match text.strip_suffix(" BC") {
             Some(text) => (text, " BC"),
             None => (text, ""),
         };
-        let (local, zone) = split_zone(text)?;
-        let local = Self::read(&format!("{local}{era}"))?;
-        let nanos = local.nanos_of_day - zone;
-        let midnight = Self::of_days(days(local.date) + nanos.div_euclid(NANOS_PER_DAY))?;
+        let (local, offset) = split_utc_offset(text)?;
+        let local = Self::parse(&format!("{local}{era}"))?;
+        let nanos = local.nanos_of_day - offset;
+        let midnight = Self::from_days(days(local.date) + nanos.div_euclid(NANOS_PER_DAY))?;
         Some(Self {
             nanos_of_day: nanos.rem_euclid(NANOS_PER_DAY),
             ..midnight
         })
     }
 
-    /// The moment so many microseconds after 1970.
-    pub(super) fn of_micros(micros: i64) -> Option<Self> {
-        let midnight = Self::of_days(micros.div_euclid(MICROS_PER_DAY))?;
+    /// Returns the time that is `micros` microseconds after the Unix epoch.
+    pub(super) fn from_micros(micros: i64) -> Option<Self> {
+        let midnight = Self::from_days(micros.div_euclid(MICROS_PER_DAY))?;
         Some(Self {
             nanos_of_day: micros.rem_euclid(MICROS_PER_DAY) * 1000,
             ..midnight
@@ -69,19 +71,19 @@ impl Moment {
         midnight.saturating_add(self.nanos_of_day / 1000)
     }
 
-    /// `None` from 2262 on, and before 1678.
+    /// Returns nanoseconds since the Unix epoch, or `None` for dates before 1678 or from 2262 on.
     pub(super) fn nanos(self) -> Option<i64> {
         let midnight = days(self.date).checked_mul(NANOS_PER_DAY)?;
         midnight.checked_add(self.nanos_of_day)
     }
 
-    /// Its time of day, as [`time_of_day`] writes it.
-    pub(super) fn time(self, digits: Option<u8>) -> String {
-        time_of_day(self.nanos_of_day, digits)
+    /// Formats the time of day with [`format_time_of_day`].
+    pub(super) fn format_time(self, digits: Option<u8>) -> String {
+        format_time_of_day(self.nanos_of_day, digits)
     }
 
-    /// The date in ISO 8601 as `DateTimeFormatter.ISO_LOCAL_DATE` writes it.
-    pub(super) fn date(self) -> String {
+    /// Formats the date like `DateTimeFormatter.ISO_LOCAL_DATE`.
+    pub(super) fn format_date(self) -> String {
         let (year, month, day) = self.date.to_calendar_date();
         let month = u8::from(month);
         match year {
@@ -91,29 +93,31 @@ impl Moment {
         }
     }
 
-    /// Date and time in UTC, with so many digits behind the seconds, or as many as are needed.
-    pub(super) fn iso(self, digits: Option<u8>) -> String {
-        format!("{}T{}Z", self.date(), self.time(digits))
+    /// Formats the date and time in UTC with `digits` fractional digits, or as many as needed.
+    pub(super) fn to_iso_string(self, digits: Option<u8>) -> String {
+        format!("{}T{}Z", self.format_date(), self.format_time(digits))
     }
 }
 
-/// Reads a date, in days since 1970.
-/// The microseconds since 1970 of a PostgreSQL timestamp in text form; without an offset it is in UTC.
+/// Parses a PostgreSQL timestamp in text format into microseconds since the Unix epoch.
+///
+/// A timestamp without an offset is interpreted as UTC.
 pub fn unix_micros(timestamp: &str) -> Option<i64> {
-    let moment = Moment::read_zoned(timestamp).or_else(|| Moment::read(timestamp));
-    moment.map(Moment::micros)
+    let date_time = UtcDateTime::parse_zoned(timestamp).or_else(|| UtcDateTime::parse(timestamp));
+    date_time.map(UtcDateTime::micros)
 }
 
-pub(super) fn read_date(text: &str) -> Option<i64> {
-    read_civil(text).map(days)
+/// Parses a date into days since the Unix epoch.
+pub(super) fn parse_epoch_days(text: &str) -> Option<i64> {
+    parse_date(text).map(days)
 }
 
 fn days(date: Date) -> i64 {
     i64::from(date.to_julian_day()) - EPOCH_JULIAN_DAY
 }
 
-/// Reads `2020-02-03` or `0044-03-15 BC`; the year before 1 is 1 BC.
-fn read_civil(text: &str) -> Option<Date> {
+/// Parses a date such as `2020-02-03` or `0044-03-15 BC`. The year before 1 AD is 1 BC.
+fn parse_date(text: &str) -> Option<Date> {
     let (text, is_bc) = match text.strip_suffix(" BC") {
         Some(text) => (text, true),
         None => (text, false),
@@ -126,19 +130,19 @@ fn read_civil(text: &str) -> Option<Date> {
     Date::from_calendar_date(year, month, day.parse().ok()?).ok()
 }
 
-/// Reads `04:05:06.789`, in nanoseconds since midnight; `24:00:00` is one.
-pub(super) fn read_time(text: &str) -> Option<i64> {
+/// Parses a time such as `04:05:06.789` into nanoseconds since midnight. Accepts `24:00:00`.
+pub(super) fn parse_time(text: &str) -> Option<i64> {
     let mut parts = text.split(':');
     let hours: i64 = parts.next()?.parse().ok()?;
     let minutes: i64 = parts.next()?.parse().ok()?;
-    let nanos = read_seconds(parts.next()?)?;
-    let is_time = (0..=24).contains(&hours) && (0..60).contains(&minutes) && nanos >= 0;
-    (is_time && parts.next().is_none())
+    let nanos = parse_seconds(parts.next()?)?;
+    let is_valid = (0..=24).contains(&hours) && (0..60).contains(&minutes) && nanos >= 0;
+    (is_valid && parts.next().is_none())
         .then_some((hours * 60 + minutes) * 60 * NANOS_PER_SECOND + nanos)
 }
 
-/// Reads `06.789`, in nanoseconds.
-fn read_seconds(text: &str) -> Option<i64> {
+/// Parses seconds such as `06.789` into nanoseconds.
+fn parse_seconds(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -148,22 +152,23 @@ fn read_seconds(text: &str) -> Option<i64> {
     whole.checked_mul(NANOS_PER_SECOND)?.checked_add(nanos)
 }
 
-/// Parts `04:05:06+02:30` in the time and its offset from UTC in nanoseconds.
-pub(super) fn split_zone(text: &str) -> Option<(&str, i64)> {
-    let at = text.rfind(['+', '-'])?;
-    let (time, zone) = text.split_at(at);
-    let mut parts = zone
+/// Splits a value such as `04:05:06+02:30` into the time and its UTC offset in nanoseconds.
+pub(super) fn split_utc_offset(text: &str) -> Option<(&str, i64)> {
+    let sign_index = text.rfind(['+', '-'])?;
+    let (time, offset) = text.split_at(sign_index);
+    let mut parts = offset
         .get(1..)?
         .split(':')
         .map(|part| part.parse::<u8>().map(i64::from));
     let mut part = || parts.next().unwrap_or(Ok(0)).ok();
     let seconds = (part()? * 60 + part()?) * 60 + part()?;
-    let sign = if zone.starts_with('-') { -1 } else { 1 };
+    let sign = if offset.starts_with('-') { -1 } else { 1 };
     Some((time, sign * seconds * NANOS_PER_SECOND))
 }
 
-/// A time of day as `DateTimeFormatter.ISO_LOCAL_TIME` writes it, or with as many digits as given.
-pub(super) fn time_of_day(nanos: i64, digits: Option<u8>) -> String {
+/// Formats a time of day like `DateTimeFormatter.ISO_LOCAL_TIME`, or with exactly `digits`
+/// fractional digits if specified.
+pub(super) fn format_time_of_day(nanos: i64, digits: Option<u8>) -> String {
     let seconds = nanos / NANOS_PER_SECOND % 86_400;
     let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     let fraction = format!("{:09}", nanos % NANOS_PER_SECOND);
@@ -177,7 +182,7 @@ pub(super) fn time_of_day(nanos: i64, digits: Option<u8>) -> String {
     format!("{hour:02}:{minute:02}:{second:02}{point}{fraction}")
 }
 
-/// An interval as PostgreSQL keeps it.
+/// The components of a PostgreSQL interval.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Interval {
     years: i64,
@@ -185,29 +190,29 @@ pub(super) struct Interval {
     days: i64,
     hours: i64,
     minutes: i64,
-    /// The seconds, in microseconds.
+    /// The seconds component, in microseconds.
     micros: i64,
 }
 
 impl Interval {
-    /// Reads `1 year 2 mons -3 days 04:05:06.7`.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    /// Parses an interval such as `1 year 2 mons -3 days 04:05:06.7`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let mut interval = Self::default();
-        let mut words = text.split(' ').filter(|word| !word.is_empty());
-        while let Some(word) = words.next() {
-            if word.contains(':') {
-                let (sign, time) = match word.strip_prefix('-') {
+        let mut tokens = text.split(' ').filter(|token| !token.is_empty());
+        while let Some(token) = tokens.next() {
+            if token.contains(':') {
+                let (sign, time) = match token.strip_prefix('-') {
                     Some(time) => (-1, time),
-                    None => (1, word.strip_prefix('+').unwrap_or(word)),
+                    None => (1, token.strip_prefix('+').unwrap_or(token)),
                 };
                 let mut parts = time.split(':');
                 interval.hours = sign * i64::from(parts.next()?.parse::<i32>().ok()?);
                 interval.minutes = sign * i64::from(parts.next()?.parse::<i32>().ok()?);
-                interval.micros = sign * read_seconds(parts.next()?)? / 1000;
+                interval.micros = sign * parse_seconds(parts.next()?)? / 1000;
                 continue;
             }
-            let number = i64::from(word.parse::<i32>().ok()?);
-            match words.next()? {
+            let number = i64::from(token.parse::<i32>().ok()?);
+            match tokens.next()? {
                 "year" | "years" => interval.years = number,
                 "mon" | "mons" => interval.months = number,
                 "day" | "days" => interval.days = number,
@@ -217,22 +222,23 @@ impl Interval {
         Some(interval)
     }
 
-    /// In microseconds, by Debezium's arithmetic (`MicroDuration.durationMicros`).
+    /// Returns the length in microseconds as Debezium computes it (`MicroDuration.durationMicros`).
     #[expect(
         clippy::cast_possible_truncation,
-        reason = "Java's cast from double to long, which saturates too"
+        reason = "matches Java's saturating cast from double to long"
     )]
     pub(super) fn micros(self) -> i64 {
         const DAYS_PER_MONTH: f64 = 365.25 / 12.0;
-        let float = |number: i64| number as f64;
-        let seconds = float(self.micros) / 1e6;
-        let days = float(self.years * 12 + self.months) * DAYS_PER_MONTH + float(self.days);
-        let all = ((days * 24.0 + float(self.hours)) * 60.0 + float(self.minutes)) * 60.0 + seconds;
-        (all * 1e6) as i64
+        let to_f64 = |number: i64| number as f64;
+        let seconds = to_f64(self.micros) / 1e6;
+        let days = to_f64(self.years * 12 + self.months) * DAYS_PER_MONTH + to_f64(self.days);
+        let total_seconds =
+            ((days * 24.0 + to_f64(self.hours)) * 60.0 + to_f64(self.minutes)) * 60.0 + seconds;
+        (total_seconds * 1e6) as i64
     }
 
-    /// In ISO 8601, with all parts (`Interval.toIsoString`).
-    pub(super) fn iso(self) -> String {
+    /// Formats the interval in ISO 8601, including zero components (`Interval.toIsoString`).
+    pub(super) fn to_iso_string(self) -> String {
         let Self {
             years,
             months,
@@ -257,7 +263,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn moments_are_read_and_written() {
+    fn timestamps_are_parsed_and_formatted() {
         for (text, micros, iso) in [
             (
                 "2020-02-03 04:05:06.789654",
@@ -275,23 +281,23 @@ mod tests {
                 "0001-01-01T00:00:00Z",
             ),
         ] {
-            let moment = Moment::read(text).unwrap();
-            assert_eq!(moment.iso(None), iso);
-            assert_eq!(moment.micros(), micros, "{text}");
+            let date_time = UtcDateTime::parse(text).unwrap();
+            assert_eq!(date_time.to_iso_string(None), iso);
+            assert_eq!(date_time.micros(), micros, "{text}");
         }
         for (text, iso) in [
             ("0044-03-15 12:00:00 BC", "-0043-03-15T12:00:00Z"),
             ("12020-02-03 00:00:00", "+12020-02-03T00:00:00Z"),
         ] {
-            assert_eq!(Moment::read(text).unwrap().iso(None), iso);
+            assert_eq!(UtcDateTime::parse(text).unwrap().to_iso_string(None), iso);
         }
-        let zoned = Moment::read_zoned("2020-02-03 04:05:06.5+05:30").unwrap();
-        assert_eq!(zoned.iso(Some(6)), "2020-02-02T22:35:06.500000Z");
-        assert_eq!(zoned.iso(Some(0)), "2020-02-02T22:35:06Z");
+        let zoned = UtcDateTime::parse_zoned("2020-02-03 04:05:06.5+05:30").unwrap();
+        assert_eq!(zoned.to_iso_string(Some(6)), "2020-02-02T22:35:06.500000Z");
+        assert_eq!(zoned.to_iso_string(Some(0)), "2020-02-02T22:35:06Z");
     }
 
     #[test]
-    fn intervals_are_counted_as_debezium_counts_them() {
+    fn interval_conversion_matches_debezium() {
         for (text, micros, iso) in [
             (
                 "1 year 2 mons 3 days 04:05:06.7",
@@ -302,13 +308,16 @@ mod tests {
             ("-1 days +02:03:00", -79_020_000_000, "P0Y0M-1DT2H3M0S"),
             ("-00:00:01.5", -1_500_000, "P0Y0M0DT0H0M-1.5S"),
         ] {
-            let interval = Interval::read(text).unwrap();
-            assert_eq!((interval.micros(), interval.iso().as_str()), (micros, iso));
+            let interval = Interval::parse(text).unwrap();
+            assert_eq!(
+                (interval.micros(), interval.to_iso_string().as_str()),
+                (micros, iso)
+            );
         }
     }
 
     #[test]
-    fn what_is_no_date_or_time_is_told() {
+    fn invalid_dates_and_times_are_rejected() {
         for text in [
             "",
             "2020",
@@ -317,7 +326,7 @@ mod tests {
             "x y",
             "2020-01-01 é",
         ] {
-            assert_eq!(Moment::read(text), None, "{text}");
+            assert_eq!(UtcDateTime::parse(text), None, "{text}");
         }
         for text in [
             "",
@@ -327,25 +336,25 @@ mod tests {
             "01:02:03.1234567891",
             "01:60:00",
         ] {
-            assert_eq!(read_time(text), None, "{text}");
+            assert_eq!(parse_time(text), None, "{text}");
         }
-        assert_eq!(Interval::read("1 fortnight"), None);
+        assert_eq!(Interval::parse("1 fortnight"), None);
     }
 
     proptest! {
         #[test]
-        fn every_moment_comes_back(micros in -60_000_000_000_000_000i64..250_000_000_000_000_000) {
-            let moment = Moment::of_micros(micros).unwrap();
-            prop_assert_eq!(moment.micros(), micros);
-            let text = moment.iso(None).replace('T', " ").replace('Z', "");
+        fn timestamps_round_trip(micros in -60_000_000_000_000_000i64..250_000_000_000_000_000) {
+            let date_time = UtcDateTime::from_micros(micros).unwrap();
+            prop_assert_eq!(date_time.micros(), micros);
+            let text = date_time.to_iso_string(None).replace('T', " ").replace('Z', "");
             if !text.starts_with(['+', '-']) {
-                prop_assert_eq!(Moment::read(&text), Some(moment));
+                prop_assert_eq!(UtcDateTime::parse(&text), Some(date_time));
             }
         }
 
         #[test]
-        fn no_text_is_a_panic(text in ".{0,40}") {
-            let _ = (Moment::read(&text), Moment::read_zoned(&text), Interval::read(&text), read_date(&text));
+        fn arbitrary_input_does_not_panic(text in ".{0,40}") {
+            let _ = (UtcDateTime::parse(&text), UtcDateTime::parse_zoned(&text), Interval::parse(&text), parse_epoch_days(&text));
         }
     }
 }

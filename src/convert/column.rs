@@ -1,41 +1,42 @@
-//! Columns as Debezium's PostgreSQL connector sees them: which schema their values have, and how
-//! their text form becomes such a value (`PostgresValueConverter`).
+//! Mapping of column types to Kafka Connect schemas and values.
+//!
+//! Follows `PostgresValueConverter` in Debezium's PostgreSQL connector.
 
 mod array;
 mod decimal;
+mod misc;
 mod modes;
-mod other;
 mod time;
 
 pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMode};
 
-use super::bytes::bytes_of_hex;
+use super::bytes::decode_bytea;
 use super::{ConvertError, Data, Kind, Schema};
 use crate::model::{ColumnType, TypeOid};
 
-/// A column: its schema, and how its values are read.
+/// The schema of a column and the parser for its values.
 #[derive(Debug, Clone)]
 pub struct Column {
     schema: Schema,
-    reads: Reads,
+    parser: ValueParser,
 }
 
-/// How a value in PostgreSQL's text form is read.
+/// The parser for a value in PostgreSQL's text format.
 #[derive(Debug, Clone)]
-pub(super) enum Reads {
-    /// It is the value.
+pub(super) enum ValueParser {
+    /// Text that is used unchanged.
     Text,
     Boolean,
     Integer,
     Float32,
     Float64,
-    /// `bytea`, in hexadecimal form.
+    /// A `bytea` in hex format.
     Bytes,
-    /// `bytea` that is to become text.
+    /// A `bytea` that is encoded as a string.
     Encoded(BinaryMode),
-    Decimal(decimal::Form),
+    Decimal(decimal::NumericFormat),
     Money(DecimalMode),
-    Time(time::Form),
+    Time(time::TemporalFormat),
     Bits,
     /// `bit(1)`.
     Bit,
@@ -44,78 +45,79 @@ pub(super) enum Reads {
     Array(Box<Column>),
 }
 
-/// The column's type has no schema.
+/// The error returned for a column type that has no Kafka Connect schema.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "columns of the type {shown} cannot be sent, for Debezium sends null in their place; cast the value to text or jsonb when it is written"
+    "columns of type {type_name} are not supported (Debezium sends them as null); cast the value to text \
+     or jsonb on insert"
 )]
 pub struct UnsupportedType {
-    shown: String,
+    type_name: String,
 }
 
 impl Column {
-    /// The column of this type. `default` is its constant default in text form.
+    /// Creates a column of the given type. `default` is its constant default value in text format.
     ///
     /// # Errors
-    /// When Debezium has no schema for the type.
+    /// Returns an error if Debezium has no schema for the type.
     pub fn new(
         column_type: &ColumnType,
         not_null: bool,
         default: Option<&str>,
         modes: &Modes,
     ) -> Result<Self, UnsupportedType> {
-        let mut column = Self::optional(column_type, modes)?;
+        let mut column = Self::new_optional(column_type, modes)?;
         column.schema.optional = !not_null;
-        // One that cannot be read is left out, as in Debezium (`TableSchemaBuilder`).
+        // Like Debezium (`TableSchemaBuilder`), omit a default that cannot be parsed.
         column.schema.default = default
-            .filter(|_| !matches!(column.reads, Reads::Array(_)))
+            .filter(|_| !matches!(column.parser, ValueParser::Array(_)))
             .and_then(|text| column.read(text.as_bytes()).ok())
             .filter(|data| !data.is_null());
         Ok(column)
     }
 
-    fn optional(column_type: &ColumnType, modes: &Modes) -> Result<Self, UnsupportedType> {
-        let column = |kind, reads| Self {
+    fn new_optional(column_type: &ColumnType, modes: &Modes) -> Result<Self, UnsupportedType> {
+        let column = |kind, parser| Self {
             schema: Schema::optional(kind),
-            reads,
+            parser,
         };
-        let named = |name: &str| Self {
+        let named_string = |name: &str| Self {
             schema: Schema::optional(Kind::String).named(name, 1),
-            reads: Reads::Text,
+            parser: ValueParser::Text,
         };
         Ok(match column_type {
             ColumnType::BuiltIn { oid, modifier } => {
                 return Self::built_in(*oid, *modifier, modes);
             }
             ColumnType::Enum { labels } => {
-                let mut column = named("io.debezium.data.Enum");
-                let allowed = ("allowed".into(), labels.join(","));
-                column.schema.parameters.push(allowed);
+                let mut column = named_string("io.debezium.data.Enum");
+                let allowed_values = ("allowed".into(), labels.join(","));
+                column.schema.parameters.push(allowed_values);
                 column
             }
             ColumnType::Extension { name } => match name.as_str() {
-                "citext" => column(Kind::String, Reads::Text),
-                "ltree" => named("io.debezium.data.Ltree"),
+                "citext" => column(Kind::String, ValueParser::Text),
+                "ltree" => named_string("io.debezium.data.Ltree"),
                 "hstore" => Self {
-                    schema: other::hstore_schema(modes.hstore),
-                    reads: Reads::Hstore(modes.hstore),
+                    schema: misc::hstore_schema(modes.hstore),
+                    parser: ValueParser::Hstore(modes.hstore),
                 },
-                name => return Err(unsupported(name)),
+                name => return Err(unsupported_type_error(name)),
             },
             ColumnType::Array(element) => {
-                let element = Self::optional(element, modes)?;
+                let element = Self::new_optional(element, modes)?;
                 let kind = Kind::Array(element.schema.clone().into());
-                column(kind, Reads::Array(Box::new(element)))
+                column(kind, ValueParser::Array(Box::new(element)))
             }
-            // The column is gone by now, and its last rows are still to be sent.
-            ColumnType::Unknown(_) => column(Kind::String, Reads::Text),
+            // The column has been dropped, but earlier rows must still be sent.
+            ColumnType::Unknown(_) => column(Kind::String, ValueParser::Text),
         })
     }
 
     fn built_in(oid: TypeOid, modifier: i32, modes: &Modes) -> Result<Self, UnsupportedType> {
-        let column = |kind, reads| Self {
+        let column = |kind, parser| Self {
             schema: Schema::optional(kind),
-            reads,
+            parser,
         };
         let text = |name: Option<&str>| {
             let schema = Schema::optional(Kind::String);
@@ -124,7 +126,7 @@ impl Column {
                     Some(name) => schema.named(name, 1),
                     None => schema,
                 },
-                reads: Reads::Text,
+                parser: ValueParser::Text,
             }
         };
         Ok(match oid {
@@ -146,26 +148,26 @@ impl Column {
             TypeOid::JSON | TypeOid::JSONB => text(Some("io.debezium.data.Json")),
             TypeOid::XML => text(Some("io.debezium.data.Xml")),
             TypeOid::TSVECTOR => text(Some("io.debezium.data.Tsvector")),
-            TypeOid::INT2 => column(Kind::Int16, Reads::Integer),
-            TypeOid::INT4 => column(Kind::Int32, Reads::Integer),
-            TypeOid::INT8 | TypeOid::OID => column(Kind::Int64, Reads::Integer),
-            TypeOid::BOOL => column(Kind::Boolean, Reads::Boolean),
-            TypeOid::FLOAT4 => column(Kind::Float32, Reads::Float32),
-            TypeOid::FLOAT8 => column(Kind::Float64, Reads::Float64),
+            TypeOid::INT2 => column(Kind::Int16, ValueParser::Integer),
+            TypeOid::INT4 => column(Kind::Int32, ValueParser::Integer),
+            TypeOid::INT8 | TypeOid::OID => column(Kind::Int64, ValueParser::Integer),
+            TypeOid::BOOL => column(Kind::Boolean, ValueParser::Boolean),
+            TypeOid::FLOAT4 => column(Kind::Float32, ValueParser::Float32),
+            TypeOid::FLOAT8 => column(Kind::Float64, ValueParser::Float64),
             TypeOid::BYTEA => match modes.binary {
-                BinaryMode::Bytes => column(Kind::Bytes, Reads::Bytes),
-                mode => column(Kind::String, Reads::Encoded(mode)),
+                BinaryMode::Bytes => column(Kind::Bytes, ValueParser::Bytes),
+                mode => column(Kind::String, ValueParser::Encoded(mode)),
             },
             TypeOid::NUMERIC => {
-                let (schema, form) = decimal::numeric(modifier, modes.decimal);
+                let (schema, format) = decimal::numeric_schema(modifier, modes.decimal);
                 Self {
                     schema,
-                    reads: Reads::Decimal(form),
+                    parser: ValueParser::Decimal(format),
                 }
             }
             TypeOid::MONEY => Self {
                 schema: decimal::money_schema(modes.decimal),
-                reads: Reads::Money(modes.decimal),
+                parser: ValueParser::Money(modes.decimal),
             },
             TypeOid::DATE
             | TypeOid::TIME
@@ -174,81 +176,90 @@ impl Column {
             | TypeOid::TIMESTAMPTZ
             | TypeOid::DATETIMEOFFSET
             | TypeOid::INTERVAL => {
-                let (schema, form) = time::schema(oid, modifier, modes);
+                let (schema, format) = time::schema(oid, modifier, modes);
                 Self {
                     schema,
-                    reads: Reads::Time(form),
+                    parser: ValueParser::Time(format),
                 }
             }
-            TypeOid::BIT if modifier == 1 => column(Kind::Boolean, Reads::Bit),
+            TypeOid::BIT if modifier == 1 => column(Kind::Boolean, ValueParser::Bit),
             TypeOid::BIT | TypeOid::VARBIT => Self {
-                schema: other::bits_schema(modifier),
-                reads: Reads::Bits,
+                schema: misc::bits_schema(modifier),
+                parser: ValueParser::Bits,
             },
             TypeOid::POINT => Self {
-                schema: other::point_schema(),
-                reads: Reads::Point,
+                schema: misc::point_schema(),
+                parser: ValueParser::Point,
             },
-            TypeOid(oid) => return Err(unsupported(&format!("with the oid {oid}"))),
+            TypeOid(oid) => return Err(unsupported_type_error(&format!("oid {oid}"))),
         })
     }
 
-    /// What its values are.
+    /// Returns the schema of the column's values.
     pub fn schema(&self) -> &Schema {
         &self.schema
     }
 
-    pub(super) fn reads(&self) -> &Reads {
-        &self.reads
+    pub(super) fn parser(&self) -> &ValueParser {
+        &self.parser
     }
 
-    /// The value that this text form stands for.
+    /// Parses a value in PostgreSQL's text format.
     ///
     /// # Errors
-    /// When it is not in the text form of the column's type.
+    /// Returns an error if `text` is not valid for the column's type.
     pub fn read(&self, text: &[u8]) -> Result<Data, ConvertError> {
-        if let Reads::Bytes = self.reads {
-            return bytes_of_hex(text).map(Data::Bytes);
+        if let ValueParser::Bytes = self.parser {
+            return decode_bytea(text).map(Data::Bytes);
         }
         let text = std::str::from_utf8(text).map_err(|_| ConvertError::NotUtf8)?;
-        let number = || ConvertError::not_in_form("number");
-        match &self.reads {
-            Reads::Text => Ok(text.into()),
-            Reads::Boolean => match text {
+        let invalid_number = || ConvertError::invalid_format("number");
+        match &self.parser {
+            ValueParser::Text => Ok(text.into()),
+            ValueParser::Boolean => match text {
                 "t" | "true" => Ok(Data::Boolean(true)),
                 "f" | "false" => Ok(Data::Boolean(false)),
                 _ => Err(ConvertError::NotBoolean),
             },
-            Reads::Integer => text.parse().map(Data::Integer).map_err(|_| number()),
-            // Rust reads `NaN` and `Infinity` as PostgreSQL writes them.
-            Reads::Float32 => text.parse().map(Data::Float32).map_err(|_| number()),
-            Reads::Float64 => text.parse().map(Data::Float64).map_err(|_| number()),
-            Reads::Bytes => bytes_of_hex(text.as_bytes()).map(Data::Bytes),
-            Reads::Encoded(mode) => mode.encode(text),
-            Reads::Decimal(form) => form.read(text),
-            Reads::Money(mode) => decimal::money(text, *mode),
-            Reads::Time(form) => match form.read(text)? {
+            ValueParser::Integer => text
+                .parse()
+                .map(Data::Integer)
+                .map_err(|_| invalid_number()),
+            // Rust's parser accepts PostgreSQL's spelling of `NaN` and `Infinity`.
+            ValueParser::Float32 => text
+                .parse()
+                .map(Data::Float32)
+                .map_err(|_| invalid_number()),
+            ValueParser::Float64 => text
+                .parse()
+                .map(Data::Float64)
+                .map_err(|_| invalid_number()),
+            ValueParser::Bytes => decode_bytea(text.as_bytes()).map(Data::Bytes),
+            ValueParser::Encoded(mode) => mode.encode(text),
+            ValueParser::Decimal(format) => format.parse(text),
+            ValueParser::Money(mode) => decimal::parse_money(text, *mode),
+            ValueParser::Time(format) => match format.parse(text)? {
                 Data::Null if !self.schema.optional => {
-                    Err(ConvertError::not_in_form("time that fits into nanoseconds"))
+                    Err(ConvertError::invalid_format("nanosecond timestamp"))
                 }
                 data => Ok(data),
             },
-            Reads::Bits => other::bits(text),
-            Reads::Bit => match text {
+            ValueParser::Bits => misc::parse_bits(text),
+            ValueParser::Bit => match text {
                 "1" => Ok(Data::Boolean(true)),
                 "0" => Ok(Data::Boolean(false)),
                 _ => Err(ConvertError::NotBoolean),
             },
-            Reads::Point => other::point(text),
-            Reads::Hstore(mode) => other::hstore(text, *mode),
-            Reads::Array(element) => array::read(text, element),
+            ValueParser::Point => misc::parse_point(text),
+            ValueParser::Hstore(mode) => misc::parse_hstore(text, *mode),
+            ValueParser::Array(element) => array::parse(text, element),
         }
     }
 }
 
-fn unsupported(shown: &str) -> UnsupportedType {
+fn unsupported_type_error(type_name: &str) -> UnsupportedType {
     UnsupportedType {
-        shown: shown.to_owned(),
+        type_name: type_name.to_owned(),
     }
 }
 

@@ -1,15 +1,17 @@
+//! Kafka Connect's in-memory value model.
+
 use std::borrow::Cow;
 
 use super::Decimal;
 
-/// A value as Kafka Connect holds it between connector and converter. What it means is in the
-/// [`Schema`](super::Schema) beside it.
+/// A Kafka Connect value, as passed from a connector to a converter. The accompanying
+/// [`Schema`](super::Schema) determines its interpretation.
 #[derive(Clone, PartialEq)]
 pub enum Data {
     Null,
-    /// True or false.
+    /// A boolean.
     Boolean(bool),
-    /// An integer of any width, also where the schema's name makes it a date or a time.
+    /// An integer of any width, including logical date and time types.
     Integer(i64),
     /// A 32-bit float.
     Float32(f32),
@@ -21,14 +23,14 @@ pub enum Data {
     Bytes(Vec<u8>),
     /// The elements of an array.
     Array(Vec<Data>),
-    /// The entries of a map with text as keys, in order.
+    /// The ordered entries of a map with string keys.
     Map(Vec<(String, Data)>),
-    /// A struct's values, one a field of its schema, in order.
+    /// The values of a struct, one per schema field, in field order.
     Struct(Vec<Data>),
 }
 
 impl Data {
-    /// Whether this is a null.
+    /// Returns `true` if the value is null.
     pub const fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
@@ -40,10 +42,10 @@ impl From<&str> for Data {
     }
 }
 
-/// Shows the kind of value, never its content: payloads must not reach a log.
+/// Prints the type of the value but not its content, because payloads must never be logged.
 impl std::fmt::Debug for Data {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let shown: Cow<'_, str> = match self {
+        let summary: Cow<'_, str> = match self {
             Self::Null => "Null".into(),
             Self::Boolean(_) => "Boolean".into(),
             Self::Integer(_) => "Integer".into(),
@@ -56,7 +58,7 @@ impl std::fmt::Debug for Data {
             Self::Map(entries) => format!("Map({} entries)", entries.len()).into(),
             Self::Struct(values) => format!("Struct({values:?})").into(),
         };
-        f.write_str(&shown)
+        f.write_str(&summary)
     }
 }
 

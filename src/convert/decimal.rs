@@ -1,48 +1,54 @@
+//! Arbitrary-precision decimals that are formatted like Java's `BigDecimal`.
+
 use num_bigint::{BigInt, Sign};
 
 /// A decimal number, `unscaled × 10^-scale` (`java.math.BigDecimal`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decimal {
-    /// The digits, without the point.
+    /// The digits, without the decimal point.
     pub unscaled: BigInt,
-    /// How many of them stand behind the point; negative for further zeros before it.
+    /// The number of digits after the decimal point. A negative scale implies trailing zeros.
     pub scale: i32,
 }
 
 impl Decimal {
-    /// The same number with more digits behind the point.
+    /// Returns the same number with its scale increased to at least `scale`.
     #[must_use]
     pub fn with_scale(self, scale: i32) -> Self {
-        let missing = scale.saturating_sub(self.scale).max(0).unsigned_abs();
+        let extra_digits = scale.saturating_sub(self.scale).max(0).unsigned_abs();
         Self {
-            unscaled: self.unscaled * BigInt::from(10).pow(missing),
+            unscaled: self.unscaled * BigInt::from(10).pow(extra_digits),
             scale: self.scale.max(scale),
         }
     }
 
-    /// The same number without zeros at the end of its fraction.
+    /// Returns the same number without trailing zeros in the fractional part.
     #[must_use]
     pub fn without_trailing_zeros(self) -> Self {
-        let (sign, digits) = self.parts();
+        let (sign, digits) = self.sign_and_digits();
         let zeros = digits.len() - digits.trim_end_matches('0').len();
-        let most = usize::try_from(self.scale).unwrap_or_default();
+        let max_zeros = usize::try_from(self.scale).unwrap_or_default();
         if self.unscaled.sign() == Sign::NoSign {
             return Self {
                 unscaled: self.unscaled,
                 scale: 0,
             };
         }
-        let cut = zeros.min(most);
-        let kept = digits.get(..digits.len() - cut).unwrap_or_default();
+        let zeros_to_strip = zeros.min(max_zeros);
+        let remaining_digits = digits
+            .get(..digits.len() - zeros_to_strip)
+            .unwrap_or_default();
         Self {
-            unscaled: format!("{sign}{kept}").parse().unwrap_or(self.unscaled),
-            scale: self.scale - i32::try_from(cut).unwrap_or_default(),
+            unscaled: format!("{sign}{remaining_digits}")
+                .parse()
+                .unwrap_or(self.unscaled),
+            scale: self.scale - i32::try_from(zeros_to_strip).unwrap_or_default(),
         }
     }
 
-    /// All digits, without an exponent (`BigDecimal.toPlainString`).
+    /// Formats the number without an exponent (`BigDecimal.toPlainString`).
     pub fn to_plain_string(&self) -> String {
-        let (sign, digits) = self.parts();
+        let (sign, digits) = self.sign_and_digits();
         let Ok(scale) = usize::try_from(self.scale) else {
             let zeros = self.scale.unsigned_abs() as usize;
             return format!("{sign}{digits}{}", "0".repeat(zeros));
@@ -55,7 +61,7 @@ impl Decimal {
         format!("{sign}{whole}.{fraction}")
     }
 
-    fn parts(&self) -> (&'static str, String) {
+    fn sign_and_digits(&self) -> (&'static str, String) {
         let sign = match self.unscaled.sign() {
             Sign::Minus => "-",
             Sign::NoSign | Sign::Plus => "",
@@ -64,11 +70,11 @@ impl Decimal {
     }
 }
 
-/// With an exponent where the number is very small or has a negative scale
+/// Uses scientific notation if the number is very small or has a negative scale
 /// (`BigDecimal.toString`).
 impl std::fmt::Display for Decimal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (sign, digits) = self.parts();
+        let (sign, digits) = self.sign_and_digits();
         let exponent = digits.len() as i64 - 1 - i64::from(self.scale);
         if self.scale >= 0 && exponent >= -6 {
             return f.write_str(&self.to_plain_string());
@@ -96,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_those_of_java() {
+    fn formatting_matches_java() {
         for (number, text, plain) in [
             (decimal(125_050, 2), "1250.50", "1250.50"),
             (decimal(-5, 1), "-0.5", "-0.5"),
@@ -112,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_at_the_end_are_dropped_from_the_fraction_alone() {
+    fn only_fractional_trailing_zeros_are_stripped() {
         for (number, expected) in [
             (decimal(1_234_500, 4), decimal(12_345, 2)),
             (decimal(100, 0), decimal(100, 0)),
@@ -125,12 +131,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_digit_is_lost(unscaled in any::<i64>(), scale in 0i32..40) {
+        fn decimals_round_trip_without_loss(unscaled in any::<i64>(), scale in 0i32..40) {
             let number = decimal(unscaled, scale);
-            let read: Decimal = number.to_plain_string().parse().unwrap();
-            prop_assert_eq!(&read, &number);
-            let shorter = number.clone().without_trailing_zeros();
-            prop_assert_eq!(shorter.with_scale(scale), number.with_scale(scale));
+            let parsed: Decimal = number.to_plain_string().parse().unwrap();
+            prop_assert_eq!(&parsed, &number);
+            let normalized = number.clone().without_trailing_zeros();
+            prop_assert_eq!(normalized.with_scale(scale), number.with_scale(scale));
         }
     }
 }

@@ -1,20 +1,22 @@
+//! Per-column encoders that convert values to record bytes with minimal copying.
+
 use std::ops::Range;
 
 use super::bytes::{push_base64, push_bytes};
-use super::column::Reads;
-use super::json::Style;
+use super::column::ValueParser;
+use super::json::JsonStyle;
 use super::{Column, Converter, Data, json};
 use crate::model::{ErrorClass, Value};
 
 /// A converter bound to one column.
 #[derive(Debug, Clone)]
 pub struct Encoder {
-    form: Form,
+    encoding: Encoding,
 }
 
-/// How a value of the column becomes bytes.
+/// The strategy for encoding the values of a column.
 #[derive(Debug, Clone)]
-enum Form {
+enum Encoding {
     Text,
     /// `true` or `false`.
     Boolean,
@@ -22,64 +24,69 @@ enum Form {
     Bytes,
     /// A `bytea` in base64.
     Base64,
-    /// A JSON value made from the text, between what stands before and behind it.
+    /// A JSON value, built directly from the text and enclosed in `start` and `end`.
     Json {
         start: Box<[u8]>,
-        scalar: Scalar,
-        /// What stands for a null, if one can be written.
+        scalar: JsonScalar,
+        /// The encoding of NULL, if the schema allows it.
         null: Option<Box<[u8]>>,
         end: &'static [u8],
     },
-    /// By way of the value.
+    /// The general case: the value is parsed and then passed to the converter.
     Data(Box<(Converter, Column)>),
 }
 
-/// What can be written as JSON without reading it.
+/// A type that can be written as JSON without parsing the value.
 #[derive(Debug, Clone, Copy)]
-enum Scalar {
+enum JsonScalar {
     Text,
     Boolean,
     Integer,
     Bytes,
 }
 
-/// Encoded bytes, where they are.
+/// The location of an encoded value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// A null, which is not the same as no bytes.
+    /// A null, which is distinct from an empty value.
     Null,
-    /// Bytes that stand elsewhere, most often in the receive buffer.
+    /// Borrowed bytes, usually from the receive buffer.
     Borrowed(&'a [u8]),
-    /// Bytes written to the arena that was given to [`Encoder::encode`].
+    /// A range in the arena that was passed to [`Encoder::encode`].
     Arena(Range<usize>),
 }
 
-/// A value or a column that cannot be converted. Never shows the value.
+/// An error converting a value or column. The message never includes the value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConvertError {
-    /// The converter takes bytes only.
-    #[error("{0} takes bytes only, and the value is none")]
+    /// The converter accepts only bytes.
+    #[error("{0} accepts only bytes, but the value has a different type")]
     OnlyBytes(&'static str),
-    /// The value is not in the text form of its type.
-    #[error("the value is no {0} in PostgreSQL's text form, or one outside of what can be sent")]
-    NotInForm(&'static str),
-    /// The value was not sent. Inserts have all their values.
-    #[error("the value is not in the replication stream, which never happens for inserted rows")]
-    Unchanged,
-    /// NULL in a column that was declared NOT NULL after the row was written.
+    /// The value is not in the text format of its type.
     #[error(
-        "the value is NULL but the column is NOT NULL by now, which JsonConverter cannot express; drop NOT NULL until the row is sent"
+        "the value is not a valid {0} in PostgreSQL's text format, or is outside the supported range"
+    )]
+    NotInForm(&'static str),
+    /// The replication stream omitted the value. Inserts always include all values.
+    #[error(
+        "the value is missing from the replication stream; this should never happen for an inserted row"
+    )]
+    Unchanged,
+    /// The value is NULL, but the column was declared NOT NULL after the row was written.
+    #[error(
+        "the value is NULL but the column is now NOT NULL, which JsonConverter cannot represent; drop the \
+         NOT NULL constraint until the row has been sent"
     )]
     NullInRequired,
-    /// Text that is not UTF-8, as a database with encoding SQL_ASCII can hold.
-    #[error("the text is not UTF-8, so it cannot be written as JSON")]
+    /// The text is not valid UTF-8, which is possible in a SQL_ASCII database.
+    #[error("the text is not valid UTF-8 and cannot be encoded as JSON")]
     NotUtf8,
     /// A `boolean` that is neither `t` nor `f`.
-    #[error("the value is not a boolean in PostgreSQL's text form")]
+    #[error("the value is not a boolean in PostgreSQL's text format")]
     NotBoolean,
-    /// A `bytea` not in hexadecimal form.
+    /// A `bytea` that is not in hex format.
     #[error(
-        "the value is not bytea in hexadecimal form; bytea_output must be 'hex' on the replication connection"
+        "the value is not a hex-format bytea; bytea_output must be 'hex' on the replication connection"
     )]
     NotHex,
 }
@@ -87,56 +94,60 @@ pub enum ConvertError {
 impl Encoder {
     pub(super) fn new(converter: &Converter, column: &Column) -> Result<Self, ConvertError> {
         converter.check(column.schema())?;
-        let form = match (converter, column.reads()) {
+        let encoding = match (converter, column.parser()) {
             (
                 Converter::Plain | Converter::String | Converter::SimpleHeader,
-                Reads::Text | Reads::Integer,
-            ) => Form::Text,
-            (Converter::Plain | Converter::String | Converter::SimpleHeader, Reads::Boolean) => {
-                Form::Boolean
-            }
+                ValueParser::Text | ValueParser::Integer,
+            ) => Encoding::Text,
+            (
+                Converter::Plain | Converter::String | Converter::SimpleHeader,
+                ValueParser::Boolean,
+            ) => Encoding::Boolean,
             (
                 Converter::Plain | Converter::ByteArray | Converter::BinaryData { .. },
-                Reads::Bytes,
-            ) => Form::Bytes,
-            (Converter::SimpleHeader, Reads::Bytes) => Form::Base64,
+                ValueParser::Bytes,
+            ) => Encoding::Bytes,
+            (Converter::SimpleHeader, ValueParser::Bytes) => Encoding::Base64,
             (
                 &Converter::Json {
                     schemas,
                     decimal,
                     replace_nulls,
                 },
-                Reads::Text | Reads::Boolean | Reads::Integer | Reads::Bytes,
+                ValueParser::Text
+                | ValueParser::Boolean
+                | ValueParser::Integer
+                | ValueParser::Bytes,
             ) => {
-                let style = Style {
+                let style = JsonStyle {
                     decimal,
                     replace_nulls,
                 };
                 let schema = column.schema();
                 let mut null = Vec::new();
-                let can_be_null = json::push_data(&mut null, schema, &Data::Null, style).is_ok();
-                Form::Json {
+                let is_nullable = json::push_data(&mut null, schema, &Data::Null, style).is_ok();
+                Encoding::Json {
                     start: match schemas {
                         true => json::envelope_start(schema, style).into(),
                         false => Box::default(),
                     },
-                    scalar: Scalar::of(column.reads()),
-                    null: can_be_null.then(|| null.into()),
+                    scalar: JsonScalar::from_parser(column.parser()),
+                    null: is_nullable.then(|| null.into()),
                     end: if schemas { json::ENVELOPE_END } else { b"" },
                 }
             }
-            (converter, _) => Form::Data(Box::new((converter.clone(), column.clone()))),
+            (converter, _) => Encoding::Data(Box::new((converter.clone(), column.clone()))),
         };
-        Ok(Self { form })
+        Ok(Self { encoding })
     }
 
-    /// The bytes for `value`. What has to be written is appended to `arena`, which the caller
-    /// clears between events; text that stays as it is is only pointed to.
+    /// Encodes `value`. Text that needs no conversion is borrowed. All other output is appended to
+    /// `arena`, which the caller clears between events.
     ///
-    /// NULL is a null for all converters but JsonConverter, which writes `null`.
+    /// NULL is encoded as a Kafka null, except by JsonConverter, which writes `null`.
     ///
     /// # Errors
-    /// When the value is not in the text form of the column's type, or cannot be expressed.
+    /// Returns an error if the value is invalid for the column's type or cannot be represented.
     pub fn encode<'a>(
         &self,
         value: Value<'a>,
@@ -147,10 +158,10 @@ impl Encoder {
             Value::Null => None,
             Value::Unchanged => return Err(ConvertError::Unchanged),
         };
-        let begin = arena.len();
-        match (&self.form, text) {
+        let offset = arena.len();
+        match (&self.encoding, text) {
             (
-                Form::Json {
+                Encoding::Json {
                     start,
                     scalar,
                     null,
@@ -166,31 +177,31 @@ impl Encoder {
                 }
                 arena.extend_from_slice(end);
             }
-            (Form::Data(bound), text) => {
-                let (converter, column) = &**bound;
+            (Encoding::Data(binding), text) => {
+                let (converter, column) = &**binding;
                 let data = text.map_or(Ok(Data::Null), |text| column.read(text))?;
                 if !converter.write(Some(column.schema()), &data, arena)? {
                     return Ok(Piece::Null);
                 }
             }
             (_, None) => return Ok(Piece::Null),
-            (Form::Text, Some(text)) => return Ok(Piece::Borrowed(text)),
-            (Form::Boolean, Some(text)) => return boolean(text).map(Piece::Borrowed),
-            (Form::Bytes, Some(text)) => push_bytes(arena, text)?,
-            (Form::Base64, Some(text)) => push_base64(arena, text)?,
+            (Encoding::Text, Some(text)) => return Ok(Piece::Borrowed(text)),
+            (Encoding::Boolean, Some(text)) => return convert_boolean(text).map(Piece::Borrowed),
+            (Encoding::Bytes, Some(text)) => push_bytes(arena, text)?,
+            (Encoding::Base64, Some(text)) => push_base64(arena, text)?,
         }
-        Ok(Piece::Arena(begin..arena.len()))
+        Ok(Piece::Arena(offset..arena.len()))
     }
 }
 
 impl<'a> Piece<'a> {
-    /// The bytes, or `None` for a null. `arena` is the one the piece was encoded into.
+    /// Returns the bytes, or `None` for a null. `arena` must be the buffer used for encoding.
     ///
     /// # Panics
-    /// With an arena that the piece's bytes are not in.
+    /// Panics if the range is out of bounds for `arena`.
     #[expect(
         clippy::indexing_slicing,
-        reason = "the range was made from this arena; a wrong one must not pass for a null"
+        reason = "the range refers to this arena; an invalid range must not be mistaken for a null"
     )]
     pub fn bytes(&self, arena: &'a [u8]) -> Option<&'a [u8]> {
         match self {
@@ -201,13 +212,13 @@ impl<'a> Piece<'a> {
     }
 }
 
-impl Scalar {
-    /// Of those read in other ways there is none.
-    fn of(reads: &Reads) -> Self {
-        match reads {
-            Reads::Boolean => Self::Boolean,
-            Reads::Integer => Self::Integer,
-            Reads::Bytes => Self::Bytes,
+impl JsonScalar {
+    /// Returns the scalar type for a text, boolean, integer or bytes parser.
+    fn from_parser(parser: &ValueParser) -> Self {
+        match parser {
+            ValueParser::Boolean => Self::Boolean,
+            ValueParser::Integer => Self::Integer,
+            ValueParser::Bytes => Self::Bytes,
             _ => Self::Text,
         }
     }
@@ -218,7 +229,7 @@ impl Scalar {
                 let text = std::str::from_utf8(text).map_err(|_| ConvertError::NotUtf8)?;
                 json::push_string(arena, text);
             }
-            Self::Boolean => arena.extend_from_slice(boolean(text)?),
+            Self::Boolean => arena.extend_from_slice(convert_boolean(text)?),
             Self::Integer => arena.extend_from_slice(text),
             Self::Bytes => {
                 arena.push(b'"');
@@ -230,8 +241,8 @@ impl Scalar {
     }
 }
 
-/// Java's word for a boolean in PostgreSQL's text form.
-fn boolean(text: &[u8]) -> Result<&'static [u8], ConvertError> {
+/// Converts a boolean from PostgreSQL's text format to Java's.
+fn convert_boolean(text: &[u8]) -> Result<&'static [u8], ConvertError> {
     match text {
         b"t" => Ok(b"true"),
         b"f" => Ok(b"false"),
@@ -240,11 +251,11 @@ fn boolean(text: &[u8]) -> Result<&'static [u8], ConvertError> {
 }
 
 impl ConvertError {
-    pub(super) const fn not_in_form(what: &'static str) -> Self {
-        Self::NotInForm(what)
+    pub(super) const fn invalid_format(type_name: &'static str) -> Self {
+        Self::NotInForm(type_name)
     }
 
-    /// What the relay does about it (rule R9).
+    /// Returns the error class, which determines how the relay handles the error (rule R9).
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::OnlyBytes(_) | Self::NotHex | Self::Unchanged => ErrorClass::Fatal,

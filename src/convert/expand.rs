@@ -1,4 +1,6 @@
-//! JSON text as a structure (`table.expand.json.payload`, Debezium's `JsonSchemaData`).
+//! Expansion of JSON payloads into Kafka Connect structs.
+//!
+//! Implements `table.expand.json.payload` like Debezium's `JsonSchemaData`.
 
 use std::borrow::Cow;
 
@@ -7,151 +9,169 @@ use serde_json::{Map, Value};
 
 use super::{Data, Field, Kind, Schema};
 
-/// How JSON becomes a structure; [`Default`] gives Debezium's defaults.
+/// Options for JSON expansion. [`Default`] returns Debezium's defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Expansion {
-    /// What a null member becomes (`table.json.payload.null.behavior`).
+    /// The handling of null members (`table.json.payload.null.behavior`).
     pub null_members: NullMembers,
-    /// What an empty array becomes (`table.json.payload.empty.array.behavior`).
+    /// The handling of empty arrays (`table.json.payload.empty.array.behavior`).
     pub empty_arrays: EmptyArrays,
-    /// How members' names are made fit (`field.name.adjustment.mode`).
+    /// The adjustment applied to member names (`field.name.adjustment.mode`).
     pub field_names: FieldNames,
 }
 
-/// What a null member becomes.
+/// The handling of null members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum NullMembers {
-    /// Nothing: it is left out.
+    /// The member is omitted.
     #[default]
     Ignore,
-    /// A null of bytes.
+    /// The member becomes an optional bytes field with a null value.
     OptionalBytes,
 }
 
-/// What an empty array becomes, since Debezium 3.7.
+/// The handling of empty arrays, configurable since Debezium 3.7.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum EmptyArrays {
-    /// Nothing: it is left out.
+    /// The member is omitted.
     #[default]
     Ignore,
-    /// An empty array of text.
+    /// The member becomes an empty array of strings.
     OptionalString,
 }
 
-/// How members' names are made fit for a field's name. As in Debezium, a member whose name is
-/// changed loses its value.
+/// The adjustment that turns member names into valid field names. A member whose name changes
+/// loses its value, as it does in Debezium.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FieldNames {
-    /// Not at all.
+    /// Names are not adjusted.
     #[default]
     AsTheyAre,
-    /// What Avro does not take becomes `_`.
+    /// Characters that are invalid in Avro are replaced with `_`.
     Avro,
-    /// What Avro does not take, and `_`, become `_uxxxx`.
+    /// Underscores and characters that are invalid in Avro are replaced with `_uxxxx`.
     AvroUnicode,
 }
 
-/// Why a text has no structure; it is sent as text then. Never shows the text.
+/// The reason a payload cannot be expanded and is sent as a string instead. The message never
+/// includes the payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum WhyNot {
-    /// It does not begin like an object or an array.
-    #[error("it does not begin with {{ or [")]
+pub enum ExpansionError {
+    /// The payload does not start with an object or an array.
+    #[error("expected {{ or [ as the first character")]
     NoStructure,
-    /// It is no JSON, or goes beyond the limits of Debezium's parser.
-    #[error("it is no JSON, or too deep, or has too long names or numbers")]
+    /// The payload is not valid JSON or exceeds the limits of Debezium's parser.
+    #[error(
+        "the JSON is invalid, is nested too deeply, or contains a name or number that is too long"
+    )]
     NoJson,
-    /// It is an array: Debezium's documentation promises that it is kept as it is.
-    #[error("it is an array and no object")]
+    /// The payload is an array. Debezium's documentation specifies that arrays are not expanded.
+    #[error("expected a JSON object, found an array")]
     TopLevelArray,
-    /// A number that no 64-bit integer holds.
-    #[error("it has an integer of more than 64 bits")]
+    /// An integer does not fit in 64 bits.
+    #[error("an integer does not fit in 64 bits")]
     HugeInteger,
-    /// An array of elements that no one schema fits.
-    #[error("it has an array of elements with different types, or with none that is known")]
+    /// The elements of an array have no common schema.
+    #[error("an array has elements of mixed or unknown types")]
     MixedArray,
-    /// A member without a name.
-    #[error("it has a member with an empty name")]
+    /// A member has an empty name.
+    #[error("an object member has an empty name")]
     NamelessMember,
 }
 
 /// Limits of Jackson's parser (`StreamReadConstraints`).
-const MOST_DEPTH: usize = 1000;
-const MOST_NUMBER_CHARACTERS: usize = 1000;
-/// The stack of a thread that converts events, the same as a main thread's on Linux. The deepest JSON needs
-/// about 4 MB in an unoptimised build, and a new thread has 2 MB by default.
+const MAX_DEPTH: usize = 1000;
+const MAX_NUMBER_LENGTH: usize = 1000;
+/// The stack size for threads that convert events, matching the main thread's on Linux. Maximally
+/// nested JSON needs about 4 MB in an unoptimised build, but new threads default to 2 MB.
 pub(crate) const STACK_BYTES: usize = 8 * 1024 * 1024;
 /// The name of the outermost struct.
-const ROOT: &str = "payload";
+const ROOT_SCHEMA_NAME: &str = "payload";
 
 impl Expansion {
-    /// The structure of a JSON object.
+    /// Expands a JSON object into a schema and a value.
     ///
     /// # Errors
-    /// When it has none. Where Debezium's task fails, the text is kept as well.
-    pub fn expand(&self, text: &str) -> Result<(Schema, Data), WhyNot> {
-        self.structure(Some(ROOT), text)
+    /// Returns an error if the text cannot be expanded, including input that would crash Debezium's
+    /// task. In every case, the payload is sent as a string instead.
+    pub fn expand(&self, text: &str) -> Result<(Schema, Data), ExpansionError> {
+        self.expand_with_root(Some(ROOT_SCHEMA_NAME), text)
     }
 
-    /// The structure of a logical decoding message's content, whose members are an event's fields
-    /// (`DecodeLogicalDecodingMessageContent`). What is no UTF-8 is replaced, as Java does.
+    /// Expands the content of a logical decoding message, whose members are the fields of an event
+    /// (`DecodeLogicalDecodingMessageContent`). Invalid UTF-8 is replaced, as in Java.
     ///
     /// # Errors
-    /// When it has none; Debezium's task fails then.
-    pub fn decode(&self, content: &[u8]) -> Result<(Schema, Data), WhyNot> {
-        self.structure(None, &String::from_utf8_lossy(content))
+    /// Returns an error if the content cannot be expanded. Debezium's task fails in this case.
+    pub fn decode(&self, content: &[u8]) -> Result<(Schema, Data), ExpansionError> {
+        self.expand_with_root(None, &String::from_utf8_lossy(content))
     }
 
-    fn structure(&self, root: Option<&str>, text: &str) -> Result<(Schema, Data), WhyNot> {
+    fn expand_with_root(
+        &self,
+        root: Option<&str>,
+        text: &str,
+    ) -> Result<(Schema, Data), ExpansionError> {
         if !text.starts_with(['{', '[']) {
-            return Err(WhyNot::NoStructure);
+            return Err(ExpansionError::NoStructure);
         }
         if is_too_deep(text) {
-            return Err(WhyNot::NoJson);
+            return Err(ExpansionError::NoJson);
         }
         let mut reader = serde_json::Deserializer::from_str(text);
         reader.disable_recursion_limit();
-        // What stands behind the first value is not looked at.
-        let value = Value::deserialize(&mut reader).map_err(|_| WhyNot::NoJson)?;
+        // Input after the first value is ignored.
+        let value = Value::deserialize(&mut reader).map_err(|_| ExpansionError::NoJson)?;
         let Value::Object(members) = &value else {
-            return Err(WhyNot::TopLevelArray);
+            return Err(ExpansionError::TopLevelArray);
         };
-        let schema = self.object(root, members)?;
+        let schema = self.infer_object_schema(root, members)?;
         let data = data(&schema, &value)?;
         Ok((schema, data))
     }
 
-    /// The schema of a value at this path; `None` where it is left out.
-    fn schema(&self, path: Option<&str>, value: &Value) -> Result<Option<Schema>, WhyNot> {
+    /// Infers the schema of the value at `path`. Returns `None` if the value is omitted.
+    fn infer_schema(
+        &self,
+        path: Option<&str>,
+        value: &Value,
+    ) -> Result<Option<Schema>, ExpansionError> {
         Ok(match value {
             Value::Null => match self.null_members {
                 NullMembers::Ignore => None,
                 NullMembers::OptionalBytes => Some(Schema::optional(Kind::Bytes)),
             },
             Value::Bool(_) => Some(Schema::optional(Kind::Boolean)),
-            Value::Number(number) => Some(Schema::optional(Numeral::of(number.as_str())?.kind())),
+            Value::Number(number) => {
+                Some(Schema::optional(JsonNumber::parse(number.as_str())?.kind()))
+            }
             Value::String(_) => Some(Schema::optional(Kind::String)),
             Value::Array(items) if items.is_empty() => match self.empty_arrays {
                 EmptyArrays::Ignore => None,
-                EmptyArrays::OptionalString => Some(array(Schema::optional(Kind::String))),
+                EmptyArrays::OptionalString => Some(array_schema(Schema::optional(Kind::String))),
             },
-            Value::Array(items) => Some(array(self.element(path, items)?)),
-            Value::Object(members) => Some(self.object(path, members)?),
+            Value::Array(items) => Some(array_schema(self.infer_element_schema(path, items)?)),
+            Value::Object(members) => Some(self.infer_object_schema(path, members)?),
         })
     }
 
-    fn object(&self, path: Option<&str>, members: &Map<String, Value>) -> Result<Schema, WhyNot> {
+    fn infer_object_schema(
+        &self,
+        path: Option<&str>,
+        members: &Map<String, Value>,
+    ) -> Result<Schema, ExpansionError> {
         let mut fields: Vec<Field> = Vec::with_capacity(members.len());
         for (name, value) in members {
-            let name = self.field_names.fit(name);
+            let name = self.field_names.adjust(name);
             let path = match path {
                 Some(path) => format!("{path}.{name}"),
                 None => name.to_string(),
             };
-            let Some(schema) = self.schema(Some(&path), value)? else {
+            let Some(schema) = self.infer_schema(Some(&path), value)? else {
                 continue;
             };
             if name.is_empty() {
-                return Err(WhyNot::NamelessMember);
+                return Err(ExpansionError::NamelessMember);
             }
             if fields.iter().all(|field| *field.name != *name) {
                 fields.push(Field {
@@ -165,66 +185,78 @@ impl Expansion {
         Ok(schema)
     }
 
-    /// The one schema of an array's elements.
-    fn element(&self, path: Option<&str>, items: &[Value]) -> Result<Schema, WhyNot> {
-        let sample = items.iter().find(|item| !item.is_null());
-        let sample = sample.unwrap_or(&Value::Null);
+    /// Infers the common schema of an array's elements.
+    fn infer_element_schema(
+        &self,
+        path: Option<&str>,
+        items: &[Value],
+    ) -> Result<Schema, ExpansionError> {
+        let first_non_null = items.iter().find(|item| !item.is_null());
+        let first_non_null = first_non_null.unwrap_or(&Value::Null);
         for item in items.iter().filter(|item| !item.is_null()) {
-            if kind_of(item) != kind_of(sample) {
-                return Err(WhyNot::MixedArray);
+            if type_tag(item) != type_tag(first_non_null) {
+                return Err(ExpansionError::MixedArray);
             }
         }
-        if let Value::Object(_) = sample {
-            return self.union(path, items);
+        if let Value::Object(_) = first_non_null {
+            return self.infer_union_schema(path, items);
         }
-        self.schema(None, sample)?.ok_or(WhyNot::MixedArray)
+        self.infer_schema(None, first_non_null)?
+            .ok_or(ExpansionError::MixedArray)
     }
 
-    /// A struct with the fields of all elements. Debezium goes through their schemas in the
-    /// order of a hash that differs from run to run; here the first comes first.
-    fn union(&self, path: Option<&str>, items: &[Value]) -> Result<Schema, WhyNot> {
+    /// Returns a struct schema with the fields of all elements. Debezium merges the schemas in hash
+    /// order, which varies between runs; this function merges them in array order.
+    fn infer_union_schema(
+        &self,
+        path: Option<&str>,
+        items: &[Value],
+    ) -> Result<Schema, ExpansionError> {
         let mut schemas: Vec<Schema> = Vec::new();
         for item in items {
             if let Value::Object(members) = item {
-                let schema = self.object(path, members)?;
+                let schema = self.infer_object_schema(path, members)?;
                 if !schemas.contains(&schema) {
                     schemas.push(schema);
                 }
             }
         }
         let mut schemas = schemas.into_iter();
-        let first = schemas.next().ok_or(WhyNot::MixedArray)?;
+        let first = schemas.next().ok_or(ExpansionError::MixedArray)?;
         Ok(schemas.fold(first, merge))
     }
 }
 
-fn array(element: Schema) -> Schema {
+fn array_schema(element: Schema) -> Schema {
     Schema::optional(Kind::Array(element.into()))
 }
 
-/// A JSON type, and for a number what holds it.
-fn kind_of(value: &Value) -> Option<(u8, Option<Numeral>)> {
+/// Returns a tag for the JSON type and, for a number, the numeric type.
+fn type_tag(value: &Value) -> Option<(u8, Option<JsonNumber>)> {
     Some(match value {
         Value::Null => (0, None),
         Value::Bool(_) => (1, None),
-        Value::Number(number) => (2, Some(Numeral::of(number.as_str()).ok()?.emptied())),
+        Value::Number(number) => (2, Some(JsonNumber::parse(number.as_str()).ok()?.zeroed())),
         Value::String(_) => (3, None),
         Value::Array(_) => (4, None),
         Value::Object(_) => (5, None),
     })
 }
 
-/// The fields of both. One of bytes, which is a null's, gives way to another
-/// (`JsonSchemaData.mergeSchema`); what comes of two is not optional.
+/// Merges the fields of two struct schemas (`JsonSchemaData.mergeSchema`). A bytes field, which
+/// represents a null, is replaced by the other field of that name. The result is not optional.
 fn merge(left: Schema, right: Schema) -> Schema {
     let (Kind::Struct(left_fields), Kind::Struct(right_fields)) = (&left.kind, right.kind) else {
         return left;
     };
     let mut fields = left_fields.to_vec();
     for field in right_fields.iter() {
-        match fields.iter_mut().find(|known| known.name == field.name) {
+        match fields
+            .iter_mut()
+            .find(|existing| existing.name == field.name)
+        {
             None => fields.push(field.clone()),
-            Some(known) if known.schema.kind == Kind::Bytes => *known = field.clone(),
+            Some(existing) if existing.schema.kind == Kind::Bytes => *existing = field.clone(),
             Some(_) => {}
         }
     }
@@ -235,20 +267,20 @@ fn merge(left: Schema, right: Schema) -> Schema {
     }
 }
 
-/// The value in the form of its schema.
-fn data(schema: &Schema, value: &Value) -> Result<Data, WhyNot> {
+/// Converts a JSON value according to `schema`.
+fn data(schema: &Schema, value: &Value) -> Result<Data, ExpansionError> {
     Ok(match (&schema.kind, value) {
         (_, Value::Null) => Data::Null,
         (Kind::Boolean, Value::Bool(value)) => Data::Boolean(*value),
         (Kind::String, Value::String(text)) => Data::Text(text.clone()),
         (kind, Value::Number(number)) => {
-            let numeral = Numeral::of(number.as_str())?;
-            if numeral.kind() != *kind {
-                return Err(WhyNot::MixedArray);
+            let parsed = JsonNumber::parse(number.as_str())?;
+            if parsed.kind() != *kind {
+                return Err(ExpansionError::MixedArray);
             }
-            match numeral {
-                Numeral::Int32(value) | Numeral::Int64(value) => Data::Integer(value),
-                Numeral::Float64(value) => Data::Float64(value),
+            match parsed {
+                JsonNumber::Int32(value) | JsonNumber::Int64(value) => Data::Integer(value),
+                JsonNumber::Float64(value) => Data::Float64(value),
             }
         }
         (Kind::Array(element), Value::Array(items)) => {
@@ -262,27 +294,30 @@ fn data(schema: &Schema, value: &Value) -> Result<Data, WhyNot> {
             };
             Data::Struct(fields.iter().map(value).collect::<Result<_, _>>()?)
         }
-        _ => return Err(WhyNot::MixedArray),
+        _ => return Err(ExpansionError::MixedArray),
     })
 }
 
-/// A number as Jackson reads it.
+/// A JSON number, typed as Jackson parses it.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Numeral {
+enum JsonNumber {
     Int32(i64),
     Int64(i64),
     Float64(f64),
 }
 
-impl Numeral {
-    fn of(text: &str) -> Result<Self, WhyNot> {
-        if text.len() > MOST_NUMBER_CHARACTERS {
-            return Err(WhyNot::NoJson);
+impl JsonNumber {
+    fn parse(text: &str) -> Result<Self, ExpansionError> {
+        if text.len() > MAX_NUMBER_LENGTH {
+            return Err(ExpansionError::NoJson);
         }
         if text.contains(['.', 'e', 'E']) {
-            return text.parse().map(Self::Float64).map_err(|_| WhyNot::NoJson);
+            return text
+                .parse()
+                .map(Self::Float64)
+                .map_err(|_| ExpansionError::NoJson);
         }
-        let number: i64 = text.parse().map_err(|_| WhyNot::HugeInteger)?;
+        let number: i64 = text.parse().map_err(|_| ExpansionError::HugeInteger)?;
         Ok(match i32::try_from(number) {
             Ok(_) => Self::Int32(number),
             Err(_) => Self::Int64(number),
@@ -297,8 +332,8 @@ impl Numeral {
         }
     }
 
-    /// Only the type of it.
-    const fn emptied(self) -> Self {
+    /// Returns zero of the same type, so that only types are compared.
+    const fn zeroed(self) -> Self {
         match self {
             Self::Int32(_) => Self::Int32(0),
             Self::Int64(_) => Self::Int64(0),
@@ -308,13 +343,13 @@ impl Numeral {
 }
 
 impl FieldNames {
-    /// `SchemaNameAdjuster`.
-    fn fit(self, name: &str) -> Cow<'_, str> {
+    /// Adjusts a name like Debezium's `SchemaNameAdjuster`.
+    fn adjust(self, name: &str) -> Cow<'_, str> {
         let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
         match self {
             Self::AsTheyAre => name.into(),
             Self::Avro => {
-                let replaced = name.encode_utf16().map(|unit| {
+                let sanitized_chars = name.encode_utf16().map(|unit| {
                     let c = char::from_u32(unit.into()).unwrap_or('\u{fffd}');
                     if is_letter(c) || c.is_ascii_digit() {
                         c
@@ -322,43 +357,43 @@ impl FieldNames {
                         '_'
                     }
                 });
-                let digit = name.starts_with(|c: char| c.is_ascii_digit());
-                let prefix = digit.then_some('_');
+                let starts_with_digit = name.starts_with(|c: char| c.is_ascii_digit());
+                let prefix = starts_with_digit.then_some('_');
                 prefix
                     .into_iter()
-                    .chain(replaced)
+                    .chain(sanitized_chars)
                     .collect::<String>()
                     .into()
             }
             Self::AvroUnicode => {
-                let mut fit = String::new();
-                for (at, unit) in name.encode_utf16().enumerate() {
+                let mut adjusted_name = String::new();
+                for (index, unit) in name.encode_utf16().enumerate() {
                     match char::from_u32(unit.into()) {
-                        Some(c) if c.is_ascii_alphabetic() || at > 0 && c.is_ascii_digit() => {
-                            fit.push(c);
+                        Some(c) if c.is_ascii_alphabetic() || index > 0 && c.is_ascii_digit() => {
+                            adjusted_name.push(c);
                         }
-                        _ => fit.push_str(&format!("_u{unit:04x}")),
+                        _ => adjusted_name.push_str(&format!("_u{unit:04x}")),
                     }
                 }
-                fit.into()
+                adjusted_name.into()
             }
         }
     }
 }
 
-/// Whether objects and arrays stand in each other deeper than Jackson goes.
+/// Returns `true` if the nesting depth exceeds Jackson's limit.
 fn is_too_deep(text: &str) -> bool {
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
     for byte in text.bytes() {
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = in_string,
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = in_string,
             b'"' => in_string = !in_string,
             b'{' | b'[' if !in_string => depth += 1,
             b'}' | b']' if !in_string => depth = depth.saturating_sub(1),
             _ => {}
         }
-        if depth > MOST_DEPTH {
+        if depth > MAX_DEPTH {
             return true;
         }
     }

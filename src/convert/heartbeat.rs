@@ -1,28 +1,28 @@
-//! What a heartbeat's key and value are (`io.debezium.schema.SchemaFactory`).
+//! The key and value of heartbeat records (`io.debezium.schema.SchemaFactory`).
 
 use super::{Data, Field, Kind, Schema};
 
-/// The key's schema.
+/// Returns the schema of the key.
 pub fn key() -> Schema {
-    named("ServerNameKey", "serverName", Kind::String)
+    single_field_schema("ServerNameKey", "serverName", Kind::String)
 }
 
-/// The key: whose heartbeat it is (`topic.prefix`).
+/// Returns the key, which identifies the connector by its `topic.prefix`.
 pub fn key_of(topic_prefix: &str) -> Data {
     Data::Struct(vec![topic_prefix.into()])
 }
 
-/// The value's schema.
+/// Returns the schema of the value.
 pub fn value() -> Schema {
-    named("Heartbeat", "ts_ms", Kind::Int64)
+    single_field_schema("Heartbeat", "ts_ms", Kind::Int64)
 }
 
-/// The value: when it was, in milliseconds since 1970.
+/// Returns the value for a heartbeat at `millis` milliseconds since the Unix epoch.
 pub fn value_at(millis: i64) -> Data {
     Data::Struct(vec![Data::Integer(millis)])
 }
 
-fn named(name: &str, field: &str, kind: Kind) -> Schema {
+fn single_field_schema(name: &str, field: &str, kind: Kind) -> Schema {
     let field = Field {
         name: field.into(),
         schema: Schema::required(kind),

@@ -1,53 +1,54 @@
-//! Floats as Java writes them up to version 18 (`Double.toString`, `Float.toString` by
-//! `jdk.internal.math.FloatingDecimal`), which is not always the shortest form: Kafka Connect's
-//! images run on Java 17.
+//! Float formatting that matches Java 18 and earlier.
+//!
+//! `Double.toString` and `Float.toString` use `jdk.internal.math.FloatingDecimal`, which does not
+//! always produce the shortest representation. The Kafka Connect images run on Java 17.
 
 use std::cmp::Ordering;
 
 use num_bigint::BigUint;
 
-/// `Double.toString`.
-pub(super) fn double(value: f64) -> String {
+/// Formats `value` like `Double.toString`.
+pub(super) fn format_double(value: f64) -> String {
     let bits = value.to_bits();
     let exponent = (bits >> 52 & 0x7ff) as i32;
-    let fraction = bits & FRACTION;
-    if let Some(text) = special(value) {
+    let fraction = bits & FRACTION_MASK;
+    if let Some(text) = format_special(value) {
         return text;
     }
-    let (fraction, exponent, significant) = if exponent == 0 {
+    let (fraction, exponent, significant_bits) = if exponent == 0 {
         let zeros = fraction.leading_zeros() as i32;
         let shift = zeros - 11;
         (fraction << shift, 1 - shift, 64 - zeros)
     } else {
-        (fraction | HIDDEN, exponent, 53)
+        (fraction | HIDDEN_BIT, exponent, 53)
     };
-    let digits = Digits::of(exponent - 1023, fraction, significant);
-    digits.written(value.is_sign_negative())
+    let digits = Digits::new(exponent - 1023, fraction, significant_bits);
+    digits.format(value.is_sign_negative())
 }
 
-/// `Float.toString`.
-pub(super) fn float(value: f32) -> String {
+/// Formats `value` like `Float.toString`.
+pub(super) fn format_float(value: f32) -> String {
     let bits = value.to_bits();
     let exponent = (bits >> 23 & 0xff) as i32;
     let fraction = u64::from(bits & 0x007f_ffff);
-    if let Some(text) = special(value.into()) {
+    if let Some(text) = format_special(value.into()) {
         return text;
     }
-    let (fraction, exponent, significant) = if exponent == 0 {
+    let (fraction, exponent, significant_bits) = if exponent == 0 {
         let zeros = (fraction as u32).leading_zeros() as i32;
         let shift = zeros - 8;
         (fraction << shift, 1 - shift, 32 - zeros)
     } else {
         (fraction | 0x0080_0000, exponent, 24)
     };
-    let digits = Digits::of(exponent - 127, fraction << 29, significant);
-    digits.written(value.is_sign_negative())
+    let digits = Digits::new(exponent - 127, fraction << 29, significant_bits);
+    digits.format(value.is_sign_negative())
 }
 
-const FRACTION: u64 = (1 << 52) - 1;
-const HIDDEN: u64 = 1 << 52;
+const FRACTION_MASK: u64 = (1 << 52) - 1;
+const HIDDEN_BIT: u64 = 1 << 52;
 
-fn special(value: f64) -> Option<String> {
+fn format_special(value: f64) -> Option<String> {
     let text = match value {
         value if value.is_nan() => "NaN",
         f64::INFINITY => "Infinity",
@@ -66,114 +67,114 @@ struct Digits {
 }
 
 impl Digits {
-    /// `FloatingDecimal.BinaryToASCIIBuffer.dtoa`: `fraction` is 53 bits wide, the first of them
-    /// stands before the point.
-    fn of(exponent: i32, fraction: u64, significant: i32) -> Self {
-        let tail_zeros = fraction.trailing_zeros() as i32;
-        let fraction_bits = 53 - tail_zeros;
+    /// Port of `FloatingDecimal.BinaryToASCIIBuffer.dtoa`. `fraction` is 53 bits wide, with the
+    /// binary point after the first bit.
+    fn new(exponent: i32, fraction: u64, significant_bits: i32) -> Self {
+        let trailing_zeros = fraction.trailing_zeros() as i32;
+        let fraction_bits = 53 - trailing_zeros;
         let tiny_bits = (fraction_bits - exponent - 1).max(0);
         if (-21..=62).contains(&exponent) && tiny_bits == 0 {
-            return Self::of_integer(exponent, fraction, significant);
+            return Self::from_integer(exponent, fraction, significant_bits);
         }
-        let mut decimal = estimate(exponent, fraction);
-        let five = (-decimal).max(0);
-        let mut two = five + tiny_bits + exponent;
-        let scale_five = decimal.max(0);
-        let mut scale_two = scale_five + tiny_bits;
-        let mut margin_two = two - significant;
-        let fraction = fraction >> tail_zeros;
-        two -= fraction_bits - 1;
-        let common = two.min(scale_two);
-        two -= common;
-        scale_two -= common;
-        margin_two -= common;
-        // Below a power of two the next number is only half as far away.
+        let mut decimal_exponent = estimate_decimal_exponent(exponent, fraction);
+        let pow5 = (-decimal_exponent).max(0);
+        let mut pow2 = pow5 + tiny_bits + exponent;
+        let scale_pow5 = decimal_exponent.max(0);
+        let mut scale_pow2 = scale_pow5 + tiny_bits;
+        let mut margin_pow2 = pow2 - significant_bits;
+        let fraction = fraction >> trailing_zeros;
+        pow2 -= fraction_bits - 1;
+        let common_pow2 = pow2.min(scale_pow2);
+        pow2 -= common_pow2;
+        scale_pow2 -= common_pow2;
+        margin_pow2 -= common_pow2;
+        // The gap below a power of two is half the size of the gap above it.
         if fraction_bits == 1 {
-            margin_two -= 1;
+            margin_pow2 -= 1;
         }
-        if margin_two < 0 {
-            two -= margin_two;
-            scale_two -= margin_two;
-            margin_two = 0;
+        if margin_pow2 < 0 {
+            pow2 -= margin_pow2;
+            scale_pow2 -= margin_pow2;
+            margin_pow2 = 0;
         }
-        let bits = fraction_bits + two + bits_of_power_of_five(five);
-        let scale_bits = scale_two + 1 + bits_of_power_of_five(scale_five + 1);
-        let width = Width::of(bits.max(scale_bits));
+        let bits = fraction_bits + pow2 + power_of_five_bits(pow5);
+        let scale_bits = scale_pow2 + 1 + power_of_five_bits(scale_pow5 + 1);
+        let width = IntWidth::from_bits(bits.max(scale_bits));
 
-        let power = |five: i32, two: i32| BigUint::from(5u8).pow(five.unsigned_abs()) << two;
-        let mut rest = BigUint::from(fraction) * power(five, two);
-        let scale = power(scale_five, scale_two);
-        let tens = &scale * 10u8;
-        let mut margin = power(five, margin_two);
+        let power = |pow5: i32, pow2: i32| BigUint::from(5u8).pow(pow5.unsigned_abs()) << pow2;
+        let mut remainder = BigUint::from(fraction) * power(pow5, pow2);
+        let scale = power(scale_pow5, scale_pow2);
+        let ten_scale = &scale * 10u8;
+        let mut margin = power(pow5, margin_pow2);
         let mut digits = Vec::new();
-        let next = |rest: &mut BigUint, margin: &mut BigUint| {
-            let quotient = &*rest / &scale;
-            *rest = (&*rest - &quotient * &scale) * 10u8;
+        let next_digit = |remainder: &mut BigUint, margin: &mut BigUint| {
+            let quotient = &*remainder / &scale;
+            *remainder = (&*remainder - &quotient * &scale) * 10u8;
             *margin *= 10u8;
-            let low = width.is_less(rest, margin);
-            let sum = &*rest + &*margin;
+            let low = width.is_less(remainder, margin);
+            let sum = &*remainder + &*margin;
             let high = match width {
-                Width::Any => sum >= tens,
-                width => width.is_less(&tens, &sum),
+                IntWidth::Unbounded => sum >= ten_scale,
+                width => width.is_less(&ten_scale, &sum),
             };
             let digit = quotient.iter_u32_digits().next().unwrap_or_default();
             (digit as u8, low, high)
         };
-        let (digit, mut low, mut high) = next(&mut rest, &mut margin);
+        let (digit, mut low, mut high) = next_digit(&mut remainder, &mut margin);
         if digit == 0 && !high {
-            decimal -= 1;
+            decimal_exponent -= 1;
         } else {
             digits.push(digit);
         }
-        // In the form with an exponent there is at least one digit behind the point.
-        if !(-3..8).contains(&decimal) {
+        // Scientific notation has at least one digit after the decimal point.
+        if !(-3..8).contains(&decimal_exponent) {
             (low, high) = (false, false);
         }
         while !low && !high {
             let digit;
-            (digit, low, high) = next(&mut rest, &mut margin);
-            // The margin has overflown: it is larger than anything.
-            if width != Width::Any && width.cut(&margin) <= 0 {
+            (digit, low, high) = next_digit(&mut remainder, &mut margin);
+            // The margin overflowed, so it exceeds any remainder.
+            if width != IntWidth::Unbounded && width.truncate(&margin) <= 0 {
                 (low, high) = (true, true);
             }
             digits.push(digit);
         }
-        let mut found = Self {
+        let mut result = Self {
             digits,
-            exponent: decimal + 1,
+            exponent: decimal_exponent + 1,
         };
-        let rounds_up = match (low, high) {
-            (true, true) => match width.twice_against(&rest, &tens) {
+        let should_round_up = match (low, high) {
+            (true, true) => match width.cmp_doubled(&remainder, &ten_scale) {
                 Ordering::Less => false,
-                Ordering::Equal => found.digits.last().is_some_and(|digit| digit % 2 == 1),
+                Ordering::Equal => result.digits.last().is_some_and(|digit| digit % 2 == 1),
                 Ordering::Greater => true,
             },
             (_, high) => high,
         };
-        if rounds_up {
-            found.round_up();
+        if should_round_up {
+            result.round_up();
         }
-        found
+        result
     }
 
-    /// A number without a fraction that fits into 63 bits.
-    fn of_integer(exponent: i32, fraction: u64, significant: i32) -> Self {
+    /// Handles the special case of an integer that fits in 63 bits.
+    fn from_integer(exponent: i32, fraction: u64, significant_bits: i32) -> Self {
         let mut number = match exponent - 52 {
             shift @ 0.. => fraction << shift,
             shift => fraction >> -shift,
         };
-        let mut dropped = insignificant_digits(exponent - significant - 1);
-        if dropped > 0 {
-            let power = 10u64.pow(dropped.unsigned_abs());
-            let rest = number % power;
+        let mut dropped_digits = insignificant_digits(exponent - significant_bits - 1);
+        if dropped_digits > 0 {
+            let power = 10u64.pow(dropped_digits.unsigned_abs());
+            let remainder = number % power;
             number /= power;
-            if rest >= power / 2 {
+            if remainder >= power / 2 {
                 number += 1;
             }
         }
         while number.is_multiple_of(10) && number > 0 {
             number /= 10;
-            dropped += 1;
+            dropped_digits += 1;
         }
         let digits: Vec<u8> = number
             .to_string()
@@ -181,7 +182,7 @@ impl Digits {
             .map(|digit| digit - b'0')
             .collect();
         Self {
-            exponent: dropped + digits.len() as i32,
+            exponent: dropped_digits + digits.len() as i32,
             digits,
         }
     }
@@ -199,8 +200,8 @@ impl Digits {
         self.exponent += 1;
     }
 
-    /// `BinaryToASCIIBuffer.getChars`.
-    fn written(&self, is_negative: bool) -> String {
+    /// Formats the digits like `BinaryToASCIIBuffer.getChars`.
+    fn format(&self, is_negative: bool) -> String {
         let mut digits: String = self
             .digits
             .iter()
@@ -229,67 +230,70 @@ impl Digits {
     }
 }
 
-/// What Java computes with: integers of 32 or 64 bits where they suffice, which overflow at
-/// their upper end.
+/// The integer width that Java uses for the calculation. Java prefers 32-bit or 64-bit integers,
+/// which can overflow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Width {
+enum IntWidth {
     Int,
     Long,
-    Any,
+    Unbounded,
 }
 
-impl Width {
-    fn of(bits: i32) -> Self {
+impl IntWidth {
+    fn from_bits(bits: i32) -> Self {
         match bits {
             ..32 => Self::Int,
             32..64 => Self::Long,
-            _ => Self::Any,
+            _ => Self::Unbounded,
         }
     }
 
-    /// The number as Java has it.
-    fn cut(self, number: &BigUint) -> i64 {
+    /// Truncates `number` to this width, as Java does.
+    fn truncate(self, number: &BigUint) -> i64 {
         let low = number.iter_u64_digits().next().unwrap_or_default();
         match self {
             Self::Int => i64::from(low as i32),
-            Self::Long | Self::Any => low as i64,
+            Self::Long | Self::Unbounded => low as i64,
         }
     }
 
     fn is_less(self, left: &BigUint, right: &BigUint) -> bool {
         match self {
-            Self::Any => left < right,
-            width => width.cut(left) < width.cut(right),
+            Self::Unbounded => left < right,
+            width => width.truncate(left) < width.truncate(right),
         }
     }
 
-    /// Compares twice the one number with the other.
-    fn twice_against(self, number: &BigUint, other: &BigUint) -> Ordering {
-        let twice = number << 1u8;
+    /// Compares `2 * number` with `other`.
+    fn cmp_doubled(self, number: &BigUint, other: &BigUint) -> Ordering {
+        let doubled = number << 1u8;
         match self {
-            Self::Any => twice.cmp(other),
-            Self::Long => self.cut(&twice).wrapping_sub(self.cut(other)).cmp(&0),
+            Self::Unbounded => doubled.cmp(other),
+            Self::Long => self
+                .truncate(&doubled)
+                .wrapping_sub(self.truncate(other))
+                .cmp(&0),
             Self::Int => {
-                let difference = self.cut(&twice) - self.cut(other);
+                let difference = self.truncate(&doubled) - self.truncate(other);
                 (difference as i32).cmp(&0)
             }
         }
     }
 }
 
-/// `FloatingDecimal.estimateDecExp`: the decimal exponent, or one too many.
-fn estimate(exponent: i32, fraction: u64) -> i32 {
-    // Java's constant has fewer digits than that of the standard library.
-    #[expect(clippy::approx_constant, reason = "it is Java's")]
+/// Estimates the decimal exponent (`FloatingDecimal.estimateDecExp`). The result may be one too
+/// high.
+fn estimate_decimal_exponent(exponent: i32, fraction: u64) -> i32 {
+    // Java's constant is less precise than the one in the standard library.
+    #[expect(clippy::approx_constant, reason = "must match Java's constant")]
     const LOG10_2: f64 = 0.301_029_995_663_981;
-    let mantissa = f64::from_bits(1023 << 52 | (fraction & FRACTION));
-    let estimated =
-        (mantissa - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(exponent) * LOG10_2;
-    estimated.floor() as i32
+    let mantissa = f64::from_bits(1023 << 52 | (fraction & FRACTION_MASK));
+    let estimate = (mantissa - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(exponent) * LOG10_2;
+    estimate.floor() as i32
 }
 
-/// Bits that a power of five takes; from the 27th on Java estimates (`N_5_BITS`).
-fn bits_of_power_of_five(power: i32) -> i32 {
+/// Returns the bit length of `5^power`. Java uses an estimate for powers above 26 (`N_5_BITS`).
+fn power_of_five_bits(power: i32) -> i32 {
     match power {
         0 => 0,
         1..27 => 64 - 5u64.pow(power.unsigned_abs()).leading_zeros() as i32,
@@ -297,15 +301,16 @@ fn bits_of_power_of_five(power: i32) -> i32 {
     }
 }
 
-/// Decimal digits that this many binary ones do not tell (`insignificantDigitsNumber`).
+/// Returns the number of decimal digits that `bits` insignificant bits affect
+/// (`insignificantDigitsNumber`).
 fn insignificant_digits(bits: i32) -> i32 {
-    const NUMBERS: [u8; 64] = [
+    const DIGIT_COUNTS: [u8; 64] = [
         0, 0, 0, 0, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 6, 6, 6, 7, 7, 7, 8, 8, 8,
         9, 9, 9, 9, 10, 10, 10, 11, 11, 11, 12, 12, 12, 12, 13, 13, 13, 14, 14, 14, 15, 15, 15, 15,
         16, 16, 16, 17, 17, 17, 18, 18, 18, 19,
     ];
     match usize::try_from(bits) {
-        Ok(bits) if bits > 1 => NUMBERS.get(bits).copied().unwrap_or_default().into(),
+        Ok(bits) if bits > 1 => DIGIT_COUNTS.get(bits).copied().unwrap_or_default().into(),
         _ => 0,
     }
 }
@@ -317,7 +322,7 @@ mod tests {
 
     /// Recorded from Java 17.
     #[test]
-    fn numbers_are_written_as_java_17_writes_them() {
+    fn formatting_matches_java_17() {
         for (value, text) in [
             (1e308, "1.0E308"),
             (5e-324, "4.9E-324"),
@@ -343,7 +348,7 @@ mod tests {
             (f64::MIN_POSITIVE, "2.2250738585072014E-308"),
             (f64::INFINITY, "Infinity"),
         ] {
-            assert_eq!(double(value), text);
+            assert_eq!(format_double(value), text);
         }
         for (value, text) in [
             (1e38, "1.0E38"),
@@ -357,19 +362,19 @@ mod tests {
             (1.1, "1.1"),
             (3.4028235e38, "3.4028235E38"),
         ] {
-            assert_eq!(float(value), text);
+            assert_eq!(format_float(value), text);
         }
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_the_same_number(bits in any::<u64>(), narrow in any::<u32>()) {
+        fn formatted_floats_round_trip(bits in any::<u64>(), float_bits in any::<u32>()) {
             let value = f64::from_bits(bits);
-            let read: f64 = double(value).parse().unwrap();
-            prop_assert!(read == value || value.is_nan());
-            let value = f32::from_bits(narrow);
-            let read: f32 = float(value).parse().unwrap();
-            prop_assert!(read == value || value.is_nan());
+            let parsed: f64 = format_double(value).parse().unwrap();
+            prop_assert!(parsed == value || value.is_nan());
+            let value = f32::from_bits(float_bits);
+            let parsed: f32 = format_float(value).parse().unwrap();
+            prop_assert!(parsed == value || value.is_nan());
         }
     }
 }

@@ -1,10 +1,13 @@
-//! The order in which Java's `HashMap` and `HashSet` hand out text, which Debezium leaves in
-//! some of its output.
+//! The iteration order of strings in Java's `HashMap` and `HashSet`.
+//!
+//! This order is visible in some of Debezium's output.
 
-/// The items in the order of a `HashMap` to which they were added one after the other, with the
-/// default capacity. Keys are different. (Buckets with eight entries and more become trees in a
-/// table of 64 and more, whose order is not followed here; for that, keys have to collide.)
-pub(super) fn in_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
+/// Sorts `items` into the order in which a default-capacity `HashMap` would iterate over them if
+/// they were inserted one by one. Keys must be distinct.
+///
+/// In a table of 64 or more buckets, Java converts a bucket with eight or more entries to a tree.
+/// That order is not reproduced; it only arises when keys collide.
+pub(super) fn sort_like_hash_map<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
     let mut capacity: u32 = 16;
     while items.len() > capacity as usize / 4 * 3 {
         capacity *= 2;
@@ -18,7 +21,7 @@ pub(super) fn in_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
     items
 }
 
-/// `String.hashCode`.
+/// Computes Java's `String.hashCode`.
 fn hash_code(text: &str) -> u32 {
     text.encode_utf16().fold(0, |hash: u32, unit| {
         hash.wrapping_mul(31).wrapping_add(unit.into())
@@ -30,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_are_those_of_java() {
+    fn hash_codes_match_java() {
         assert_eq!(hash_code(""), 0);
         assert_eq!(hash_code("a"), 97);
         assert_eq!(hash_code("hello"), 99_162_322);
@@ -38,10 +41,10 @@ mod tests {
     }
 
     #[test]
-    fn the_order_is_that_of_the_buckets() {
-        let order = |keys: &[&str]| in_order(keys.to_vec(), |key| key).join(" ");
+    fn keys_are_ordered_by_bucket() {
+        let order = |keys: &[&str]| sort_like_hash_map(keys.to_vec(), |key| key).join(" ");
         assert_eq!(order(&["b", "a"]), "a b");
-        // 'q' is 113, which is bucket 1 of 16, and so is 'a' (97): the first added comes first.
+        // 'q' (113) and 'a' (97) both hash to bucket 1 of 16, so they keep their insertion order.
         assert_eq!(order(&["q", "b", "a"]), "q a b");
     }
 }

@@ -1,3 +1,5 @@
+//! JSON serialisation that matches Kafka Connect's JsonConverter byte for byte.
+
 use std::io::Write as _;
 
 use base64::Engine as _;
@@ -5,29 +7,29 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::{ConvertError, Data, Decimal, DecimalFormat, Kind, Schema, java_float};
 
-/// What stands behind the value when the schema goes with it.
+/// The suffix that follows the value when schemas are enabled.
 pub(super) const ENVELOPE_END: &[u8] = b"}";
 
-/// How JsonConverter writes values, besides what is always so.
+/// The JsonConverter options that affect how values are serialised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Style {
+pub(super) struct JsonStyle {
     /// `decimal.format`.
     pub(super) decimal: DecimalFormat,
     /// `replace.null.with.default`.
     pub(super) replace_nulls: bool,
 }
 
-/// What stands before the value when the schema goes with it
-/// (`JsonConverter.fromConnectData`); the rest is [`ENVELOPE_END`].
-pub(super) fn envelope_start(schema: &Schema, style: Style) -> Vec<u8> {
+/// Returns the prefix that precedes the value when schemas are enabled
+/// (`JsonConverter.fromConnectData`). The matching suffix is [`ENVELOPE_END`].
+pub(super) fn envelope_start(schema: &Schema, style: JsonStyle) -> Vec<u8> {
     let mut out = br#"{"schema":"#.to_vec();
     push_schema(&mut out, schema, None, style);
     out.extend_from_slice(br#","payload":"#);
     out
 }
 
-/// The members in Connect's order (`JsonConverter.asJsonSchema`).
-fn push_schema(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Style) {
+/// Appends a schema, with members in Kafka Connect's order (`JsonConverter.asJsonSchema`).
+fn push_schema(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: JsonStyle) {
     // Writing to a Vec cannot fail.
     let _ = write!(out, r#"{{"type":"{}""#, schema.kind.json_name());
     match &schema.kind {
@@ -75,7 +77,7 @@ fn push_schema(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: S
     }
     if let Some(default) = &schema.default {
         out.extend_from_slice(br#","default":"#);
-        // A default is a value of its schema.
+        // A default always conforms to its schema, so this cannot fail.
         let _ = push_data(out, schema, default, style);
     }
     if let Some(field) = field {
@@ -91,15 +93,15 @@ fn push_separator(out: &mut Vec<u8>, index: usize) {
     }
 }
 
-/// A value (`JsonConverter.convertToJson`).
+/// Appends a value (`JsonConverter.convertToJson`).
 ///
 /// # Errors
-/// On a null that the schema does not allow.
+/// Returns an error if the value is null and the schema does not allow it.
 pub(super) fn push_data(
     out: &mut Vec<u8>,
     schema: &Schema,
     data: &Data,
-    style: Style,
+    style: JsonStyle,
 ) -> Result<(), ConvertError> {
     match (&schema.kind, data) {
         (_, Data::Null) => match &schema.default {
@@ -113,8 +115,8 @@ pub(super) fn push_data(
         (_, Data::Integer(value)) => {
             let _ = write!(out, "{value}");
         }
-        (_, Data::Float32(value)) => push_float(out, &java_float::float(*value)),
-        (_, Data::Float64(value)) => push_float(out, &java_float::double(*value)),
+        (_, Data::Float32(value)) => push_float(out, &java_float::format_float(*value)),
+        (_, Data::Float64(value)) => push_float(out, &java_float::format_double(*value)),
         (_, Data::Decimal(value)) => push_decimal(out, value, style.decimal),
         (_, Data::Text(text)) => push_string(out, text),
         (_, Data::Bytes(bytes)) => push_bytes(out, bytes),
@@ -147,13 +149,13 @@ pub(super) fn push_data(
             out.push(b'}');
         }
         (_, Data::Array(_) | Data::Map(_) | Data::Struct(_)) => {
-            return Err(ConvertError::not_in_form("value of its schema"));
+            return Err(ConvertError::invalid_format("instance of its schema"));
         }
     }
     Ok(())
 }
 
-/// What is no number in JSON stands in quotes (Jackson's `QUOTE_NON_NUMERIC_NUMBERS`).
+/// Appends a float, quoting NaN and infinities (Jackson's `QUOTE_NON_NUMERIC_NUMBERS`).
 fn push_float(out: &mut Vec<u8>, text: &str) {
     let is_number = text.ends_with(|c: char| c.is_ascii_digit());
     let quote: &[u8] = if is_number { b"" } else { b"\"" };
@@ -177,7 +179,7 @@ fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
-/// An object of texts and nulls, as Jackson writes a map.
+/// Appends a map of strings and nulls as a JSON object, as Jackson does.
 pub(super) fn push_text_map(out: &mut Vec<u8>, entries: &[(String, Data)]) {
     out.push(b'{');
     for (index, (key, value)) in entries.iter().enumerate() {
@@ -192,17 +194,19 @@ pub(super) fn push_text_map(out: &mut Vec<u8>, entries: &[(String, Data)]) {
     out.push(b'}');
 }
 
-/// Appends `text` as a JSON string exactly as JsonConverter does, by Jackson's UTF-8 generator:
-/// control characters have short escapes or upper-case `\u001F`, characters beyond the basic
-/// plane two `\uD83D\uDE00`, and everything else but `"` and `\` stands as it is.
+/// Appends `text` as a JSON string, escaped exactly like JsonConverter (Jackson's UTF-8 generator).
+///
+/// Control characters use short escapes or upper-case escapes such as `\u001F`. Characters outside
+/// the Basic Multilingual Plane use surrogate pairs such as `\uD83D\uDE00`. Apart from `"` and `\`,
+/// all other characters are written unchanged.
 pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let mut rest = text;
-    while let Some(at) = rest.bytes().position(needs_escape) {
-        // The byte found begins a character, so both parts are text.
-        let (run, behind) = rest.split_at(at);
+    while let Some(index) = rest.bytes().position(needs_escape) {
+        // `at` is on a character boundary, so the split cannot panic.
+        let (run, remainder) = rest.split_at(index);
         out.extend_from_slice(run.as_bytes());
-        let mut chars = behind.chars();
+        let mut chars = remainder.chars();
         if let Some(c) = chars.next() {
             push_escaped(out, c);
         }
@@ -212,13 +216,13 @@ pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Whether a character that begins with this byte is not written as it is.
+/// Returns `true` if a character that starts with `byte` must be escaped.
 fn needs_escape(byte: u8) -> bool {
     byte < 0x20 || byte == b'"' || byte == b'\\' || byte >= 0xf0
 }
 
 fn push_escaped(out: &mut Vec<u8>, c: char) {
-    let short = match c {
+    let escape_char = match c {
         '"' => b'"',
         '\\' => b'\\',
         '\u{8}' => b'b',
@@ -234,7 +238,7 @@ fn push_escaped(out: &mut Vec<u8>, c: char) {
             return;
         }
     };
-    out.extend_from_slice(&[b'\\', short]);
+    out.extend_from_slice(&[b'\\', escape_char]);
 }
 
 #[cfg(test)]
@@ -243,14 +247,14 @@ mod tests {
 
     use super::*;
 
-    fn string(text: &str) -> String {
+    fn escape(text: &str) -> String {
         let mut out = Vec::new();
         push_string(&mut out, text);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn text_is_escaped_as_jackson_does() {
+    fn escaping_matches_jackson() {
         for (text, expected) in [
             ("", r#""""#),
             ("plain", r#""plain""#),
@@ -264,13 +268,13 @@ mod tests {
             ("x😀y", r#""x\uD83D\uDE00y""#),
             ("\u{10000}\u{10ffff}", r#""\uD800\uDC00\uDBFF\uDFFF""#),
         ] {
-            assert_eq!(string(text), expected);
+            assert_eq!(escape(text), expected);
         }
     }
 
     #[test]
-    fn the_schema_has_connects_member_order() {
-        let style = Style {
+    fn schema_member_order_matches_kafka_connect() {
+        let style = JsonStyle {
             decimal: DecimalFormat::Base64,
             replace_nulls: true,
         };
@@ -287,8 +291,8 @@ mod tests {
         );
     }
 
-    /// Reads a JSON string back, in the plainest way.
-    fn read(json: &str) -> Option<String> {
+    /// Parses a JSON string with a minimal reference implementation.
+    fn unescape(json: &str) -> Option<String> {
         let mut units = Vec::new();
         let mut chars = json.strip_prefix('"')?.strip_suffix('"')?.chars();
         while let Some(c) = chars.next() {
@@ -312,9 +316,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_read_back(text in any::<String>()) {
-            let json = string(&text);
-            prop_assert_eq!(read(&json), Some(text));
+        fn strings_round_trip(text in any::<String>()) {
+            let json = escape(&text);
+            prop_assert_eq!(unescape(&json), Some(text));
             prop_assert!(json.bytes().all(|byte| (0x20..0xf0).contains(&byte)));
         }
     }

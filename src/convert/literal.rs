@@ -1,7 +1,9 @@
+//! Type inference for literals in connector configuration.
+
 use super::{Data, Kind, Schema};
 
-/// The value that Kafka Connect reads from a literal in a configuration (`Values.parseString`):
-/// whole numbers and booleans have types of their own, all else is text.
+/// Parses a configuration literal like Kafka Connect's `Values.parseString`. Integers and booleans
+/// are recognised; any other value is treated as a string.
 pub fn literal(text: &str) -> (Schema, Data) {
     if let "true" | "false" = text {
         return (
@@ -9,10 +11,10 @@ pub fn literal(text: &str) -> (Schema, Data) {
             Data::Boolean(text == "true"),
         );
     }
-    let is_whole = text.strip_prefix('-').unwrap_or(text);
-    let is_whole = !is_whole.is_empty() && is_whole.bytes().all(|byte| byte.is_ascii_digit());
+    let is_integer = text.strip_prefix('-').unwrap_or(text);
+    let is_integer = !is_integer.is_empty() && is_integer.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<i64>() {
-        Ok(number) if is_whole => {
+        Ok(number) if is_integer => {
             let kind = if i8::try_from(number).is_ok() {
                 Kind::Int8
             } else if i16::try_from(number).is_ok() {
@@ -33,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn literals_have_the_types_that_connect_gives_them() {
+    fn literal_types_match_kafka_connect() {
         for (text, kind) in [
             ("relay", Kind::String),
             ("true", Kind::Boolean),

@@ -1,8 +1,9 @@
-//! Kafka Connect's converters: from a column's value, in PostgreSQL's text form, to the bytes
-//! that stand in Kafka. Pure.
+//! Kafka Connect converters, which turn column values into Kafka record bytes.
 //!
-//! A [`Converter`] is chosen once by configuration; an [`Encoder`] is it bound to one column,
-//! with everything prepared that is the same for each event.
+//! Input is in PostgreSQL's text format. This module performs no I/O.
+//!
+//! A [`Converter`] is selected by the configuration. An [`Encoder`] binds a converter to one column
+//! and precomputes the output that is the same for every event.
 
 mod bytes;
 mod calendar;
@@ -29,32 +30,37 @@ pub use data::Data;
 pub use decimal::Decimal;
 pub use encoder::{ConvertError, Encoder, Piece};
 pub(crate) use expand::STACK_BYTES;
-pub use expand::{EmptyArrays, Expansion, FieldNames, NullMembers, WhyNot};
+pub use expand::{EmptyArrays, Expansion, ExpansionError, FieldNames, NullMembers};
 pub use literal::literal;
 pub use schema::{Field, Kind, Schema};
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::ExpansionError as WhyNot;
 
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 const BYTE_ARRAY_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const BINARY_DATA_CONVERTER: &str = "io.debezium.converters.BinaryDataConverter";
-/// BinaryDataConverter's property for what is no bytes, and the prefix of that one's own.
-const DELEGATE: &str = "delegate.converter.type";
+/// The BinaryDataConverter property that names the converter for non-binary values. It is also the
+/// prefix of that converter's properties.
+const DELEGATE_PROPERTY: &str = "delegate.converter.type";
 
 /// The converters of a connector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// For record keys (`key.converter`).
+    /// The converter for record keys (`key.converter`).
     pub key: Converter,
-    /// For record values (`value.converter`).
+    /// The converter for record values (`value.converter`).
     pub value: Converter,
-    /// For header values (`header.converter`).
+    /// The converter for header values (`header.converter`).
     pub header: Converter,
-    /// What values are before they are converted.
+    /// The representation of column values before conversion.
     pub modes: Modes,
 }
 
-/// The part of a record that a converter makes.
+/// The part of a record that a converter produces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Key,
@@ -63,64 +69,65 @@ pub enum Role {
     Header,
 }
 
-/// How values become bytes.
+/// A converter from values to bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Converter {
-    /// Text as it is, `bytea` as its own bytes: what is done when no Connect worker says
-    /// otherwise.
+    /// Passes text through unchanged and decodes `bytea` to raw bytes. This is the default without
+    /// a Kafka Connect worker configuration.
     Plain,
     /// `org.apache.kafka.connect.storage.StringConverter`: a value's `toString`.
     String,
     /// `org.apache.kafka.connect.json.JsonConverter`: a JSON value.
     Json {
-        /// Whether the value stands beside its schema (`schemas.enable`, on by default).
+        /// Whether the output includes the schema (`schemas.enable`, enabled by default).
         schemas: bool,
-        /// How decimals are written (`decimal.format`).
+        /// The format of decimals (`decimal.format`).
         decimal: DecimalFormat,
-        /// Whether a null becomes its column's default (`replace.null.with.default`, on by
-        /// default).
+        /// Whether null is replaced with the column's default (`replace.null.with.default`, enabled
+        /// by default).
         replace_nulls: bool,
     },
-    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`: text as it is, `bytea` in
-    /// base64, others like JSON.
+    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`: text unchanged, `bytea` in base64,
+    /// and other types in a JSON-like format.
     SimpleHeader,
-    /// `org.apache.kafka.connect.converters.ByteArrayConverter`: bytes, and nothing else.
+    /// `org.apache.kafka.connect.converters.ByteArrayConverter`: accepts only bytes.
     ByteArray,
-    /// `io.debezium.converters.BinaryDataConverter`: bytes as they are, and what is none by
-    /// another converter.
+    /// `io.debezium.converters.BinaryDataConverter`: passes bytes through and delegates other types
+    /// to another converter.
     BinaryData {
-        /// That one (`delegate.converter.type`).
+        /// The converter for non-binary values (`delegate.converter.type`).
         delegate: Option<Box<Converter>>,
     },
 }
 
-/// `decimal.format` (`org.apache.kafka.connect.json.DecimalFormat`).
+/// The JSON representation of decimals (`org.apache.kafka.connect.json.DecimalFormat`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DecimalFormat {
-    /// The digits' bytes in base64.
+    /// The bytes of the unscaled value, in base64.
     #[default]
     Base64,
     /// A JSON number.
     Numeric,
 }
 
-/// A converter that cannot be used.
+/// An invalid converter configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConverterError {
-    /// No converter by this name is known.
+    /// The converter class is not supported.
     #[error(
-        "the converter '{class}' is not supported; StringConverter, JsonConverter, ByteArrayConverter and BinaryDataConverter are"
+        "the converter '{class}' is not supported; use StringConverter, JsonConverter, ByteArrayConverter or \
+         BinaryDataConverter"
     )]
     UnknownClass {
         /// The class as configured.
         class: String,
     },
-    /// SimpleHeaderConverter makes headers only.
+    /// SimpleHeaderConverter was configured for keys or values.
     #[error(
-        "SimpleHeaderConverter converts headers only; use StringConverter or JsonConverter here"
+        "SimpleHeaderConverter supports headers only; use StringConverter or JsonConverter for keys and values"
     )]
     HeadersOnly,
-    /// A property of the converter that would change bytes in a way not built yet.
+    /// A converter property has an unsupported value.
     #[error("{class}: {property}={value} is not supported; {instead}")]
     Property {
         /// The converter's simple name.
@@ -128,18 +135,19 @@ pub enum ConverterError {
         /// The property, without the converter's prefix.
         property: &'static str,
         value: String,
-        /// What can be written.
+        /// A hint that lists the supported values.
         instead: &'static str,
     },
 }
 
 impl Converter {
-    /// The converter for `key.converter`, `value.converter` or `header.converter`: a class name,
-    /// or one of the short names Connect takes (`JsonConverter`, `Json`). `property` gives the
-    /// converter's own properties by their names behind the prefix, like `schemas.enable`.
+    /// Creates the converter for `key.converter`, `value.converter` or `header.converter`.
+    ///
+    /// `class` is a class name or one of Kafka Connect's aliases (`JsonConverter`, `Json`).
+    /// `property` looks up a converter property by its unprefixed name, such as `schemas.enable`.
     ///
     /// # Errors
-    /// When the class is not supported, or a property asks for other bytes than can be made.
+    /// Returns an error if the class or the value of a property is not supported.
     pub fn from_class(
         role: Role,
         class: &str,
@@ -147,7 +155,7 @@ impl Converter {
     ) -> Result<Self, ConverterError> {
         let class = class.trim();
         match class {
-            STRING_CONVERTER | "StringConverter" | "String" => string(property),
+            STRING_CONVERTER | "StringConverter" | "String" => parse_string_converter(property),
             JSON_CONVERTER | "JsonConverter" | "Json" => json(property),
             SIMPLE_HEADER_CONVERTER | "SimpleHeaderConverter" | "Simple" => match role {
                 Role::Header => Ok(Self::SimpleHeader),
@@ -155,9 +163,11 @@ impl Converter {
             },
             BYTE_ARRAY_CONVERTER | "ByteArrayConverter" | "ByteArray" => Ok(Self::ByteArray),
             BINARY_DATA_CONVERTER | "BinaryDataConverter" | "BinaryData" => {
-                let delegate = property(DELEGATE).filter(|class| !class.is_empty());
-                let below = |name: &str| property(&format!("{DELEGATE}.{name}"));
-                let delegate = delegate.map(|class| Self::from_class(role, &class, &below));
+                let delegate = property(DELEGATE_PROPERTY).filter(|class| !class.is_empty());
+                let delegate_property =
+                    |name: &str| property(&format!("{DELEGATE_PROPERTY}.{name}"));
+                let delegate =
+                    delegate.map(|class| Self::from_class(role, &class, &delegate_property));
                 Ok(Self::BinaryData {
                     delegate: delegate.transpose()?.map(Box::new),
                 })
@@ -168,8 +178,8 @@ impl Converter {
         }
     }
 
-    /// The converter when nothing is configured and there is no Connect worker: keys and values
-    /// as they are, headers as a worker's default writes them, which is as text too.
+    /// Returns the default converter when there is no Kafka Connect worker configuration. Keys and
+    /// values are passed through, and headers use the worker's default, which also produces text.
     pub const fn plain(role: Role) -> Self {
         match role {
             Role::Key | Role::Value => Self::Plain,
@@ -177,16 +187,18 @@ impl Converter {
         }
     }
 
-    /// Whether a column's NOT NULL or default shows in the bytes, so that they have to be looked
-    /// up.
-    pub fn needs_facts(&self) -> bool {
+    /// Returns `true` if the output depends on a column's NOT NULL constraint or default, which
+    /// must then be read from the catalog.
+    pub fn needs_column_metadata(&self) -> bool {
         match self {
             Self::Json {
                 schemas,
                 replace_nulls,
                 ..
             } => *schemas || *replace_nulls,
-            Self::BinaryData { delegate } => delegate.as_ref().is_some_and(|it| it.needs_facts()),
+            Self::BinaryData { delegate } => delegate
+                .as_ref()
+                .is_some_and(|converter| converter.needs_column_metadata()),
             _ => false,
         }
     }
@@ -194,15 +206,15 @@ impl Converter {
     /// Binds the converter to a column.
     ///
     /// # Errors
-    /// When the converter cannot make anything of the column's type.
+    /// Returns an error if the converter does not support the column's type.
     pub fn encoder(&self, column: &Column) -> Result<Encoder, ConvertError> {
         Encoder::new(self, column)
     }
 
-    /// Whether it can write values of this schema.
+    /// Checks that the converter supports values of `schema`.
     ///
     /// # Errors
-    /// When it cannot.
+    /// Returns an error if the converter accepts only bytes and the schema has a different type.
     pub fn check(&self, schema: &Schema) -> Result<(), ConvertError> {
         let is_bytes = schema.kind == Kind::Bytes;
         match self {
@@ -217,22 +229,22 @@ impl Converter {
         }
     }
 
-    /// A value's bytes; `None` for a Kafka null.
+    /// Converts a value to bytes. Returns `None` for a Kafka null.
     ///
     /// # Errors
-    /// When the converter cannot write values of this schema, or not this one.
+    /// Returns an error if the converter does not support the schema or cannot represent the value.
     pub fn bytes(&self, schema: &Schema, data: &Data) -> Result<Option<Vec<u8>>, ConvertError> {
         self.check(schema)?;
         let mut bytes = Vec::new();
-        let is_there = self.write(Some(schema), data, &mut bytes)?;
-        Ok(is_there.then_some(bytes))
+        let is_present = self.write(Some(schema), data, &mut bytes)?;
+        Ok(is_present.then_some(bytes))
     }
 
-    /// Appends a value's bytes to `out`; `false` for a Kafka null. Without a schema the value is
-    /// a null that nothing is known of, which is a tombstone.
+    /// Appends the converted value to `out`. Returns `false` for a Kafka null. A value without a
+    /// schema is a tombstone.
     ///
     /// # Errors
-    /// When the value cannot be expressed. What was appended then is worth nothing.
+    /// Returns an error if the value cannot be represented. Any partial output must be discarded.
     pub fn write(
         &self,
         schema: Option<&Schema>,
@@ -251,7 +263,7 @@ impl Converter {
                 },
                 data,
             ) => {
-                let style = json::Style {
+                let style = json::JsonStyle {
                     decimal,
                     replace_nulls,
                 };
@@ -281,31 +293,33 @@ impl Converter {
             }
             (Self::ByteArray | Self::BinaryData { .. }, _) => {
                 self.check(schema)?;
-                return Err(ConvertError::not_in_form("value of bytes"));
+                return Err(ConvertError::invalid_format("byte string"));
             }
         }
         Ok(true)
     }
 }
 
-/// The class's name, or "text as it is".
+/// Prints the class name, or a description for [`Converter::Plain`].
 impl fmt::Display for Converter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Plain => f.write_str("text as it is"),
+            Self::Plain => f.write_str("plain text"),
             Self::String => f.write_str(STRING_CONVERTER),
             Self::Json { schemas, .. } => write!(f, "{JSON_CONVERTER} (schemas.enable={schemas})"),
             Self::SimpleHeader => f.write_str(SIMPLE_HEADER_CONVERTER),
             Self::ByteArray => f.write_str(BYTE_ARRAY_CONVERTER),
             Self::BinaryData { delegate } => match delegate {
                 None => f.write_str(BINARY_DATA_CONVERTER),
-                Some(delegate) => write!(f, "{BINARY_DATA_CONVERTER} (else {delegate})"),
+                Some(delegate) => write!(f, "{BINARY_DATA_CONVERTER} (delegate: {delegate})"),
             },
         }
     }
 }
 
-fn string(property: &dyn Fn(&str) -> Option<String>) -> Result<Converter, ConverterError> {
+fn parse_string_converter(
+    property: &dyn Fn(&str) -> Option<String>,
+) -> Result<Converter, ConverterError> {
     let encoding = property("converter.encoding").unwrap_or_default();
     match encoding.trim().to_ascii_uppercase().as_str() {
         "" | "UTF8" | "UTF-8" => Ok(Converter::String),
@@ -313,28 +327,34 @@ fn string(property: &dyn Fn(&str) -> Option<String>) -> Result<Converter, Conver
             class: "StringConverter",
             property: "converter.encoding",
             value: encoding,
-            instead: "only UTF-8 is",
+            instead: "use UTF-8",
         }),
     }
 }
 
 fn json(property: &dyn Fn(&str) -> Option<String>) -> Result<Converter, ConverterError> {
-    let refused = |property, value, instead| ConverterError::Property {
+    let unsupported_value = |property, value, hint| ConverterError::Property {
         class: "JsonConverter",
         property,
         value,
-        instead,
+        instead: hint,
     };
-    let schemas = flag(property, "schemas.enable")
-        .map_err(|value| refused("schemas.enable", value, TRUE_OR_FALSE))?;
-    let nulls = "replace.null.with.default";
-    let replace_nulls =
-        flag(property, nulls).map_err(|value| refused(nulls, value, TRUE_OR_FALSE))?;
+    let schemas = parse_flag(property, "schemas.enable")
+        .map_err(|value| unsupported_value("schemas.enable", value, BOOLEAN_HINT))?;
+    let nulls_property = "replace.null.with.default";
+    let replace_nulls = parse_flag(property, nulls_property)
+        .map_err(|value| unsupported_value(nulls_property, value, BOOLEAN_HINT))?;
     let decimal = match property("decimal.format") {
         None => DecimalFormat::Base64,
         Some(format) if format.trim().eq_ignore_ascii_case("BASE64") => DecimalFormat::Base64,
         Some(format) if format.trim().eq_ignore_ascii_case("NUMERIC") => DecimalFormat::Numeric,
-        Some(format) => return Err(refused("decimal.format", format, "write BASE64 or NUMERIC")),
+        Some(format) => {
+            return Err(unsupported_value(
+                "decimal.format",
+                format,
+                "use BASE64 or NUMERIC",
+            ));
+        }
     };
     Ok(Converter::Json {
         schemas,
@@ -343,10 +363,11 @@ fn json(property: &dyn Fn(&str) -> Option<String>) -> Result<Converter, Converte
     })
 }
 
-const TRUE_OR_FALSE: &str = "write true or false";
+const BOOLEAN_HINT: &str = "use true or false";
 
-/// A boolean property that is true by default; what was written, if it is neither word.
-fn flag(property: &dyn Fn(&str) -> Option<String>, name: &str) -> Result<bool, String> {
+/// Parses a boolean property that defaults to true. Returns the raw value as the error if it is
+/// invalid.
+fn parse_flag(property: &dyn Fn(&str) -> Option<String>, name: &str) -> Result<bool, String> {
     match property(name) {
         None => Ok(true),
         Some(value) if value.trim().eq_ignore_ascii_case("true") => Ok(true),

@@ -1,24 +1,25 @@
+//! Kafka Connect schemas.
+
 use std::sync::Arc;
 
 use super::Data;
 
-/// What Kafka Connect knows of a value: its type, and the meaning that a name adds to it
-/// (`org.apache.kafka.connect.data.Schema`).
+/// The type of a value and its optional logical name (`org.apache.kafka.connect.data.Schema`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schema {
     /// The type.
     pub kind: Kind,
     /// Whether null is allowed.
     pub optional: bool,
-    /// The schema's name, for types with a meaning of their own.
+    /// The name of the logical type, if any.
     pub name: Option<Arc<str>>,
     /// The schema's version.
     pub version: Option<i32>,
-    /// What it is, in words.
+    /// A human-readable description.
     pub doc: Option<&'static str>,
-    /// Further facts of a named type, like the scale of a decimal, in the order they are written.
+    /// The parameters of a logical type, such as the scale of a decimal, in serialisation order.
     pub parameters: Vec<(Arc<str>, String)>,
-    /// What stands for a null.
+    /// The default value, which replaces null.
     pub default: Option<Data>,
 }
 
@@ -37,16 +38,16 @@ pub enum Kind {
     Float32,
     /// 64-bit float.
     Float64,
-    /// True or false.
+    /// Boolean.
     Boolean,
-    /// Text.
+    /// String.
     String,
     Bytes,
-    /// Elements of one schema.
+    /// An array with the given element schema.
     Array(Arc<Schema>),
-    /// Entries with keys of one schema, which is text, and values of another.
+    /// A map with the given key and value schemas. Keys are always strings.
     Map(Arc<Schema>, Arc<Schema>),
-    /// Named fields, in order.
+    /// A struct with the given fields, in order.
     Struct(Arc<[Field]>),
 }
 
@@ -55,12 +56,12 @@ pub enum Kind {
 pub struct Field {
     /// The field's name.
     pub name: Arc<str>,
-    /// What its values are.
+    /// The schema of the field's values.
     pub schema: Schema,
 }
 
 impl Schema {
-    /// A schema that allows null.
+    /// Creates a schema that allows null.
     pub fn optional(kind: Kind) -> Self {
         Self {
             kind,
@@ -73,7 +74,7 @@ impl Schema {
         }
     }
 
-    /// A schema that does not allow null.
+    /// Creates a schema that does not allow null.
     pub fn required(kind: Kind) -> Self {
         Self {
             optional: false,
@@ -81,7 +82,7 @@ impl Schema {
         }
     }
 
-    /// The same with a meaning: `name`, in this version.
+    /// Sets the logical name and version.
     #[must_use]
     pub fn named(self, name: &str, version: i32) -> Self {
         Self {
@@ -91,28 +92,28 @@ impl Schema {
         }
     }
 
-    /// The same with words on what it is.
+    /// Sets the description.
     #[must_use]
-    pub fn explained(self, doc: &'static str) -> Self {
+    pub fn with_doc(self, doc: &'static str) -> Self {
         Self {
             doc: Some(doc),
             ..self
         }
     }
 
-    /// Whether the schema has this name.
+    /// Returns `true` if the schema has the given name.
     pub fn is_named(&self, name: &str) -> bool {
         self.name.as_deref() == Some(name)
     }
 
-    /// Text that is always there, as in Debezium's context headers.
+    /// Creates a required string schema, as used by Debezium's context headers.
     pub fn text() -> Self {
         Self::required(Kind::String)
     }
 }
 
 impl Kind {
-    /// The type's name in a JSON schema (`org.apache.kafka.connect.json.JsonSchema`).
+    /// Returns the type name used in JSON schemas (`org.apache.kafka.connect.json.JsonSchema`).
     pub(super) const fn json_name(&self) -> &'static str {
         match self {
             Self::Int8 => "int8",

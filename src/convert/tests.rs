@@ -1,9 +1,11 @@
+//! Tests for converter configuration and null handling.
+
 use super::*;
 
 fn converter(role: Role, class: &str, properties: &[(&str, &str)]) -> Result<Converter, String> {
     let property = |name: &str| {
-        let found = properties.iter().find(|(known, _)| *known == name);
-        found.map(|(_, value)| (*value).to_owned())
+        let entry = properties.iter().find(|(key, _)| *key == name);
+        entry.map(|(_, value)| (*value).to_owned())
     };
     Converter::from_class(role, class, &property).map_err(|error| error.to_string())
 }
@@ -17,7 +19,7 @@ fn json(schemas: bool) -> Converter {
 }
 
 #[test]
-fn classes_go_by_their_full_and_their_short_names() {
+fn classes_resolve_by_full_name_or_alias() {
     for class in [STRING_CONVERTER, "StringConverter", "String"] {
         assert_eq!(converter(Role::Key, class, &[]), Ok(Converter::String));
     }
@@ -25,15 +27,15 @@ fn classes_go_by_their_full_and_their_short_names() {
         assert_eq!(converter(Role::Value, class, &[]), Ok(json(true)));
     }
     for class in [SIMPLE_HEADER_CONVERTER, "SimpleHeaderConverter", "Simple"] {
-        let found = converter(Role::Header, class, &[]);
-        assert_eq!(found, Ok(Converter::SimpleHeader));
+        let actual = converter(Role::Header, class, &[]);
+        assert_eq!(actual, Ok(Converter::SimpleHeader));
     }
-    let found = converter(Role::Value, BYTE_ARRAY_CONVERTER, &[]);
-    assert_eq!(found, Ok(Converter::ByteArray));
+    let actual = converter(Role::Value, BYTE_ARRAY_CONVERTER, &[]);
+    assert_eq!(actual, Ok(Converter::ByteArray));
 }
 
 #[test]
-fn properties_are_read_or_refused_by_name() {
+fn properties_are_parsed_and_invalid_values_rejected() {
     let json_with = |name, value| converter(Role::Value, JSON_CONVERTER, &[(name, value)]);
     assert_eq!(json_with("schemas.enable", "false"), Ok(json(false)));
     assert_eq!(json_with("schemas.enable", " True"), Ok(json(true)));
@@ -58,23 +60,31 @@ fn properties_are_read_or_refused_by_name() {
 }
 
 #[test]
-fn a_delegate_has_properties_of_its_own() {
+fn delegate_uses_prefixed_properties() {
     let properties = [
-        (DELEGATE, JSON_CONVERTER),
+        (DELEGATE_PROPERTY, JSON_CONVERTER),
         ("delegate.converter.type.schemas.enable", "false"),
     ];
-    let found = converter(Role::Value, BINARY_DATA_CONVERTER, &properties).unwrap();
+    let actual = converter(Role::Value, BINARY_DATA_CONVERTER, &properties).unwrap();
     let delegate = Some(Box::new(json(false)));
-    assert_eq!(found, Converter::BinaryData { delegate });
-    assert!(found.needs_facts());
-    let alone = converter(Role::Value, BINARY_DATA_CONVERTER, &[]).unwrap();
-    assert!(alone.check(&Schema::text()).is_err() && !alone.needs_facts());
-    let error = converter(Role::Value, BINARY_DATA_CONVERTER, &[(DELEGATE, "x.Y")]).unwrap_err();
+    assert_eq!(actual, Converter::BinaryData { delegate });
+    assert!(actual.needs_column_metadata());
+    let without_delegate = converter(Role::Value, BINARY_DATA_CONVERTER, &[]).unwrap();
+    assert!(
+        without_delegate.check(&Schema::text()).is_err()
+            && !without_delegate.needs_column_metadata()
+    );
+    let error = converter(
+        Role::Value,
+        BINARY_DATA_CONVERTER,
+        &[(DELEGATE_PROPERTY, "x.Y")],
+    )
+    .unwrap_err();
     assert!(error.contains("'x.Y'"), "{error}");
 }
 
 #[test]
-fn other_classes_are_refused_by_name() {
+fn unsupported_classes_are_rejected() {
     let class = "io.confluent.connect.avro.AvroConverter";
     let error = converter(Role::Value, class, &[]).unwrap_err();
     assert!(error.contains(class), "{error}");
@@ -83,21 +93,21 @@ fn other_classes_are_refused_by_name() {
 }
 
 #[test]
-fn nulls_are_written_as_each_converter_does() {
+fn null_handling_depends_on_the_converter() {
     let text = Schema::optional(Kind::String);
-    let mut defaulted = text.clone();
-    defaulted.default = Some("d".into());
+    let mut with_default = text.clone();
+    with_default.default = Some("d".into());
     let bytes = |converter: &Converter, schema: Option<&Schema>| {
         let mut out = Vec::new();
-        let is_there = converter.write(schema, &Data::Null, &mut out).unwrap();
-        is_there.then(|| String::from_utf8(out).unwrap())
+        let is_present = converter.write(schema, &Data::Null, &mut out).unwrap();
+        is_present.then(|| String::from_utf8(out).unwrap())
     };
     for converter in [Converter::String, Converter::Plain, Converter::SimpleHeader] {
-        assert_eq!(bytes(&converter, Some(&defaulted)), None);
+        assert_eq!(bytes(&converter, Some(&with_default)), None);
     }
     assert_eq!(bytes(&json(false), Some(&text)).as_deref(), Some("null"));
     assert_eq!(
-        bytes(&json(false), Some(&defaulted)).as_deref(),
+        bytes(&json(false), Some(&with_default)).as_deref(),
         Some("\"d\"")
     );
     assert_eq!(bytes(&json(true), None), None);

@@ -1,24 +1,26 @@
-//! Values as text: as `toString` writes them, which StringConverter sends, and as
-//! SimpleHeaderConverter does (`org.apache.kafka.connect.data.Values.convertToString`).
+//! Text formatting of values for StringConverter and SimpleHeaderConverter.
+//!
+//! StringConverter uses Java's `toString`. SimpleHeaderConverter uses
+//! `org.apache.kafka.connect.data.Values.convertToString`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use super::calendar::{self, Moment};
+use super::calendar::{self, UtcDateTime};
 use super::{Data, Field, Kind, Schema, java_float};
 
-/// `toString`, for a value that is no null.
+/// Formats a non-null value like Java's `toString`.
 pub(super) fn to_string(schema: &Schema, data: &Data) -> String {
     let mut out = String::new();
-    push_java(&mut out, schema, data);
+    push_java_string(&mut out, schema, data);
     out
 }
 
-fn push_java(out: &mut String, schema: &Schema, data: &Data) {
+fn push_java_string(out: &mut String, schema: &Schema, data: &Data) {
     match (&schema.kind, data) {
         (_, Data::Null) => out.push_str("null"),
         (_, Data::Text(text)) => out.push_str(text),
-        // What Java says of a buffer, which is not its content.
+        // Java's `toString` describes the buffer instead of printing its content.
         (_, Data::Bytes(bytes)) => {
             let length = bytes.len();
             out.push_str(&format!(
@@ -26,7 +28,7 @@ fn push_java(out: &mut String, schema: &Schema, data: &Data) {
             ));
         }
         (_, Data::Decimal(decimal)) => out.push_str(&decimal.to_string()),
-        (_, Data::Integer(number)) => match java_date(schema, *number) {
+        (_, Data::Integer(number)) => match format_java_date(schema, *number) {
             Some(date) => out.push_str(&date),
             None => out.push_str(&number.to_string()),
         },
@@ -34,7 +36,7 @@ fn push_java(out: &mut String, schema: &Schema, data: &Data) {
             out.push('[');
             for (index, item) in items.iter().enumerate() {
                 out.push_str(if index > 0 { ", " } else { "" });
-                push_java(out, element, item);
+                push_java_string(out, element, item);
             }
             out.push(']');
         }
@@ -44,17 +46,17 @@ fn push_java(out: &mut String, schema: &Schema, data: &Data) {
                 out.push_str(if index > 0 { ", " } else { "" });
                 out.push_str(key);
                 out.push('=');
-                push_java(out, values, value);
+                push_java_string(out, values, value);
             }
             out.push('}');
         }
         (Kind::Struct(fields), Data::Struct(values)) => {
             out.push_str("Struct{");
-            for (index, (field, value)) in present(fields, values).enumerate() {
+            for (index, (field, value)) in non_null_fields(fields, values).enumerate() {
                 out.push_str(if index > 0 { "," } else { "" });
                 out.push_str(&field.name);
                 out.push('=');
-                push_java(out, &field.schema, value);
+                push_java_string(out, &field.schema, value);
             }
             out.push('}');
         }
@@ -62,60 +64,60 @@ fn push_java(out: &mut String, schema: &Schema, data: &Data) {
     }
 }
 
-/// A struct's fields that are no null: `Struct.toString` leaves the others out.
-fn present<'d>(
+/// Returns the non-null fields of a struct. `Struct.toString` omits null fields.
+fn non_null_fields<'d>(
     fields: &'d [Field],
     values: &'d [Data],
 ) -> impl Iterator<Item = (&'d Field, &'d Data)> {
-    let all = fields.iter().zip(values);
-    all.filter(|(_, value)| !value.is_null())
+    let pairs = fields.iter().zip(values);
+    pairs.filter(|(_, value)| !value.is_null())
 }
 
 fn push_scalar(out: &mut String, data: &Data) {
     match data {
         Data::Boolean(value) => out.push_str(if *value { "true" } else { "false" }),
         Data::Integer(value) => out.push_str(&value.to_string()),
-        Data::Float32(value) => out.push_str(&java_float::float(*value)),
-        Data::Float64(value) => out.push_str(&java_float::double(*value)),
-        // The other kinds are not scalar; a value fits its schema.
+        Data::Float32(value) => out.push_str(&java_float::format_float(*value)),
+        Data::Float64(value) => out.push_str(&java_float::format_double(*value)),
+        // Unreachable: the other variants are not scalars, and values conform to their schemas.
         _ => {}
     }
 }
 
-/// Connect's dates and times as `java.util.Date.toString` writes them in a process that runs in
-/// UTC; that of Connect's images does.
-fn java_date(schema: &Schema, number: i64) -> Option<String> {
-    let moment = connect_moment(schema, number)?;
-    let date = moment.date();
+/// Formats a Kafka Connect date or time like `java.util.Date.toString` in UTC, the time zone of the
+/// Kafka Connect images.
+fn format_java_date(schema: &Schema, number: i64) -> Option<String> {
+    let date_time = to_date_time(schema, number)?;
+    let date = date_time.format_date();
     let mut parts = date.rsplitn(3, '-');
     let (day, month, year) = (parts.next()?, parts.next()?, parts.next()?);
-    let days = moment.micros().div_euclid(calendar::MICROS_PER_DAY);
+    let days = date_time.micros().div_euclid(calendar::MICROS_PER_DAY);
     const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ];
     let weekday = WEEKDAYS.get(usize::try_from(days.rem_euclid(7)).ok()?)?;
     let month = MONTHS.get(month.parse::<usize>().ok()?.checked_sub(1)?)?;
-    let time = moment.time(Some(0));
+    let time = date_time.format_time(Some(0));
     Some(format!("{weekday} {month} {day} {time} UTC {year}"))
 }
 
-/// The moment of one of Connect's own dates and times (`org.apache.kafka.connect.data.Date`,
-/// `Time`, `Timestamp`).
-fn connect_moment(schema: &Schema, number: i64) -> Option<Moment> {
+/// Converts a value of a Kafka Connect logical type (`org.apache.kafka.connect.data.Date`, `Time`
+/// or `Timestamp`) to a point in time.
+fn to_date_time(schema: &Schema, number: i64) -> Option<UtcDateTime> {
     let name = schema.name.as_deref()?;
     match name.strip_prefix("org.apache.kafka.connect.data.")? {
-        "Date" => Moment::of_days(number),
-        "Time" | "Timestamp" => Moment::of_micros(number.checked_mul(1000)?),
+        "Date" => UtcDateTime::from_days(number),
+        "Time" | "Timestamp" => UtcDateTime::from_micros(number.checked_mul(1000)?),
         _ => None,
     }
 }
 
-/// As in a header, for a value that is no null.
+/// Formats a non-null value like SimpleHeaderConverter.
 pub(super) fn to_header(schema: &Schema, data: &Data) -> String {
     let mut out = String::new();
     match data {
-        // Only inside of others is text in quotes.
+        // Only nested strings are quoted.
         Data::Text(text) => out.push_str(text),
         data => push_header(&mut out, schema, data),
     }
@@ -128,7 +130,7 @@ fn push_header(out: &mut String, schema: &Schema, data: &Data) {
         (_, Data::Text(text)) => push_quoted(out, text),
         (_, Data::Bytes(bytes)) => out.push_str(&BASE64.encode(bytes)),
         (_, Data::Decimal(decimal)) => out.push_str(&decimal.to_plain_string()),
-        (_, Data::Integer(number)) => match header_date(schema, *number) {
+        (_, Data::Integer(number)) => match format_header_date(schema, *number) {
             Some(date) => out.push_str(&date),
             None => out.push_str(&number.to_string()),
         },
@@ -171,7 +173,7 @@ fn push_nested(out: &mut String, schema: &Schema, data: &Data) {
     }
 }
 
-/// In quotes, with `"` and `\` escaped and nothing else.
+/// Appends `text` in quotes, escaping only `"` and `\`.
 fn push_quoted(out: &mut String, text: &str) {
     out.push('"');
     for c in text.chars() {
@@ -183,14 +185,14 @@ fn push_quoted(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// Connect's dates and times by the forms of `Values.dateFormatFor`.
-fn header_date(schema: &Schema, number: i64) -> Option<String> {
-    let moment = connect_moment(schema, number)?;
-    let time = || moment.time(Some(3));
+/// Formats a Kafka Connect date or time according to `Values.dateFormatFor`.
+fn format_header_date(schema: &Schema, number: i64) -> Option<String> {
+    let date_time = to_date_time(schema, number)?;
+    let time = || date_time.format_time(Some(3));
     Some(match schema.name.as_deref()? {
-        "org.apache.kafka.connect.data.Date" => moment.date(),
+        "org.apache.kafka.connect.data.Date" => date_time.format_date(),
         "org.apache.kafka.connect.data.Time" => format!("{}Z", time()),
-        _ => format!("{}T{}Z", moment.date(), time()),
+        _ => format!("{}T{}Z", date_time.format_date(), time()),
     })
 }
 
@@ -199,12 +201,12 @@ mod tests {
     use super::*;
     use crate::convert::Decimal;
 
-    fn all() -> (Schema, Data) {
+    fn sample_struct() -> (Schema, Data) {
         let field = |name: &str, schema| Field {
             name: name.into(),
             schema,
         };
-        let texts = Schema::optional(Kind::Array(Schema::optional(Kind::String).into()));
+        let string_array = Schema::optional(Kind::Array(Schema::optional(Kind::String).into()));
         let map = Kind::Map(
             Schema::required(Kind::String).into(),
             Schema::optional(Kind::String).into(),
@@ -214,7 +216,7 @@ mod tests {
             field("n", Schema::optional(Kind::Int32)),
             field("d", Schema::optional(Kind::Bytes)),
             field("f", Schema::optional(Kind::Float64)),
-            field("a", texts),
+            field("a", string_array),
             field("m", Schema::optional(map)),
             field("b", Schema::optional(Kind::Bytes)),
         ];
@@ -238,8 +240,8 @@ mod tests {
     }
 
     #[test]
-    fn text_is_that_of_java() {
-        let (schema, data) = all();
+    fn to_string_matches_java() {
+        let (schema, data) = sample_struct();
         assert_eq!(
             to_string(&schema, &data),
             "Struct{t=a\"b\\c,d=12.50,f=1.0E21,a=[x, null],m={k=null},b=java.nio.HeapByteBuffer[pos=0 lim=2 cap=2]}"
@@ -247,8 +249,8 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_like_json_and_text_stands_as_it_is() {
-        let (schema, data) = all();
+    fn headers_are_json_like_with_unquoted_top_level_strings() {
+        let (schema, data) = sample_struct();
         assert_eq!(
             to_header(&schema, &data),
             r#"{"t":"a\"b\\c","n":null,"d":12.50,"f":1.0E21,"a":["x",null],"m":{"k":null},"b":"AP8="}"#
@@ -259,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn connects_own_dates_and_times_have_forms_of_their_own() {
+    fn logical_date_and_time_types_use_specific_formats() {
         for (name, number, header, java) in [
             ("Date", 18_295, "2020-02-03", "Mon Feb 03 00:00:00 UTC 2020"),
             (

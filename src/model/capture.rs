@@ -1,18 +1,22 @@
+//! The status of SQL Server's capture job.
+
 use serde::Serialize;
 
-/// How far SQL Server's capture job is, and a connector behind it. Commits are as old as the server's clock says.
+/// The progress of SQL Server's capture job and a connector's lag behind it. Commit ages are
+/// measured with the server's clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct CaptureView {
-    /// How old the newest commit was when the job had copied it; `None` until one was seen to come.
+    /// The age of the newest commit when the job captured it; `None` until a new commit is
+    /// observed.
     #[serde(rename = "latency_seconds")]
     pub latency: Option<u64>,
-    /// How old the newest commit is that the job has seen.
+    /// The age of the newest commit that the job has seen.
     #[serde(rename = "age_seconds")]
     pub age: u64,
-    /// What is copied and not delivered: the time from its oldest commit to its newest.
+    /// The time between the oldest and newest commits that have been captured but not delivered.
     #[serde(rename = "lag_seconds")]
     pub lag: u64,
-    /// For how long the cleanup job keeps changes; `None` where its settings cannot be read.
+    /// The retention period of the cleanup job; `None` if its settings cannot be read.
     #[serde(rename = "retention_seconds")]
     pub retention: Option<u64>,
 }

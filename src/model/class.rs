@@ -1,20 +1,22 @@
-/// What the relay does about an error (rule R9). Every error type that reaches the
-/// supervisor has a `class()`; the supervisor decides by it alone.
+//! Error classes (rule R9).
+
+/// The relay's response to an error (rule R9). Every error type that reaches the supervisor has a
+/// `class()` method, and the supervisor acts on the class alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorClass {
-    /// It will mend itself: a server restarting, a network cut. Try again, with back-off.
+    /// A transient failure, such as a server restart or a network outage. Retry with backoff.
     Retry,
-    /// The producer or the stream is unusable, nothing is lost: start both anew from the
-    /// slot's confirmed position.
+    /// The producer or the stream is unusable, but no data is lost. Restart both from the slot's
+    /// confirmed position.
     Rewind,
-    /// This one event can never be sent as it is.
+    /// A single event can never be sent in its current form.
     Poison,
-    /// Only a person can fix it; the message says how.
+    /// An operator must intervene. The message explains the fix.
     Fatal,
 }
 
 impl ErrorClass {
-    /// The class as one word.
+    /// Returns the lowercase name of the class.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Retry => "retry",
@@ -22,5 +24,12 @@ impl ErrorClass {
             Self::Poison => "poison",
             Self::Fatal => "fatal",
         }
+    }
+}
+
+impl ErrorClass {
+    /// Returns whether a retry can succeed.
+    pub(crate) const fn is_transient(self) -> bool {
+        matches!(self, Self::Retry | Self::Rewind)
     }
 }

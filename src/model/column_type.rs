@@ -1,34 +1,36 @@
+//! Column data types.
+
 use super::TypeOid;
 
-/// A column's data type, as far as its values' form and meaning hang on it.
+/// A column's data type, in enough detail to parse and interpret its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnType {
     /// A built-in type, or a domain over one.
     BuiltIn {
         oid: TypeOid,
-        /// Its modifier (length, precision, scale), -1 for none.
+        /// The type modifier (length, precision, scale), or -1 if there is no modifier.
         modifier: i32,
     },
     /// An enumeration.
     Enum {
-        /// Its labels in their order.
+        /// The labels, in sort order.
         labels: Vec<String>,
     },
-    /// A type that an extension made, by its name.
+    /// A type defined by an extension, identified by name.
     Extension {
         /// The name, such as `hstore`.
         name: String,
     },
-    /// An array of such values.
+    /// An array with the given element type.
     Array(Box<ColumnType>),
-    /// Nothing is known but its number: the catalog was not asked, or does not know it any more.
+    /// A type known only by its OID: the catalog was not queried, or no longer contains the type.
     Unknown(TypeOid),
 }
 
 impl ColumnType {
-    /// What the numbers in a Relation message say by themselves: all of a built-in type, nothing
-    /// of others.
-    pub fn of(oid: TypeOid, modifier: i32) -> Self {
+    /// Derives the type from the OID and modifier in a Relation message. Only built-in types can be
+    /// resolved this way.
+    pub fn from_oid(oid: TypeOid, modifier: i32) -> Self {
         if oid.is_user_defined() {
             return Self::Unknown(oid);
         }

@@ -1,14 +1,16 @@
+//! Column lookup by conventional name.
+
 use super::Column;
 
-/// The first of these names that a column has, whatever its case and with underscores or without: one
-/// table says `MessageId`, another `message_id`.
+/// Returns the column that matches the earliest entry of `names`. Case and underscores are ignored,
+/// so both `MessageId` and `message_id` match `messageid`.
 pub fn find_common_name<'c>(columns: &'c [Column], names: &[&str]) -> Option<&'c Column> {
-    let plain = |name: &str| name.replace('_', "").to_lowercase();
-    let is = |name: &&str| {
+    let normalise = |name: &str| name.replace('_', "").to_lowercase();
+    let find_column = |name: &&str| {
         let mut columns = columns.iter();
-        columns.find(|column| plain(&column.name) == *name)
+        columns.find(|column| normalise(&column.name) == *name)
     };
-    names.iter().find_map(is)
+    names.iter().find_map(find_column)
 }
 
 #[cfg(test)]
@@ -17,7 +19,7 @@ mod tests {
     use crate::model::TypeOid;
 
     #[test]
-    fn case_and_underscores_do_not_matter_and_the_first_name_wins() {
+    fn lookup_ignores_case_and_underscores_and_prefers_first_name() {
         let column = |name: &str| Column {
             name: name.to_owned(),
             type_oid: TypeOid::TEXT,
@@ -25,11 +27,11 @@ mod tests {
             is_key: false,
         };
         let columns = ["Id", "Message_ID", "PartitionKey"].map(column);
-        let found =
+        let find =
             |names: &[&str]| find_common_name(&columns, names).map(|column| column.name.as_str());
-        assert_eq!(found(&["messageid", "id"]), Some("Message_ID"));
-        assert_eq!(found(&["eventid", "id"]), Some("Id"));
-        assert_eq!(found(&["partitionkey"]), Some("PartitionKey"));
-        assert_eq!(found(&["key"]), None);
+        assert_eq!(find(&["messageid", "id"]), Some("Message_ID"));
+        assert_eq!(find(&["eventid", "id"]), Some("Id"));
+        assert_eq!(find(&["partitionkey"]), Some("PartitionKey"));
+        assert_eq!(find(&["key"]), None);
     }
 }

@@ -1,5 +1,9 @@
-//! Java's regular expressions by an engine of ours: `scanner` reads a pattern, `class` and `escape` its
-//! parts, `translate` rewrites it, and `replacement` does what `Matcher.replaceAll` does.
+//! Java regular expressions, translated to run on `fancy_regex`.
+//!
+//! - `scanner` tokenises a pattern.
+//! - `class` and `escape` parse character classes and escape sequences.
+//! - `translate` rewrites the pattern in `fancy_regex` syntax.
+//! - `replacement` implements the replacement syntax of `Matcher`.
 
 mod class;
 mod escape;
@@ -13,22 +17,22 @@ use fancy_regex::Regex;
 
 pub use replacement::{JavaReplacement, ReplacementError};
 
-/// A regular expression with the meaning `java.util.regex.Pattern` gives it.
+/// A regular expression with the semantics of `java.util.regex.Pattern`.
 ///
-/// Rust's engines read several constructs differently without saying so (`\w` is Unicode,
-/// `\h` a hexadecimal digit, `.` matches a carriage return …). The pattern is therefore read
-/// by Java's rules and rewritten in constructs that mean the same to both; what has no
-/// such form is refused, never reinterpreted.
+/// Rust's engines silently interpret several constructs differently (`\w` is Unicode-aware, `\h` is
+/// a hexadecimal digit, `.` matches a carriage return). The pattern is therefore parsed by Java's
+/// rules and rewritten using constructs that mean the same in both. A construct with no equivalent
+/// is rejected, never reinterpreted.
 #[derive(Clone)]
 pub struct JavaPattern {
     text: String,
-    whole: Regex,
-    first: Regex,
+    anchored_regex: Regex,
+    unanchored_regex: Regex,
     groups: usize,
     names: Vec<(String, usize)>,
 }
 
-/// Whether letters match their other case, as `Pattern.CASE_INSENSITIVE` makes them: ASCII only.
+/// The case sensitivity of a pattern. As with `Pattern.CASE_INSENSITIVE`, only ASCII is folded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Case {
     /// `a` matches `a`.
@@ -37,7 +41,7 @@ pub enum Case {
     Insensitive,
 }
 
-/// The pattern is not one that Java accepts, or uses something not supported here.
+/// An error for a pattern that is invalid in Java or uses an unsupported construct.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} (at character {position} of the pattern)")]
 pub struct PatternError {
@@ -45,11 +49,12 @@ pub struct PatternError {
     position: usize,
 }
 
-/// A text on which the pattern needs more steps than are allowed; where Java would go on for
-/// minutes or overflow its stack.
+/// An error for a match that exceeds the backtracking limit. Java would run for minutes or overflow
+/// its stack on the same input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the pattern '{pattern}' backtracks too much on a text of {length} bytes; make its repetitions unambiguous"
+    "pattern '{pattern}' exceeded the backtracking limit on an input of {length} bytes; make its \
+     repetitions unambiguous"
 )]
 pub struct MatchError {
     pattern: String,
@@ -60,77 +65,83 @@ impl JavaPattern {
     /// Compiles `pattern`.
     ///
     /// # Errors
-    /// When Java would refuse it, or when it uses a construct whose meaning cannot be kept.
+    /// Fails if Java would reject the pattern or if it uses a construct that cannot be translated.
     pub fn new(pattern: &str, case: Case) -> Result<Self, PatternError> {
         let translation = translate::translate(pattern, case)?;
         let compile = |regex: &str| {
             Regex::new(regex).map_err(|error| PatternError {
-                reason: format!("the pattern cannot be compiled: {error}"),
+                reason: format!("could not compile the pattern: {error}"),
                 position: 1,
             })
         };
         Ok(Self {
             text: pattern.to_owned(),
-            whole: compile(&format!(r"\A(?:{})\z", translation.regex))?,
-            first: compile(&translation.regex)?,
+            anchored_regex: compile(&format!(r"\A(?:{})\z", translation.regex))?,
+            unanchored_regex: compile(&translation.regex)?,
             groups: translation.groups,
             names: translation.names,
         })
     }
 
-    /// The pattern as it was written.
+    /// Returns the original pattern.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Whether the pattern matches all of `text` (`Matcher.matches`).
+    /// Returns whether the pattern matches all of `text` (`Matcher.matches`).
     ///
     /// # Errors
-    /// When the match needs too many steps.
+    /// Fails if the match exceeds the backtracking limit.
     pub fn matches(&self, text: &str) -> Result<bool, MatchError> {
-        self.whole.is_match(text).map_err(|_| self.too_long(text))
+        self.anchored_regex
+            .is_match(text)
+            .map_err(|_| self.backtrack_error(text))
     }
 
-    /// What Kafka's `RegexRouter` makes of `text`: `None` unless the pattern matches all of
-    /// it, else `Matcher.replaceFirst`. That searches again, so a pattern whose first find is
-    /// shorter than the whole (`a|ab` in `ab`) leaves the rest of the text standing.
+    /// Applies the replacement as Kafka's `RegexRouter` does. Returns `None` unless the pattern
+    /// matches all of `text`, and otherwise the result of `Matcher.replaceFirst`. That method
+    /// searches again, so if the first match is shorter than the input (`a|ab` in `ab`), the rest
+    /// of the input is kept.
     ///
     /// # Errors
-    /// When the match needs too many steps.
+    /// Fails if the match exceeds the backtracking limit.
     pub fn replace_whole(
         &self,
         text: &str,
-        by: &JavaReplacement,
+        replacement: &JavaReplacement,
     ) -> Result<Option<String>, MatchError> {
         if !self.matches(text)? {
             return Ok(None);
         }
-        let found = self.first.captures(text).map_err(|_| self.too_long(text))?;
-        let Some((captures, all)) = found.and_then(|captures| {
-            let all = captures.get(0)?;
-            Some((captures, all))
+        let first_match = self
+            .unanchored_regex
+            .captures(text)
+            .map_err(|_| self.backtrack_error(text))?;
+        let Some((captures, matched)) = first_match.and_then(|captures| {
+            let matched = captures.get(0)?;
+            Some((captures, matched))
         }) else {
             return Ok(None);
         };
-        let mut replaced = String::with_capacity(text.len() + by.literal_len());
-        replaced.push_str(text.get(..all.start()).unwrap_or_default());
-        by.expand(&captures, &mut replaced);
-        replaced.push_str(text.get(all.end()..).unwrap_or_default());
+        let mut replaced = String::with_capacity(text.len() + replacement.literal_len());
+        replaced.push_str(text.get(..matched.start()).unwrap_or_default());
+        replacement.expand(&captures, &mut replaced);
+        replaced.push_str(text.get(matched.end()..).unwrap_or_default());
         Ok(Some(replaced))
     }
 
-    /// How many capturing groups there are (`Matcher.groupCount`).
+    /// Returns the number of capturing groups (`Matcher.groupCount`).
     fn groups(&self) -> usize {
         self.groups
     }
 
-    /// The number of the group called `name`.
-    fn group_named(&self, name: &str) -> Option<usize> {
-        let found = self.names.iter().find(|(known, _)| known == name);
-        found.map(|(_, number)| *number)
+    /// Returns the number of the group called `name`.
+    fn group_index(&self, name: &str) -> Option<usize> {
+        let entry = self.names.iter().find(|(group_name, _)| group_name == name);
+        entry.map(|(_, number)| *number)
     }
 
-    fn too_long(&self, text: &str) -> MatchError {
+    fn backtrack_error(&self, text: &str) -> MatchError {
         MatchError {
             pattern: self.text.clone(),
             length: text.len(),

@@ -1,43 +1,45 @@
+//! WAL positions and confirmed positions.
+
 use std::fmt;
 use std::str::FromStr;
 
-/// A position in PostgreSQL's write-ahead log: a byte offset from its beginning.
+/// A position in PostgreSQL's write-ahead log, expressed as a byte offset.
 ///
-/// Printed as the server prints it, two hexadecimal halves: `16/B374D848`
+/// Displayed in the server's format, as two hexadecimal numbers: `16/B374D848`
 /// (PostgreSQL documentation, "pg_lsn Type").
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lsn(u64);
 
 impl Lsn {
-    /// `0/0`, which PostgreSQL calls invalid: "no position".
+    /// `0/0`, PostgreSQL's invalid LSN, which means "no position".
     pub const ZERO: Self = Self(0);
 
-    /// The position `offset` bytes from the beginning of the log.
+    /// Creates the LSN that is `offset` bytes from the start of the WAL.
     pub const fn new(offset: u64) -> Self {
         Self(offset)
     }
 
-    /// The offset in bytes from the beginning of the log, as it stands on the wire.
+    /// Returns the byte offset from the start of the WAL, as used in the wire protocol.
     pub const fn offset(self) -> u64 {
         self.0
     }
 
-    /// How many bytes of log lie between `earlier` and this position; 0 when it is not earlier.
+    /// Returns the number of WAL bytes between `earlier` and this position, saturating at 0.
     pub const fn bytes_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The byte behind it.
+    /// Returns the position of the next byte.
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The byte before it.
+    /// Returns the position of the previous byte.
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// Whether this is `0/0`.
+    /// Returns whether this is `0/0`.
     pub const fn is_zero(self) -> bool {
         self.0 == 0
     }
@@ -55,34 +57,34 @@ impl fmt::Debug for Lsn {
     }
 }
 
-/// The text was not an LSN of the form `16/B374D848`.
+/// The error returned when a string is not an LSN of the form `16/B374D848`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not an LSN; it looks like 16/B374D848")]
+#[error("invalid LSN '{0}': expected a value such as 16/B374D848")]
 pub struct ParseLsnError(String);
 
 impl FromStr for Lsn {
     type Err = ParseLsnError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let half = |part: &str| {
-            let digits = !part.is_empty() && part.bytes().all(|b| b.is_ascii_hexdigit());
-            digits.then(|| u32::from_str_radix(part, 16).ok()).flatten()
+        let parse_half = |part: &str| {
+            let is_hex = !part.is_empty() && part.bytes().all(|b| b.is_ascii_hexdigit());
+            is_hex.then(|| u32::from_str_radix(part, 16).ok()).flatten()
         };
-        let parsed = text
+        let halves = text
             .split_once('/')
-            .and_then(|(high, low)| Some((half(high)?, half(low)?)));
-        match parsed {
+            .and_then(|(high, low)| Some((parse_half(high)?, parse_half(low)?)));
+        match halves {
             Some((high, low)) => Ok(Self(u64::from(high) << 32 | u64::from(low))),
             None => Err(ParseLsnError(text.to_owned())),
         }
     }
 }
 
-/// A position that the source may forget everything before: the broker has acknowledged every event
-/// there (rule R1).
+/// A position before which the source may discard everything, because the broker has acknowledged
+/// every earlier event (rule R1).
 ///
-/// Only the ack window makes one, from the end of a completed transaction, or from a position at which
-/// nothing was in flight; `tests/it/architecture.rs` holds this.
+/// Only the ack window creates these values, either from the end of a completed transaction or from
+/// a position at which nothing was in flight. `tests/it/architecture.rs` enforces this.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Confirmed<P>(P);
 
@@ -90,28 +92,28 @@ pub struct Confirmed<P>(P);
 pub type ConfirmedLsn = Confirmed<Lsn>;
 
 impl<P: Copy + Ord> Confirmed<P> {
-    /// Declares that everything before the position is acknowledged. Called by the ack window alone.
+    /// Declares that everything before `position` is acknowledged. Only the ack window calls this.
     pub(crate) const fn everything_before(position: P) -> Self {
         Self(position)
     }
 
-    /// This position, or `limit` where that is earlier: what lies before an earlier position is
-    /// acknowledged too.
+    /// Returns the earlier of this position and `limit`. Any position before a confirmed position
+    /// is also confirmed.
     pub fn at_most(self, limit: P) -> Self {
         Self(self.0.min(limit))
     }
 
-    /// The position itself.
+    /// Returns the underlying position.
     pub const fn position(self) -> P {
         self.0
     }
 }
 
 impl ConfirmedLsn {
-    /// Nothing confirmed yet: the server keeps what it has.
+    /// The value before anything is confirmed: the server retains all of its WAL.
     pub const NONE: Self = Self(Lsn::ZERO);
 
-    /// The position itself.
+    /// Returns the underlying LSN.
     pub const fn lsn(self) -> Lsn {
         self.0
     }
@@ -129,14 +131,14 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn reads_and_prints_as_postgresql_does() {
+    fn parses_and_displays_in_postgresql_format() {
         assert_eq!("16/B374D848".parse(), Ok(Lsn::new(0x16_b374_d848)));
         assert_eq!(Lsn::new(0x16_b374_d848).to_string(), "16/B374D848");
         assert_eq!(Lsn::ZERO.to_string(), "0/0");
     }
 
     #[test]
-    fn refuses_what_is_no_lsn() {
+    fn rejects_invalid_lsn() {
         for text in [
             "",
             "/",

@@ -1,10 +1,12 @@
-//! The words every other module shares. No I/O, no tokio, no rdkafka.
+//! Types shared by all other modules, with no dependency on I/O, tokio or rdkafka.
 
 mod capture;
 mod class;
 mod client_statistics;
 mod column_type;
 mod common_names;
+mod error_chain;
+mod finding;
 mod java_pattern;
 mod lsn;
 mod name;
@@ -17,6 +19,7 @@ mod row;
 mod shell_word;
 mod size;
 mod slot;
+mod source_kind;
 mod table;
 mod test_hooks;
 mod transaction;
@@ -27,6 +30,9 @@ pub use class::ErrorClass;
 pub use client_statistics::{BrokerStatistics, ClientStatistics};
 pub use column_type::ColumnType;
 pub use common_names::find_common_name;
+pub(crate) use error_chain::ErrorChain;
+pub use finding::{Finding, Fix, Severity};
+pub(crate) use finding::{advice, sql};
 pub use java_pattern::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError,
 };
@@ -37,16 +43,23 @@ pub use name::{
 };
 pub use outbox::Outbox;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
-pub(crate) use rate_limit::{RateLimit, Repeats};
+pub(crate) use rate_limit::{RateLimit, RepeatLimiter};
 pub use record::{Header, OutgoingRecord, Sequence};
 pub use renewal::Renewal;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
 pub use shell_word::shell_word;
-pub(crate) use size::size_in_words;
+pub(crate) use size::format_size;
 pub use slot::{SlotView, WalStatus};
+pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub use table::{
-    ColumnFacts, PassedOver, TableFacts, TableFilter, TableFilterError, TableKind, TableSelection,
-    TableWay, UnmatchedEntry, Way,
+    ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
+    TableFilterError, TableKind, TableSelection, UnmatchedEntry,
 };
-pub(crate) use test_hooks::{client_address, hurried};
+pub(crate) use test_hooks::{client_address, scale_interval};
 pub use transaction::{Begin, Timestamp, Xid};
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    Disposition as Way, DispositionResolver as TableWay, Fix as Mend, IgnoreReason as PassedOver,
+};

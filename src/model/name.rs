@@ -1,11 +1,13 @@
+//! Validated names of slots, publications, tables and topics.
+
 use std::fmt;
 
-/// The longest identifier PostgreSQL keeps, in bytes (`NAMEDATALEN` - 1).
+/// The maximum length of a PostgreSQL identifier, in bytes (`NAMEDATALEN` - 1).
 pub const MAX_IDENTIFIER_BYTES: usize = 63;
-/// The longest topic name Kafka takes, in bytes.
+/// The maximum length of a Kafka topic name, in bytes.
 pub const MAX_TOPIC_BYTES: usize = 249;
 
-/// A name that its owner would refuse, and the rule it breaks.
+/// The error for a name that PostgreSQL or Kafka would reject, with the rule that it violates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rule}")]
 pub struct InvalidName {
@@ -18,57 +20,57 @@ pub struct InvalidName {
 pub struct SlotName(String);
 
 impl SlotName {
-    /// Checks the name against PostgreSQL's rule.
+    /// Validates the name against PostgreSQL's rules.
     ///
     /// # Errors
-    /// When it is empty, too long, or has any other character.
+    /// Fails if the name is empty, is too long, or contains an invalid character.
     pub fn new(name: impl Into<String>) -> Result<Self, InvalidName> {
         let name = name.into();
-        let allowed = name
+        let has_valid_chars = name
             .bytes()
             .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
-        if allowed && (1..=MAX_IDENTIFIER_BYTES).contains(&name.len()) {
+        if has_valid_chars && (1..=MAX_IDENTIFIER_BYTES).contains(&name.len()) {
             Ok(Self(name))
         } else {
             Err(InvalidName {
-                rule: "a replication slot's name has 1 to 63 characters, each a lower-case letter, a digit or _",
+                rule: "a replication slot name must be 1 to 63 characters long and contain only lower-case letters, digits and underscores",
             })
         }
     }
 
-    /// The name as text.
+    /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// A publication's name: any identifier of 1 to 63 bytes; quoted wherever it enters SQL.
+/// A publication name: any identifier of 1 to 63 bytes. It is always quoted in SQL.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PublicationName(String);
 
 impl PublicationName {
-    /// Checks length and the one character no identifier can hold.
+    /// Validates the length of the name and rejects NUL, which no identifier can contain.
     ///
     /// # Errors
-    /// When it is empty, longer than 63 bytes, or contains a NUL character.
+    /// Fails if the name is empty, is longer than 63 bytes, or contains a NUL character.
     pub fn new(name: impl Into<String>) -> Result<Self, InvalidName> {
         let name = name.into();
         if (1..=MAX_IDENTIFIER_BYTES).contains(&name.len()) && !name.contains('\0') {
             Ok(Self(name))
         } else {
             Err(InvalidName {
-                rule: "a publication's name has 1 to 63 bytes and no NUL character",
+                rule: "a publication name must be 1 to 63 bytes long and must not contain NUL characters",
             })
         }
     }
 
-    /// The name as text, unquoted.
+    /// Returns the unquoted name.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// A table with its schema.
+/// A schema-qualified table name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TableName {
     /// The schema (namespace), unquoted.
@@ -77,31 +79,36 @@ pub struct TableName {
     pub name: String,
 }
 
-/// A topic name Kafka accepts: 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..`
+/// A valid Kafka topic name: 1 to 249 characters from `[a-zA-Z0-9._-]`, other than `.` and `..`
 /// (`org.apache.kafka.common.internals.Topic`).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicName(String);
 
 impl TopicName {
-    /// Checks the name against Kafka's rule.
+    /// Validates the name against Kafka's rules.
     ///
     /// # Errors
-    /// When Kafka would refuse it.
+    /// Fails if Kafka would reject the name.
     pub fn new(name: impl Into<String>) -> Result<Self, InvalidName> {
         let name = name.into();
-        let allowed = name
+        let has_valid_chars = name
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
-        if allowed && (1..=MAX_TOPIC_BYTES).contains(&name.len()) && name != "." && name != ".." {
+        if has_valid_chars
+            && (1..=MAX_TOPIC_BYTES).contains(&name.len())
+            && name != "."
+            && name != ".."
+        {
             Ok(Self(name))
         } else {
             Err(InvalidName {
-                rule: "a topic's name has 1 to 249 characters, each a letter a-z or A-Z, a digit, '.', '_' or '-', and is not '.' or '..'",
+                rule: "a topic name must be 1 to 249 characters long, must contain only ASCII letters, digits, \
+                       '.', '_' and '-', and must not be '.' or '..'",
             })
         }
     }
 
-    /// The name as text.
+    /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -138,21 +145,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slot_names_follow_postgresql() {
-        for good in ["1slot", "claims_outbox_slot", &"a".repeat(63)] {
-            assert!(SlotName::new(good).is_ok(), "{good}");
+    fn slot_names_follow_postgresql_rules() {
+        for valid_name in ["1slot", "claims_outbox_slot", &"a".repeat(63)] {
+            assert!(SlotName::new(valid_name).is_ok(), "{valid_name}");
         }
-        for bad in ["", "My_Slot", "my-slot", "slöt", &"a".repeat(64)] {
-            assert!(SlotName::new(bad).is_err(), "{bad}");
+        for invalid_name in ["", "My_Slot", "my-slot", "slöt", &"a".repeat(64)] {
+            assert!(SlotName::new(invalid_name).is_err(), "{invalid_name}");
         }
     }
 
     #[test]
-    fn topic_names_follow_kafka() {
-        for good in ["claims.claim.events", "a", "A-b_c.1", &"t".repeat(249)] {
-            assert!(TopicName::new(good).is_ok(), "{good}");
+    fn topic_names_follow_kafka_rules() {
+        for valid_name in ["claims.claim.events", "a", "A-b_c.1", &"t".repeat(249)] {
+            assert!(TopicName::new(valid_name).is_ok(), "{valid_name}");
         }
-        for bad in [
+        for invalid_name in [
             "",
             ".",
             "..",
@@ -161,7 +168,7 @@ mod tests {
             "a\nb",
             &"t".repeat(250),
         ] {
-            assert!(TopicName::new(bad).is_err(), "{bad}");
+            assert!(TopicName::new(invalid_name).is_err(), "{invalid_name}");
         }
     }
 }

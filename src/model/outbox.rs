@@ -1,19 +1,21 @@
+//! The identity of an outbox.
+
 use std::fmt;
 
 use super::TableName;
 
-/// What an event was written to.
+/// The outbox that an event was written to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outbox {
     Table(TableName),
     /// Logical decoding messages (`pg_logical_emit_message`).
     Messages {
-        /// Their prefix, which names whom they are for.
+        /// The message prefix, which identifies the intended consumer.
         prefix: String,
     },
 }
 
-/// For a sentence: `table public.outbox`, or `messages with the prefix 'outbox'`.
+/// The form used in messages: `table public.outbox` or `messages with the prefix 'outbox'`.
 impl fmt::Display for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

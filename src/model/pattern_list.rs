@@ -1,39 +1,41 @@
+//! Include and exclude lists of Java regular expressions.
+
 use super::{Case, JavaPattern, MatchError, PatternError};
 
-/// A list of Java regular expressions separated by commas (`\,` is a comma within one), each of
-/// which has to match all of a name, whatever the case (Debezium's `Strings.setOfRegex`).
+/// A comma-separated list of Java regular expressions (`\,` is a literal comma). A pattern must
+/// match the whole name, ignoring case (Debezium's `Strings.setOfRegex`).
 #[derive(Debug, Clone, Default)]
 pub struct PatternList {
     patterns: Vec<JavaPattern>,
 }
 
-/// One item of a list is no usable pattern.
+/// The error for a list item that is not a supported pattern.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{item}' cannot be used: {problem}; a comma within a pattern is written \\,")]
+#[error("invalid pattern '{item}': {problem}; escape a comma within a pattern as \\,")]
 pub struct PatternListError {
     item: String,
     problem: PatternError,
 }
 
 impl PatternList {
-    /// Reads a list.
+    /// Parses a list.
     ///
     /// # Errors
-    /// When an item is not a pattern that can be used.
+    /// Fails if an item is not a supported pattern.
     pub fn new(text: &str) -> Result<Self, PatternListError> {
         let compile = |item: String| {
             JavaPattern::new(&item, Case::Insensitive)
                 .map_err(|problem| PatternListError { item, problem })
         };
         Ok(Self {
-            patterns: items(text).map(compile).collect::<Result<_, _>>()?,
+            patterns: split_items(text).map(compile).collect::<Result<_, _>>()?,
         })
     }
 
-    /// Whether any of them matches the name.
+    /// Returns whether any pattern matches the name.
     ///
     /// # Errors
-    /// When one backtracks too much on the name: no answer would be a safe guess.
+    /// Fails if a pattern exceeds the backtracking limit, because neither result is a safe guess.
     pub fn matches(&self, name: &str) -> Result<bool, MatchError> {
         for pattern in &self.patterns {
             if pattern.matches(name)? {
@@ -43,67 +45,67 @@ impl PatternList {
         Ok(false)
     }
 
-    /// The patterns, as they are written, that match none of these names.
+    /// Returns the source text of the patterns that match none of `names`.
     ///
     /// # Errors
-    /// As [`matches`](Self::matches).
+    /// See [`matches`](Self::matches).
     pub fn unmatched(&self, names: impl Iterator<Item = String>) -> Result<Vec<&str>, MatchError> {
-        let mut left: Vec<&JavaPattern> = self.patterns.iter().collect();
+        let mut remaining: Vec<&JavaPattern> = self.patterns.iter().collect();
         for name in names {
-            let mut without = Vec::with_capacity(left.len());
-            for pattern in left {
+            let mut still_unmatched = Vec::with_capacity(remaining.len());
+            for pattern in remaining {
                 if !pattern.matches(&name)? {
-                    without.push(pattern);
+                    still_unmatched.push(pattern);
                 }
             }
-            left = without;
+            remaining = still_unmatched;
         }
-        Ok(left.into_iter().map(JavaPattern::as_str).collect())
+        Ok(remaining.into_iter().map(JavaPattern::as_str).collect())
     }
 
-    /// The patterns as they are written.
+    /// Returns the source text of the patterns.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
         self.patterns.iter().map(JavaPattern::as_str)
     }
 }
 
-/// Which names are taken, by a list of Debezium's that ends in `include.list`, or by its twin in
-/// `exclude.list`.
+/// A name filter configured by one of Debezium's `include.list` options or by the corresponding
+/// `exclude.list` option.
 #[derive(Debug, Clone, Default)]
 pub enum NameFilter {
-    /// All of them.
+    /// Includes all names.
     #[default]
     All,
-    /// Those that match.
+    /// Includes the names that match.
     Include(PatternList),
-    /// Those that do not match.
+    /// Includes the names that do not match.
     Exclude(PatternList),
 }
 
 impl NameFilter {
-    /// Whether the name is taken.
+    /// Returns whether the filter includes the name.
     ///
     /// # Errors
-    /// When a pattern backtracks too much on it.
+    /// Fails if a pattern exceeds the backtracking limit.
     pub fn includes(&self, name: &str) -> Result<bool, MatchError> {
         match self {
             Self::All => Ok(true),
             Self::Include(patterns) => patterns.matches(name),
-            Self::Exclude(patterns) => patterns.matches(name).map(|found| !found),
+            Self::Exclude(patterns) => patterns.matches(name).map(|is_match| !is_match),
         }
     }
 }
 
-/// The items between commas, without blanks around them and without empty ones. A comma
-/// behind a backslash separates nothing and loses the backslash.
-fn items(text: &str) -> impl Iterator<Item = String> {
-    let mut escaped = false;
-    let separates = move |c: char| {
-        let separator = c == ',' && !escaped;
-        escaped = c == '\\' && !escaped;
+/// Splits the text at commas, trims the items and drops empty ones. A comma after a backslash is
+/// not a separator, and the backslash is removed.
+fn split_items(text: &str) -> impl Iterator<Item = String> {
+    let mut is_escaped = false;
+    let is_separator = move |c: char| {
+        let separator = c == ',' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
         separator
     };
-    text.split(separates)
+    text.split(is_separator)
         .map(|item| item.trim().replace(r"\,", ","))
         .filter(|item| !item.is_empty())
 }
@@ -113,15 +115,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_escaped_comma_separates_nothing() {
-        assert_eq!(items(r"a\\,b").collect::<Vec<_>>(), [r"a\\", "b"]);
-        assert_eq!(items(r" a\,b , c,").collect::<Vec<_>>(), ["a,b", "c"]);
+    fn escaped_comma_is_not_a_separator() {
+        assert_eq!(split_items(r"a\\,b").collect::<Vec<_>>(), [r"a\\", "b"]);
+        assert_eq!(split_items(r" a\,b , c,").collect::<Vec<_>>(), ["a,b", "c"]);
     }
 
     #[test]
-    fn a_pattern_has_to_match_all_of_a_prefix() {
+    fn pattern_must_match_whole_prefix() {
         let list = || PatternList::new("outbox, app-.*").unwrap();
-        for (prefix, listed) in [
+        for (prefix, is_listed) in [
             ("outbox", true),
             ("OUTBOX", true),
             ("app-1", true),
@@ -130,7 +132,11 @@ mod tests {
         ] {
             let include = NameFilter::Include(list()).includes(prefix);
             let exclude = NameFilter::Exclude(list()).includes(prefix);
-            assert_eq!((include, exclude), (Ok(listed), Ok(!listed)), "{prefix}");
+            assert_eq!(
+                (include, exclude),
+                (Ok(is_listed), Ok(!is_listed)),
+                "{prefix}"
+            );
         }
     }
 }

@@ -1,52 +1,54 @@
+//! Rate limiting for log messages.
+
 use std::time::{Duration, Instant};
 
-/// Keeps a message that every event could cause from filling the log: the first is said, then
-/// at most one a minute, with the number of those that were not.
+/// A rate limiter for a message that every event could trigger. The first occurrence is logged,
+/// then at most one per minute, with a count that includes the suppressed occurrences.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimit {
-    last: Option<Instant>,
-    unsaid: u64,
+    last_logged_at: Option<Instant>,
+    unlogged_count: u64,
 }
 
 impl RateLimit {
-    const PAUSE: Duration = Duration::from_secs(60);
+    const INTERVAL: Duration = Duration::from_secs(60);
 
-    /// Whether to say it at `now`; if so, how many came since it was last said, this one
-    /// included.
-    pub(crate) fn due(&mut self, now: Instant) -> Option<u64> {
-        self.unsaid += 1;
-        let paused = self
-            .last
-            .is_some_and(|last| now.saturating_duration_since(last) < Self::PAUSE);
-        if paused {
+    /// Records an occurrence at `now`. If it should be logged, returns the number of occurrences
+    /// since the message was last logged, including this one.
+    pub(crate) fn check(&mut self, now: Instant) -> Option<u64> {
+        self.unlogged_count += 1;
+        let is_suppressed = self
+            .last_logged_at
+            .is_some_and(|last| now.saturating_duration_since(last) < Self::INTERVAL);
+        if is_suppressed {
             return None;
         }
-        self.last = Some(now);
-        Some(std::mem::take(&mut self.unsaid))
+        self.last_logged_at = Some(now);
+        Some(std::mem::take(&mut self.unlogged_count))
     }
 }
 
-/// The same for messages that differ: a new one is said, one that repeats itself is limited.
+/// A rate limiter for varying messages: a new message is logged, and a repeated one is limited.
 #[derive(Debug, Default)]
-pub(crate) struct Repeats {
-    last: Option<String>,
+pub(crate) struct RepeatLimiter {
+    last_message: Option<String>,
     limit: RateLimit,
 }
 
-impl Repeats {
-    /// Whether to say `message` at `now`.
+impl RepeatLimiter {
+    /// Returns whether `message` should be logged at `now`.
     pub(crate) fn is_due(&mut self, message: &str, now: Instant) -> bool {
-        if self.last.as_deref() != Some(message) {
+        if self.last_message.as_deref() != Some(message) {
             *self = Self {
-                last: Some(message.to_owned()),
+                last_message: Some(message.to_owned()),
                 limit: RateLimit::default(),
             };
         }
-        self.limit.due(now).is_some()
+        self.limit.check(now).is_some()
     }
 
-    /// What is said next is new, whatever it is.
-    pub(crate) fn forget(&mut self) {
+    /// Resets the limiter, so that the next message is always logged.
+    pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }
 }
@@ -56,24 +58,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_repeats_itself_is_said_once_a_minute_and_what_is_new_at_once() {
+    fn repeated_message_is_limited_and_new_message_is_not() {
         let start = Instant::now();
-        let mut repeats = Repeats::default();
-        assert!(repeats.is_due("refused", start));
-        assert!(!repeats.is_due("refused", start + Duration::from_secs(59)));
-        assert!(repeats.is_due("refused", start + Duration::from_secs(60)));
-        assert!(repeats.is_due("reset", start + Duration::from_secs(61)));
-        repeats.forget();
-        assert!(repeats.is_due("reset", start + Duration::from_secs(62)));
+        let mut limiter = RepeatLimiter::default();
+        assert!(limiter.is_due("refused", start));
+        assert!(!limiter.is_due("refused", start + Duration::from_secs(59)));
+        assert!(limiter.is_due("refused", start + Duration::from_secs(60)));
+        assert!(limiter.is_due("reset", start + Duration::from_secs(61)));
+        limiter.reset();
+        assert!(limiter.is_due("reset", start + Duration::from_secs(62)));
     }
 
     #[test]
-    fn says_the_first_and_then_one_a_minute_with_a_count() {
+    fn logs_first_occurrence_then_once_per_minute_with_count() {
         let start = Instant::now();
         let mut limit = RateLimit::default();
-        assert_eq!(limit.due(start), Some(1));
-        assert_eq!(limit.due(start + Duration::from_secs(1)), None);
-        assert_eq!(limit.due(start + Duration::from_secs(59)), None);
-        assert_eq!(limit.due(start + Duration::from_secs(60)), Some(3));
+        assert_eq!(limit.check(start), Some(1));
+        assert_eq!(limit.check(start + Duration::from_secs(1)), None);
+        assert_eq!(limit.check(start + Duration::from_secs(59)), None);
+        assert_eq!(limit.check(start + Duration::from_secs(60)), Some(3));
     }
 }

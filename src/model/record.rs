@@ -1,38 +1,41 @@
+//! Outgoing records and their sequence numbers.
+
 use std::fmt;
 
-/// The number of an event within one producer's life: 0, 1, 2 … in the order they are handed to
-/// the sink. Delivery reports carry it back; each producer's reach nobody but its own window.
+/// The sequence number of an event within a producer's lifetime: 0, 1, 2 … in the order in which
+/// events are passed to the sink. Each delivery report carries this number and is applied only
+/// to the ack window of the same producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sequence(pub u64);
 
-/// One record header. Kafka allows a null value, which is not the same as an empty one.
+/// A record header. Kafka allows a null value, which is not the same as an empty one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Header<'a> {
     /// Header name; names may repeat.
     pub name: &'a str,
-    /// Header value's bytes, or null.
+    /// Header value, or null.
     pub value: Option<&'a [u8]>,
 }
 
-/// A record ready for the broker: every byte as it will be stored.
+/// A fully serialised record, exactly as the broker will store it.
 #[derive(Clone, Copy)]
 pub struct OutgoingRecord<'a> {
     /// A topic name that Kafka accepts.
     pub topic: &'a str,
-    /// The partition, where the key does not choose it.
+    /// An explicit partition; `None` if the key determines it.
     pub partition: Option<i32>,
-    /// Milliseconds since 1970, where it is not the time when the record is handed over.
+    /// Milliseconds since the Unix epoch; `None` to use the time at which the record is enqueued.
     pub timestamp: Option<i64>,
     /// Key bytes, or a null key.
     pub key: Option<&'a [u8]>,
     /// Value bytes, or a null value (tombstone).
     pub value: Option<&'a [u8]>,
-    /// Headers in the order they go out.
+    /// Headers, in the order in which they are sent.
     pub headers: &'a [Header<'a>],
 }
 
 impl OutgoingRecord<'_> {
-    /// Bytes the record occupies in a queue: topic, key, value, header names and values.
+    /// Returns the record's size in a queue, in bytes: topic, key, value, header names and values.
     pub fn size(&self) -> usize {
         let bytes = |value: Option<&[u8]>| value.map_or(0, <[u8]>::len);
         let headers: usize = self
@@ -44,7 +47,7 @@ impl OutgoingRecord<'_> {
     }
 }
 
-/// Shows sizes only: payloads must not reach a log.
+/// Shows sizes only, because payloads must never be logged.
 impl fmt::Debug for OutgoingRecord<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OutgoingRecord")

@@ -1,25 +1,27 @@
+//! Reloading of file-based settings.
+
 use std::fmt;
 use std::sync::Arc;
 
-/// Reads settings again that stand in files, since these can change while the process runs.
-pub struct Renewal<T>(Arc<Read<T>>);
+/// A callback that reloads file-based settings, which can change while the process runs.
+pub struct Renewal<T>(Arc<ReloadFn<T>>);
 
-/// Its error says which place could not be read and what to do about it, without a secret.
-type Read<T> = dyn Fn(&T) -> Result<T, String> + Send + Sync;
+/// The reload function. Its error names the unreadable file and the fix, and contains no secrets.
+type ReloadFn<T> = dyn Fn(&T) -> Result<T, String> + Send + Sync;
 
 impl<T> Renewal<T> {
-    /// One by `read`, which is given the settings as they were.
+    /// Creates a callback from `read`, which receives the previous settings.
     pub fn new(read: impl Fn(&T) -> Result<T, String> + Send + Sync + 'static) -> Self {
         Self(Arc::new(read))
     }
 
-    /// The settings as the files have them now.
+    /// Reads the current settings from their files.
     ///
     /// # Errors
-    /// Which place cannot be read. It may be on its way: a file that is replaced can be away for
-    /// a moment.
-    pub fn read(&self, before: &T) -> Result<T, String> {
-        (self.0)(before)
+    /// Returns a message that names the unreadable file. The failure may be transient: a file can
+    /// be missing briefly while it is being replaced.
+    pub fn read(&self, previous: &T) -> Result<T, String> {
+        (self.0)(previous)
     }
 }
 

@@ -1,8 +1,10 @@
+//! Relations, columns and row values.
+
 use std::fmt;
 
 use super::TableName;
 
-/// A table's object identifier, as Relation and Insert messages carry it.
+/// A table's object identifier, as sent in Relation and Insert messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RelationId(pub u32);
 
@@ -10,7 +12,7 @@ pub struct RelationId(pub u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TypeOid(pub u32);
 
-/// What the stream says of a table's shape, from one Relation message until the next
+/// A table's structure as described by a Relation message, valid until the next such message
 /// (PostgreSQL documentation, "Logical Replication Message Formats").
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relation {
@@ -18,54 +20,54 @@ pub struct Relation {
     pub id: RelationId,
     /// Schema and name at this point of the stream.
     pub table: TableName,
-    /// Columns in order, as row messages list their values.
+    /// Columns, in the order in which row messages list their values.
     pub columns: Vec<Column>,
 }
 
-/// One column of a [`Relation`].
+/// A column of a [`Relation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
     /// The column's name, unquoted.
     pub name: String,
-    /// Its data type.
+    /// The column's data type.
     pub type_oid: TypeOid,
-    /// The type modifier (length, precision), -1 for none.
+    /// The type modifier (length, precision), or -1 if there is no modifier.
     pub type_modifier: i32,
-    /// Whether it is part of the replica identity.
+    /// Whether the column is part of the replica identity.
     pub is_key: bool,
 }
 
-/// One column's value, borrowed from the receive buffer.
+/// A column value, borrowed from the receive buffer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Value<'a> {
     /// SQL NULL.
     Null,
     /// The value in the type's text form, in UTF-8 (`client_encoding`), exactly as sent.
     Text(&'a [u8]),
-    /// An out-of-line (TOASTed) value that an UPDATE left alone and the server did not send.
+    /// An out-of-line (TOASTed) value that an UPDATE did not change and the server did not send.
     Unchanged,
 }
 
-/// The values of one row, one a column of its [`Relation`], in order.
+/// The values of one row, in the column order of its [`Relation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row<'a> {
     values: smallvec::SmallVec<[Value<'a>; 16]>,
 }
 
 impl<'a> Row<'a> {
-    /// A row of these values.
+    /// Creates a row from the given values.
     pub fn new(values: impl IntoIterator<Item = Value<'a>>) -> Self {
         Self {
             values: values.into_iter().collect(),
         }
     }
 
-    /// The value of the column at `index`, if the row has that many.
+    /// Returns the value of the column at `index`, or `None` if the index is out of bounds.
     pub fn get(&self, index: usize) -> Option<Value<'a>> {
         self.values.get(index).copied()
     }
 
-    /// The same with `placeholder` for the values that the server did not send.
+    /// Substitutes `placeholder` for the values that the server did not send.
     #[must_use]
     pub fn with_placeholder(mut self, placeholder: &'a [u8]) -> Self {
         for value in &mut self.values {
@@ -76,12 +78,12 @@ impl<'a> Row<'a> {
         self
     }
 
-    /// How many values the row has.
+    /// Returns the number of values in the row.
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether the row has no columns at all.
+    /// Returns whether the row has no columns.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
@@ -93,7 +95,7 @@ impl<'a> FromIterator<Value<'a>> for Row<'a> {
     }
 }
 
-/// Shows a value's length, never its content: payloads must not reach a log.
+/// Shows only the length of a value, because payloads must never be logged.
 impl fmt::Debug for Value<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -111,10 +113,10 @@ mod tests {
     #[test]
     fn debug_output_hides_content() {
         let row = Row::new([Value::Text(b"secret payload"), Value::Null]);
-        let shown = format!("{row:?}");
+        let output = format!("{row:?}");
         assert!(
-            shown.contains("Text(14 bytes)") && !shown.contains("secret"),
-            "{shown}"
+            output.contains("Text(14 bytes)") && !output.contains("secret"),
+            "{output}"
         );
     }
 }

@@ -1,6 +1,8 @@
+//! Quoting for POSIX shells.
+
 use std::borrow::Cow;
 
-/// A text as one word of a POSIX shell's command: in quotes where the shell would read anything into it.
+/// Returns `text` as a single POSIX shell word, quoted if it contains special characters.
 pub fn shell_word(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./:@%+,=".contains(c);
     match !text.is_empty() && text.chars().all(is_plain) {
@@ -16,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reads_the_text_back() {
+    fn quoted_text_round_trips_through_shell() {
         for text in [
             "claims-outbox",
             "a b",

@@ -1,51 +1,52 @@
+//! The status of a replication slot.
+
 use std::time::Duration;
 
 use super::Lsn;
 
-/// A replication slot as an operator watches it: a row of `pg_replication_slots`, with
-/// positions already turned into distances. What a server of an older version does not have, or
-/// says nothing about, is `None` (PostgreSQL documentation, "pg_replication_slots").
+/// The status of a replication slot: a row of `pg_replication_slots`, with positions converted to
+/// distances. A field is `None` if the server is too old to support it or reports no value
+/// (PostgreSQL documentation, "pg_replication_slots").
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SlotView {
-    /// Bytes of log that the slot keeps the server from removing: from `restart_lsn` to the end
-    /// of the log. Large while the confirmed lag is small when a long transaction, of anybody,
-    /// is open.
+    /// Bytes of WAL that the slot retains, from `restart_lsn` to the end of the WAL. While any
+    /// session has a long transaction open, this can be large even if the confirmed lag is small.
     pub retained_wal: Option<u64>,
-    /// Bytes of log from the confirmed position to the end of the log.
+    /// Bytes from the confirmed position to the end of the WAL.
     pub confirmed_lag: Option<u64>,
-    /// Bytes of log that can still be written before the slot is in danger; negative when it
-    /// already is, `None` without `max_slot_wal_keep_size`.
+    /// Bytes of WAL that can be written before the slot is at risk of invalidation. Negative if it
+    /// is already at risk; `None` if `max_slot_wal_keep_size` is not set.
     pub safe_wal_size: Option<i64>,
-    /// Bytes of log that a slot may keep (`max_slot_wal_keep_size`); `None` without a limit.
+    /// Maximum bytes of WAL that a slot may retain (`max_slot_wal_keep_size`); `None` if unlimited.
     pub wal_limit: Option<u64>,
-    /// Whether the log it needs is still there.
+    /// The availability of the WAL that the slot requires.
     pub wal_status: Option<WalStatus>,
-    /// Whether a process reads it now.
+    /// Whether a process is currently reading the slot.
     pub active: bool,
-    /// Which process that is.
+    /// The ID of that process.
     pub active_pid: Option<i64>,
-    /// Who reads it, in words.
+    /// A description of the client that is reading the slot.
     pub reader: Option<String>,
-    /// Which other instances wait to read it, each in words.
+    /// Descriptions of the standby instances that are waiting for the slot.
     pub standbys: Vec<String>,
-    /// Everything before this is confirmed.
+    /// The position up to which everything is confirmed.
     pub confirmed_flush: Option<Lsn>,
-    /// The oldest log it may need again.
+    /// The oldest WAL position that the slot may still require.
     pub restart: Option<Lsn>,
-    /// Transactions since the oldest one whose catalog rows it keeps vacuum from removing
-    /// (`catalog_xmin`).
+    /// The age, in transactions, of the oldest transaction whose catalog rows the slot prevents
+    /// vacuum from removing (`catalog_xmin`).
     pub catalog_xmin_age: Option<u64>,
-    /// Since when nothing reads it, as the server writes it (17 and later).
+    /// The time at which the slot became inactive, in the server's format (17 and later).
     pub inactive_since: Option<String>,
-    /// For how long that is.
+    /// The time since the slot became inactive.
     pub inactive: Option<Duration>,
-    /// Why the server gave it up (17 and later): `wal_removed`, `rows_removed`,
+    /// The reason the slot was invalidated (17 and later): `wal_removed`, `rows_removed`,
     /// `wal_level_insufficient`, `idle_timeout`.
     pub invalidation_reason: Option<String>,
 }
 
 impl SlotView {
-    /// Whether the server has given it up.
+    /// Returns whether the server has invalidated the slot.
     pub fn is_lost(&self) -> bool {
         self.wal_status == Some(WalStatus::Lost) || self.invalidation_reason.is_some()
     }
@@ -56,19 +57,19 @@ impl SlotView {
 pub enum WalStatus {
     /// Within `max_wal_size`.
     Reserved,
-    /// Beyond it, but kept for the slot.
+    /// Beyond `max_wal_size`, but retained for the slot.
     Extended,
     /// May be removed at the next checkpoint.
     Unreserved,
-    /// Removed: the slot cannot be read any more.
+    /// Removed: the slot is no longer usable.
     Lost,
 }
 
 impl WalStatus {
-    /// All of them, from good to bad.
+    /// All statuses, from best to worst.
     pub const ALL: [Self; 4] = [Self::Reserved, Self::Extended, Self::Unreserved, Self::Lost];
 
-    /// The server's word.
+    /// Returns the value as the server reports it.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Reserved => "reserved",
@@ -78,8 +79,10 @@ impl WalStatus {
         }
     }
 
-    /// What a word of the server means, if it is known.
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|status| status.as_str() == word)
+    /// Parses a value reported by the server. Returns `None` if it is not recognised.
+    pub fn parse(value: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|status| status.as_str() == value)
     }
 }

@@ -1,4 +1,4 @@
-//! Tables: what is known of one's columns, and which of them are chosen.
+//! Table metadata and the selection of tables to capture.
 
 mod facts;
 mod filter;
@@ -6,4 +6,4 @@ mod selection;
 
 pub use facts::{ColumnFacts, TableFacts};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
-pub use selection::{PassedOver, TableKind, TableSelection, TableWay, Way};
+pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};

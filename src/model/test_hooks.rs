@@ -1,31 +1,33 @@
-//! Settings through which integration tests change the program. Without the feature `failpoints`,
-//! which no release has, they have no effect.
+//! Hooks that let integration tests alter outboxd's behaviour.
+//!
+//! They have no effect without the `failpoints` feature, which is disabled in releases.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-fn variable(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     cfg!(feature = "failpoints")
         .then(|| std::env::var(name).ok())
         .flatten()
 }
 
-/// The interval, divided by `OUTBOXD_TEST_HURRY`.
+/// Returns the interval divided by `OUTBOXD_TEST_HURRY`.
 ///
-/// Only for pauses between checks and retries. A shortened timeout would expire on a busy machine.
-pub(crate) fn hurried(interval: Duration) -> Duration {
+/// Use this only for delays between checks and retries. A shortened timeout would expire on a busy
+/// machine.
+pub(crate) fn scale_interval(interval: Duration) -> Duration {
     static DIVISOR: LazyLock<u32> = LazyLock::new(|| {
-        let divisor = variable("OUTBOXD_TEST_HURRY").and_then(|text| text.parse().ok());
+        let divisor = env_var("OUTBOXD_TEST_HURRY").and_then(|text| text.parse().ok());
         divisor.unwrap_or(1).max(1)
     });
     interval / *DIVISOR
 }
 
-/// The address of an HTTP client. With `OUTBOXD_TEST_REMOTE_CLIENTS` set, every client appears to be on
-/// another host, so that a test needs no second network interface.
+/// Returns the address of an HTTP client. If `OUTBOXD_TEST_REMOTE_CLIENTS` is set, every client
+/// appears to be remote, so that tests do not need a second network interface.
 pub(crate) fn client_address(actual: IpAddr) -> IpAddr {
-    match variable("OUTBOXD_TEST_REMOTE_CLIENTS") {
+    match env_var("OUTBOXD_TEST_REMOTE_CLIENTS") {
         // Reserved for documentation (RFC 5737).
         Some(_) => Ipv4Addr::new(198, 51, 100, 1).into(),
         None => actual,

@@ -1,39 +1,40 @@
-//! What names a transaction of PostgreSQL.
+//! Identifiers and timestamps of PostgreSQL transactions.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::Lsn;
 
-/// Microseconds from 1970-01-01 to 2000-01-01, where PostgreSQL's time begins.
+/// Microseconds from the Unix epoch to the PostgreSQL epoch, 2000-01-01.
 const POSTGRES_EPOCH_MICROS: i64 = 946_684_800_000_000;
 
-/// A transaction's 32-bit number. It wraps around, so it names a transaction only together
+/// A 32-bit transaction ID. It wraps around, so it identifies a transaction only in combination
 /// with a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Xid(pub u32);
 
 impl Xid {
-    /// That of no transaction (`InvalidTransactionId`).
+    /// The invalid transaction ID (`InvalidTransactionId`).
     pub const NONE: Self = Self(0);
 }
 
-/// A moment as the server writes it: microseconds since 2000-01-01 00:00 UTC, by its clock.
+/// A timestamp in the server's format: microseconds since 2000-01-01 00:00 UTC on the server's
+/// clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
-    /// The same moment in microseconds since 1970-01-01 00:00 UTC.
+    /// Returns the timestamp in microseconds since the Unix epoch.
     pub const fn unix_micros(self) -> i64 {
         self.0.saturating_add(POSTGRES_EPOCH_MICROS)
     }
 
-    /// That of so many microseconds since then.
-    pub const fn of_unix_micros(micros: i64) -> Self {
+    /// Creates a timestamp from microseconds since the Unix epoch.
+    pub const fn from_unix_micros(micros: i64) -> Self {
         Self(micros.saturating_sub(POSTGRES_EPOCH_MICROS))
     }
 }
 
-/// A moment by the local clock, to the microsecond; what lies outside the range is cut to it.
+/// Converts a system time with microsecond precision. Out-of-range values are clamped.
 impl From<SystemTime> for Timestamp {
     fn from(time: SystemTime) -> Self {
         let micros = |duration: Duration| i64::try_from(duration.as_micros()).unwrap_or(i64::MAX);
@@ -45,15 +46,15 @@ impl From<SystemTime> for Timestamp {
     }
 }
 
-/// The start of a transaction. The three fields together name it: a server that sends it
-/// again sends the same ones (rule R4).
+/// The start of a transaction. Together, the three fields identify the transaction: they do not
+/// change when the server resends it (rule R4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Begin {
-    /// Where its commit record begins; the commit's own position.
+    /// The position at which the commit record starts.
     pub final_lsn: Lsn,
-    /// When it committed.
+    /// The commit time.
     pub commit_time: Timestamp,
-    /// Its number.
+    /// The transaction ID.
     pub xid: Xid,
 }
 
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_begins_in_the_year_2000() {
+    fn epoch_is_the_year_2000() {
         // 2024-07-11 01:02:03.123456 UTC.
         let unix = Duration::from_micros(1_720_659_723_123_456);
         let timestamp = Timestamp::from(UNIX_EPOCH + unix);

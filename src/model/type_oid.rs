@@ -1,6 +1,8 @@
+//! OIDs of PostgreSQL's built-in types.
+
 use super::TypeOid;
 
-/// The built-in types that are told apart somewhere, by their fixed numbers (`pg_type.dat`).
+/// The fixed OIDs of the built-in types that outboxd distinguishes (`pg_type.dat`).
 impl TypeOid {
     /// `boolean`.
     pub const BOOL: Self = Self(16);
@@ -50,8 +52,8 @@ impl TypeOid {
     pub const TIMESTAMP: Self = Self(1114);
     /// `timestamp with time zone`.
     pub const TIMESTAMPTZ: Self = Self(1184);
-    /// `datetimeoffset` of SQL Server, a moment with its offset from UTC. No release of
-    /// PostgreSQL gives a type this number.
+    /// SQL Server's `datetimeoffset`, a timestamp with a UTC offset. No PostgreSQL release assigns
+    /// this OID to a type.
     pub const DATETIMEOFFSET: Self = Self(9999);
     /// `interval`.
     pub const INTERVAL: Self = Self(1186);
@@ -82,7 +84,7 @@ impl TypeOid {
     /// `int8range`.
     pub const INT8RANGE: Self = Self(3926);
 
-    /// The type of the elements, if this is one of the built-in array types.
+    /// Returns the element type if this is a built-in array type.
     pub const fn element(self) -> Option<Self> {
         Some(match self.0 {
             143 => Self::XML,
@@ -127,8 +129,8 @@ impl TypeOid {
         })
     }
 
-    /// Whether the type was made in the database (an enum, a domain, an extension's type) and
-    /// so has no fixed number: those begin at `FirstNormalObjectId`.
+    /// Returns whether the type was created in the database (an enum, a domain or an extension
+    /// type) and therefore has no fixed OID. Such OIDs start at `FirstNormalObjectId`.
     pub const fn is_user_defined(self) -> bool {
         self.0 >= 16_384
     }

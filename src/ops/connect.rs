@@ -1,12 +1,13 @@
-//! Kafka Connect's REST interface, as far as scripts use it that watch Debezium: what there is
-//! and how it stands, and to pause, resume and restart (Kafka documentation, "Kafka Connect",
-//! "REST API"; shapes and errors as Connect 4.4 answers).
+//! The subset of Kafka Connect's REST API that scripts use to monitor and control Debezium.
 //!
-//! Each connector has one task, which is the connector. What would change a configuration is
-//! refused: that is in a file.
+//! It supports listing connectors, reading their status, and pausing, resuming and restarting them
+//! (Kafka documentation, "Kafka Connect", "REST API"). Responses and errors match Connect 4.4.
+//!
+//! Each connector has exactly one task. Configuration changes are rejected, because the
+//! configuration is read from files.
 
 mod events;
-mod orders;
+mod lifecycle;
 mod status;
 mod worker;
 
@@ -20,40 +21,54 @@ use axum::routing::{MethodRouter, get, put};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::http::{Endpoint, json};
+use super::http::{AppState, json};
 use super::{ConnectorStatus, Monitor};
-use status::Status;
+use status::StatusResponse;
 
 pub use events::{EventFinder, EventQuery, FoundEvent};
 
-/// The Kafka Connect whose answers these are.
-const CONNECT: &str = "4.4.0";
+/// The Kafka Connect version that this API emulates.
+const CONNECT_VERSION: &str = "4.4.0";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The paths.
-pub(super) fn routes(endpoint: &Endpoint) -> Router<Endpoint> {
-    let read = [
-        ("/connectors", get(connectors).fallback(by_file)),
-        ("/connectors/{name}", get(connector).fallback(by_file)),
-        ("/connectors/{name}/config", get(config).fallback(by_file)),
+/// Returns the routes of the Connect API.
+pub(super) fn routes(state: &AppState) -> Router<AppState> {
+    let read_routes = [
+        (
+            "/connectors",
+            get(connectors).fallback(reject_config_change),
+        ),
+        (
+            "/connectors/{name}",
+            get(connector).fallback(reject_config_change),
+        ),
+        (
+            "/connectors/{name}/config",
+            get(config).fallback(reject_config_change),
+        ),
         ("/connectors/{name}/status", get(status)),
         ("/connectors/{name}/tasks", get(tasks)),
         ("/connectors/{name}/tasks/{task}/status", get(task_status)),
         ("/connectors/{name}/topics", get(topics)),
-        ("/connectors/{name}/topics/reset", put(keep_topics)),
+        ("/connectors/{name}/topics/reset", put(reject_topic_reset)),
         ("/connectors/{name}/events", get(events::events)),
-        ("/connectors/{name}/offsets", get(offsets).fallback(by_file)),
-        ("/connectors/{name}/stop", put(by_file)),
+        (
+            "/connectors/{name}/offsets",
+            get(offsets).fallback(reject_config_change),
+        ),
+        ("/connectors/{name}/stop", put(reject_config_change)),
     ];
     Router::new()
         .route("/health", get(health))
-        .merge(at(read))
+        .merge(with_trailing_slashes(read_routes))
         .merge(worker::routes())
-        .merge(orders::routes(endpoint))
+        .merge(lifecycle::routes(state))
 }
 
-/// Each path also with a slash at its end, as some write them.
-fn at<const N: usize>(paths: [(&str, MethodRouter<Endpoint>); N]) -> Router<Endpoint> {
+/// Registers each path both with and without a trailing slash.
+fn with_trailing_slashes<const N: usize>(
+    paths: [(&str, MethodRouter<AppState>); N],
+) -> Router<AppState> {
     let paths = paths.into_iter();
     paths.fold(Router::new(), |router, (path, methods)| {
         let with_slash = format!("{path}/");
@@ -63,18 +78,17 @@ fn at<const N: usize>(paths: [(&str, MethodRouter<Endpoint>); N]) -> Router<Endp
     })
 }
 
-/// What `GET /` answers those who do not want a page: by the version tools decide what they may ask
-/// for.
+/// Responds to `GET /` for non-browser clients, which use the version to detect API features.
 pub(super) fn root(monitor: &Monitor) -> Response {
     let connectors = monitor.connectors();
     let cluster = connectors.iter().find_map(ConnectorStatus::cluster);
-    let answer = json!({
-        "version": CONNECT,
+    let body = json!({
+        "version": CONNECT_VERSION,
         "commit": super::COMMIT,
         "kafka_cluster_id": cluster,
         "outboxd": VERSION,
     });
-    json(StatusCode::OK, &answer)
+    json(StatusCode::OK, &body)
 }
 
 async fn health() -> Response {
@@ -85,48 +99,49 @@ async fn health() -> Response {
     )
 }
 
-/// An error as Connect says one (`ErrorMessage`).
-struct Refused(StatusCode, String);
+/// An error response in the format of Connect's `ErrorMessage`.
+struct ApiError(StatusCode, String);
 
-impl IntoResponse for Refused {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let said = json!({"error_code": self.0.as_u16(), "message": self.1});
-        json(self.0, &said)
+        let body = json!({"error_code": self.0.as_u16(), "message": self.1});
+        json(self.0, &body)
     }
 }
 
-fn missing(message: String) -> Refused {
-    Refused(StatusCode::NOT_FOUND, message)
+fn not_found(message: String) -> ApiError {
+    ApiError(StatusCode::NOT_FOUND, message)
 }
 
-/// What answers a path that nobody knows.
+/// Fallback handler for unknown paths.
 pub(super) async fn unknown_path() -> Response {
-    missing("HTTP 404 Not Found".to_owned()).into_response()
+    not_found("HTTP 404 Not Found".to_owned()).into_response()
 }
 
-/// What answers a method that a path does not have.
+/// Fallback handler for unsupported methods.
 pub(super) async fn unknown_method() -> Response {
     let message = "HTTP 405 Method Not Allowed".to_owned();
-    Refused(StatusCode::METHOD_NOT_ALLOWED, message).into_response()
+    ApiError(StatusCode::METHOD_NOT_ALLOWED, message).into_response()
 }
 
-fn find(endpoint: &Endpoint, name: &str) -> Result<ConnectorStatus, Refused> {
-    let connector = endpoint.connector(name);
-    connector.ok_or_else(|| missing(format!("Connector {name} not found")))
+fn find_connector(state: &AppState, name: &str) -> Result<ConnectorStatus, ApiError> {
+    let connector = state.connector(name);
+    connector.ok_or_else(|| not_found(format!("Connector {name} not found")))
 }
 
-async fn by_file(Shared(endpoint): Shared<Endpoint>, names: RawPathParams) -> Answer {
-    if let Some((_, name)) = names.iter().find(|(key, _)| *key == "name") {
-        find(&endpoint, name)?;
+async fn reject_config_change(Shared(state): Shared<AppState>, params: RawPathParams) -> ApiResult {
+    if let Some((_, name)) = params.iter().find(|(key, _)| *key == "name") {
+        find_connector(&state, name)?;
     }
-    let message = "outboxd reads its connectors from files and keeps no offsets but its slot's position: change the file and start it again, or pause the connector instead of stopping it";
-    Err(Refused(StatusCode::METHOD_NOT_ALLOWED, message.to_owned()))
+    let message = "outboxd reads its connectors from files and stores its position in the database; edit the \
+        file and restart outboxd, or pause the connector instead of stopping it";
+    Err(ApiError(StatusCode::METHOD_NOT_ALLOWED, message.to_owned()))
 }
 
-// === What is there ===
+// === Read-only endpoints ===
 
 #[derive(Serialize)]
-struct Info {
+struct ConnectorResponse {
     name: String,
     config: BTreeMap<String, String>,
     tasks: Vec<TaskId>,
@@ -140,16 +155,16 @@ struct TaskId {
     task: u32,
 }
 
-impl Info {
-    fn of(connector: &ConnectorStatus) -> Self {
-        let about = connector.about();
-        let mut config = about.settings.clone();
-        config.insert("name".to_owned(), about.name.clone());
+impl ConnectorResponse {
+    fn new(connector: &ConnectorStatus) -> Self {
+        let info = connector.info();
+        let mut config = info.settings.clone();
+        config.insert("name".to_owned(), info.name.clone());
         Self {
-            name: about.name.clone(),
+            name: info.name.clone(),
             config,
             tasks: vec![TaskId {
-                connector: about.name.clone(),
+                connector: info.name.clone(),
                 task: 0,
             }],
             kind: "source",
@@ -158,78 +173,88 @@ impl Info {
 }
 
 async fn connectors(
-    Shared(endpoint): Shared<Endpoint>,
-    Query(asked): Query<Vec<(String, String)>>,
+    Shared(state): Shared<AppState>,
+    Query(query): Query<Vec<(String, String)>>,
 ) -> Response {
-    let wants = |what: &str| {
-        let mut asked = asked.iter();
-        asked.any(|(key, value)| key == "expand" && value == what)
+    let is_expanded = |section: &str| {
+        let mut query = query.iter();
+        query.any(|(key, value)| key == "expand" && value == section)
     };
-    let (with_status, with_info) = (wants("status"), wants("info"));
-    let connectors = endpoint.monitor.connectors();
-    if !asked.iter().any(|(key, _)| key == "expand") {
-        let names = connectors.iter().map(|it| it.about().name.clone());
+    let (with_status, with_info) = (is_expanded("status"), is_expanded("info"));
+    let connectors = state.monitor.connectors();
+    if !query.iter().any(|(key, _)| key == "expand") {
+        let names = connectors
+            .iter()
+            .map(|connector| connector.info().name.clone());
         return json(StatusCode::OK, &names.collect::<Vec<_>>());
     }
-    let mut all = serde_json::Map::new();
+    let mut response = serde_json::Map::new();
     for connector in &connectors {
         let mut expanded = serde_json::Map::new();
         if with_status {
-            let status = Status::of(connector, &endpoint.worker);
+            let status = StatusResponse::new(connector, &state.worker_id);
             expanded.insert("status".to_owned(), json!(status));
         }
         if with_info {
-            expanded.insert("info".to_owned(), json!(Info::of(connector)));
+            expanded.insert("info".to_owned(), json!(ConnectorResponse::new(connector)));
         }
-        all.insert(connector.about().name.clone(), Value::Object(expanded));
+        response.insert(connector.info().name.clone(), Value::Object(expanded));
     }
-    json(StatusCode::OK, &all)
+    json(StatusCode::OK, &response)
 }
 
-type Answer = Result<Response, Refused>;
+type ApiResult = Result<Response, ApiError>;
 
-async fn connector(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -> Answer {
-    Ok(json(StatusCode::OK, &Info::of(&find(&endpoint, &name)?)))
+async fn connector(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    Ok(json(
+        StatusCode::OK,
+        &ConnectorResponse::new(&find_connector(&state, &name)?),
+    ))
 }
 
-async fn config(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -> Answer {
-    let info = Info::of(&find(&endpoint, &name)?);
+async fn config(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    let info = ConnectorResponse::new(&find_connector(&state, &name)?);
     Ok(json(StatusCode::OK, &info.config))
 }
 
-async fn tasks(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -> Answer {
-    let info = Info::of(&find(&endpoint, &name)?);
+async fn tasks(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    let connector = find_connector(&state, &name)?;
+    let info = ConnectorResponse::new(&connector);
     let id = json!({"connector": info.name, "task": 0});
     let mut config = info.config;
-    config.insert(
-        "task.class".to_owned(),
-        "io.debezium.connector.postgresql.PostgresConnectorTask".to_owned(),
-    );
+    config.insert("task.class".to_owned(), connector.class().task.to_owned());
     Ok(json(StatusCode::OK, &json!([{"id": id, "config": config}])))
 }
 
-async fn topics(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -> Answer {
-    // Connect knows topics of connectors that are gone, and none of others.
-    let connector = endpoint.connector(&name);
+async fn topics(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    // Connect responds with an empty list, not an error, for an unknown connector.
+    let connector = state.connector(&name);
     let topics = connector.map_or_else(Vec::new, |connector| connector.events_by_topic());
     let topics: Vec<String> = topics.into_iter().map(|(topic, _)| topic).collect();
     Ok(json(StatusCode::OK, &json!({name: {"topics": topics}})))
 }
 
-/// What this process has confirmed, else what the slot has; in Debezium's terms, although the
-/// slot is the only place where it is kept.
-async fn offsets(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -> Answer {
-    let connector = find(&endpoint, &name)?;
-    let of_slot = connector
+/// Returns the LSN confirmed by this process, falling back to the slot's confirmed LSN.
+///
+/// The response uses Debezium's offset format, although the position is stored only in the slot.
+async fn offsets(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    let connector = find_connector(&state, &name)?;
+    let slot_lsn = connector
         .slot_watch()
         .view()
         .and_then(|view| view.confirmed_flush);
-    let confirmed = connector.tally().confirmed().or(of_slot);
+    // Other sources use internal transaction numbers and have no LSN to show.
+    let has_slot = !connector.info().slot.is_empty();
+    let confirmed = connector
+        .counters()
+        .confirmed()
+        .or(slot_lsn)
+        .filter(|_| has_slot);
     let offsets: Vec<Value> = confirmed
         .into_iter()
         .map(|lsn| {
             json!({
-                "partition": {"server": connector.about().topic_prefix},
+                "partition": {"server": connector.info().topic_prefix},
                 "offset": {"lsn": lsn.offset()},
             })
         })
@@ -237,30 +262,30 @@ async fn offsets(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -
     Ok(json(StatusCode::OK, &json!({"offsets": offsets})))
 }
 
-/// Connect refuses it likewise where `topic.tracking.allow.reset` is false.
-async fn keep_topics() -> Refused {
-    Refused(
+/// Rejects a topic reset, as Connect does when `topic.tracking.allow.reset` is false.
+async fn reject_topic_reset() -> ApiError {
+    ApiError(
         StatusCode::FORBIDDEN,
         "Topic tracking reset is disabled.".to_owned(),
     )
 }
 
-async fn status(Shared(endpoint): Shared<Endpoint>, Path(name): Path<String>) -> Answer {
-    let connector = endpoint.connector(&name);
+async fn status(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    let connector = state.connector(&name);
     let connector =
-        connector.ok_or_else(|| missing(format!("No status found for connector {name}")))?;
-    let status = Status::of(&connector, &endpoint.worker);
+        connector.ok_or_else(|| not_found(format!("No status found for connector {name}")))?;
+    let status = StatusResponse::new(&connector, &state.worker_id);
     Ok(json(StatusCode::OK, &status))
 }
 
 async fn task_status(
-    Shared(endpoint): Shared<Endpoint>,
+    Shared(state): Shared<AppState>,
     Path((name, task)): Path<(String, String)>,
-) -> Answer {
-    // There is one task, with the number 0.
-    let connector = endpoint.connector(&name).filter(|_| task == "0");
+) -> ApiResult {
+    // The only task has id 0.
+    let connector = state.connector(&name).filter(|_| task == "0");
     let connector =
-        connector.ok_or_else(|| missing(format!("No status found for task {name}-{task}")))?;
-    let mut status = Status::of(&connector, &endpoint.worker);
+        connector.ok_or_else(|| not_found(format!("No status found for task {name}-{task}")))?;
+    let mut status = StatusResponse::new(&connector, &state.worker_id);
     Ok(json(StatusCode::OK, &status.tasks.pop()))
 }

@@ -1,65 +1,71 @@
+//! The handle through which a relay reports its state and receives control requests.
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::About;
+use super::ConnectorInfo;
 use super::connect::EventFinder;
-use super::control::{Control, Wanted};
-use super::headline::{Headline, Standing};
-use super::health::{Health, State};
-use super::interruptions::{Interruption, Interruptions, Kind};
+use super::control::{Control, DesiredState};
+use super::counters::ActivityCounters;
+use super::health::{ConnectorHealthState, Health};
+use super::interruptions::{Interruption, InterruptionKind, Interruptions};
 use super::metrics::{
-    CaptureMetrics, ConnectorMetrics, Handles, Metrics, QueueMetrics, Settled, Stages,
-    TableMetrics, Waiting, flag, float, unix_seconds,
+    CaptureMetrics, ConnectorMetrics, Handles, HealthSample, Metrics, QueueMetrics, Stages,
+    TableBacklog, TableMetrics, bool_to_f64, u64_to_f64, unix_seconds,
 };
 use super::recent_errors::RecentErrors;
 use super::slot_watch::SlotWatch;
-use super::tally::Tally;
-use super::trend::{Moment, Trend};
-use crate::model::{CaptureView, ClientStatistics, ConfirmedLsn, ErrorClass, SlotView};
+use super::status_summary::{StatusInput, StatusSummary};
+use super::trend::{Trend, TrendSample};
+use crate::model::{
+    CaptureView, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, SlotView,
+};
 
-/// What one connector tells about itself, by methods named after what happened, and what
-/// somebody wants of it. Cheap to clone and to call; never blocks.
+/// A handle for reporting a connector's state and reading its desired state.
 ///
-/// Reasons are shown to whoever may ask `/health/ready`, so they hold no secret and no payload.
+/// It is cheap to clone and to call, and never blocks. Reasons are exposed at `/health/ready`, so
+/// they must not contain secrets or payloads.
 #[derive(Clone)]
 pub struct ConnectorStatus {
-    shared: Arc<Shared>,
+    shared: Arc<StatusInner>,
 }
 
-struct Shared {
-    about: About,
+struct StatusInner {
+    info: ConnectorInfo,
+    class: ConnectorClass,
     registry: Arc<Metrics>,
     metrics: ConnectorMetrics,
     health: Health,
     control: Control,
-    tally: Tally,
+    counters: ActivityCounters,
     recent_errors: Mutex<RecentErrors>,
     interruptions: Mutex<Interruptions>,
     client: Mutex<Option<ClientStatistics>>,
     slot: Mutex<SlotWatch>,
     trend: Mutex<Trend>,
-    /// What waits in polled tables.
-    tables: Mutex<BTreeMap<String, Arc<Mutex<Waiting>>>>,
+    /// The backlog of each polled table.
+    tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
     finder: OnceLock<Arc<EventFinder>>,
-    /// Held while events are looked for.
-    searching: tokio::sync::Mutex<()>,
-    /// How far the capture job is, where change tables are read.
+    /// Held during an event search.
+    search_lock: tokio::sync::Mutex<()>,
+    /// Progress of the CDC capture job, if the source is SQL Server change tables.
     capture: Arc<Mutex<Option<CaptureView>>>,
 }
 
-/// How often a loop that only waits says that it is alive.
-const TURN: Duration = Duration::from_secs(5);
+/// Interval at which an idle loop reports that it is alive.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl ConnectorStatus {
-    pub(super) fn new(about: About, registry: Arc<Metrics>) -> Self {
-        let shared = Shared {
-            metrics: registry.connector(&about),
-            health: Health::new(about.max_unacknowledged, Instant::now()),
+    pub(super) fn new(info: ConnectorInfo, class: ConnectorClass, registry: Arc<Metrics>) -> Self {
+        let shared = StatusInner {
+            metrics: registry.register_connector(&info, class.database),
+            health: Health::new(info.max_unacknowledged, Instant::now()),
             control: Control::default(),
-            tally: Tally::default(),
-            about,
+            counters: ActivityCounters::default(),
+            info,
+            class,
             registry,
             recent_errors: Mutex::default(),
             interruptions: Mutex::default(),
@@ -68,7 +74,7 @@ impl ConnectorStatus {
             trend: Mutex::default(),
             tables: Mutex::default(),
             finder: OnceLock::new(),
-            searching: tokio::sync::Mutex::default(),
+            search_lock: tokio::sync::Mutex::default(),
             capture: Arc::default(),
         };
         Self {
@@ -76,25 +82,30 @@ impl ConnectorStatus {
         }
     }
 
-    // === What is wanted of it ===
-
-    /// What holds now.
-    pub fn wanted(&self) -> Wanted {
-        self.shared.control.wanted()
+    /// Returns the Kafka Connect connector class that this connector replaces.
+    pub(super) fn class(&self) -> ConnectorClass {
+        self.shared.class
     }
 
-    /// Waits until something else is wanted than `seen`. Cancel-safe.
-    pub async fn no_longer(&self, seen: Wanted) {
-        self.shared.control.differs_from(seen).await;
+    // === Control ===
+
+    /// Returns the current desired state.
+    pub fn desired_state(&self) -> DesiredState {
+        self.shared.control.desired_state()
+    }
+
+    /// Waits until the desired state differs from the given state. Cancel-safe.
+    pub async fn wait_for_change(&self, last_seen: DesiredState) {
+        self.shared.control.wait_for_change(last_seen).await;
     }
 
     pub(super) fn control(&self) -> &Control {
         &self.shared.control
     }
 
-    /// Its events can be looked for.
-    pub fn finds_events(&self, finder: Arc<EventFinder>) {
-        // There is one for the life of the connector.
+    /// Enables event search for this connector.
+    pub fn set_event_finder(&self, finder: Arc<EventFinder>) {
+        // The finder is set only once per connector.
         let _ = self.shared.finder.set(finder);
     }
 
@@ -102,124 +113,133 @@ impl ConnectorStatus {
         self.shared.finder.get().cloned()
     }
 
-    pub(super) fn searching(&self) -> &tokio::sync::Mutex<()> {
-        &self.shared.searching
+    pub(super) fn search_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.shared.search_lock
     }
 
-    // === How it stands ===
+    // === State ===
 
-    /// The relay's loop is alive. Called at least every 10 s; after 30 s without it, liveness
-    /// goes red.
-    pub fn turned(&self) {
-        self.shared.health.turned(Instant::now());
+    /// Records that the relay loop is alive. Must be called at least every 10 s; the liveness check
+    /// fails after 30 s without a call.
+    pub fn record_alive(&self) {
+        self.shared.health.record_alive(Instant::now());
     }
 
-    /// Waits for `work`, whose duration is in other hands (a server's, a back-off), and counts
-    /// as alive meanwhile.
-    pub async fn alive_during<T>(&self, work: impl Future<Output = T>) -> T {
-        tokio::pin!(work);
+    /// Awaits a future while reporting the connector as alive. Use this for waits of unbounded
+    /// length, such as a server response or a backoff.
+    pub async fn alive_during<T>(&self, future: impl Future<Output = T>) -> T {
+        tokio::pin!(future);
         loop {
-            self.turned();
+            self.record_alive();
             tokio::select! {
-                outcome = &mut work => return outcome,
-                () = tokio::time::sleep(TURN) => {}
+                result = &mut future => return result,
+                () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
             }
         }
     }
 
-    /// Not connected: `why` has to go away first. It is tried again.
-    pub fn waiting(&self, why: &str) {
-        self.become_state(State::Waiting(why.to_owned()));
+    /// Reports that the connector is disconnected because of a transient error and will retry.
+    pub fn set_waiting(&self, reason: &str) {
+        self.set_state(ConnectorHealthState::Waiting(reason.to_owned()));
     }
 
-    /// Another instance delivers (`why`), and this one goes on when that one ends.
-    pub fn standing_by(&self, why: &str) {
-        self.become_state(State::Standby(why.to_owned()));
+    /// Reports that another instance is delivering and this one will take over when it stops.
+    pub fn set_standby(&self, reason: &str) {
+        self.set_state(ConnectorHealthState::Standby(reason.to_owned()));
     }
 
-    /// Connected and reading the slot, and able to deliver unless there is a `problem`.
-    pub fn streaming(&self, problem: Option<&str>) {
-        self.become_state(match problem {
-            None => State::Streaming,
-            Some(why) => State::Degraded(why.to_owned()),
+    /// Reports that the connector is streaming. If `problem` is set, the connector is degraded.
+    pub fn set_streaming(&self, problem: Option<&str>) {
+        self.set_state(match problem {
+            None => ConnectorHealthState::Streaming,
+            Some(reason) => ConnectorHealthState::Degraded(reason.to_owned()),
         });
     }
 
-    /// Connected, and delivering only what was written before `why` came about.
-    pub fn finishing(&self, why: &str) {
-        self.become_state(State::Finishing(why.to_owned()));
+    /// Reports that the connector is delivering only the events written before an error occurred.
+    pub fn set_finishing(&self, reason: &str) {
+        self.set_state(ConnectorHealthState::Finishing(reason.to_owned()));
     }
 
-    /// Unable to deliver because of `why`. Said of a connector that has nothing to deliver, it
-    /// changes nothing.
-    pub fn degraded(&self, why: &str) {
-        self.shared.health.change(|state| match state {
-            State::Streaming | State::Degraded(_) | State::Finishing(_) => {
-                Some(State::Degraded(why.to_owned()))
+    /// Reports that the connector cannot deliver. Has no effect while it is waiting, on standby,
+    /// failed or paused.
+    pub fn set_degraded(&self, reason: &str) {
+        self.shared.health.transition(|state| match state {
+            ConnectorHealthState::Streaming
+            | ConnectorHealthState::Degraded(_)
+            | ConnectorHealthState::Finishing(_) => {
+                Some(ConnectorHealthState::Degraded(reason.to_owned()))
             }
-            // It sends what is there before the slot.
-            State::Starting(_) => Some(State::Starting(Some(why.to_owned()))),
-            State::Waiting(_) | State::Standby(_) | State::Failed(_) | State::Paused => None,
+            // The connector is still sending its initial snapshot.
+            ConnectorHealthState::Starting(_) => {
+                Some(ConnectorHealthState::Starting(Some(reason.to_owned())))
+            }
+            ConnectorHealthState::Waiting(_)
+            | ConnectorHealthState::Standby(_)
+            | ConnectorHealthState::Failed(_)
+            | ConnectorHealthState::Paused => None,
         });
     }
 
-    /// Able to deliver again, after [`degraded`](Self::degraded).
-    pub fn delivering(&self) {
-        self.shared.health.change(|state| match state {
-            State::Degraded(_) | State::Finishing(_) => Some(State::Streaming),
-            State::Starting(_) => Some(State::Starting(None)),
+    /// Reports that delivery has recovered after [`set_degraded`](Self::set_degraded).
+    pub fn clear_degraded(&self) {
+        self.shared.health.transition(|state| match state {
+            ConnectorHealthState::Degraded(_) | ConnectorHealthState::Finishing(_) => {
+                Some(ConnectorHealthState::Streaming)
+            }
+            ConnectorHealthState::Starting(_) => Some(ConnectorHealthState::Starting(None)),
             _ => None,
         });
     }
 
-    /// Only a person can fix `why`.
-    pub fn failed(&self, why: &str) {
-        self.become_state(State::Failed(why.to_owned()));
+    /// Reports an error that requires manual intervention.
+    pub fn set_failed(&self, reason: &str) {
+        self.set_state(ConnectorHealthState::Failed(reason.to_owned()));
     }
 
-    /// It reads nothing, since somebody wanted that.
-    pub fn paused(&self) {
-        self.become_state(State::Paused);
+    /// Reports that the connector has been paused on request.
+    pub fn set_paused(&self) {
+        self.set_state(ConnectorHealthState::Paused);
     }
 
-    /// It starts again.
-    pub fn starting(&self) {
-        self.become_state(State::Starting(None));
+    /// Reports that the connector is restarting.
+    pub fn set_starting(&self) {
+        self.set_state(ConnectorHealthState::Starting(None));
     }
 
-    fn become_state(&self, state: State) {
-        self.shared.health.change(|_| Some(state));
+    fn set_state(&self, state: ConnectorHealthState) {
+        self.shared.health.transition(|_| Some(state));
     }
 
-    // === What it did ===
+    // === Metrics ===
 
-    /// The metrics, for what concerns nothing else here.
+    /// Returns the metric handles, for updates that affect no other state.
     pub fn metrics(&self) -> &Handles {
         &self.shared.metrics.handles
     }
 
-    /// The broker acknowledged this many events of one topic.
-    pub fn delivered(&self, topic: &str, events: u64) {
-        let Shared {
-            about,
+    /// Records events that the broker acknowledged for one topic.
+    pub fn record_delivered(&self, topic: &str, events: u64) {
+        let StatusInner {
+            info,
             registry,
             metrics,
-            tally,
+            counters,
             ..
         } = &*self.shared;
-        metrics.delivered(registry, &about.name, topic, events);
-        tally.delivered(events);
+        metrics.record_delivered(registry, &info.name, topic, events);
+        counters.record_delivered(events);
     }
 
-    /// Events of one transaction were acknowledged, this long after it committed. One
-    /// observation for all that are acknowledged together.
-    pub fn acknowledged(&self, latency: Duration) {
+    /// Records the commit-to-acknowledgement latency of a transaction. Events that are acknowledged
+    /// together count as one observation.
+    pub fn record_acknowledged(&self, latency: Duration) {
         self.metrics().commit_to_acknowledged.record(latency);
-        self.shared.tally.acknowledged(latency);
+        self.shared.counters.record_latency(latency);
     }
 
-    /// The way of events that were read, handed over and acknowledged together.
-    pub fn went_through(&self, stages: &Stages) {
+    /// Records the per-stage latencies of a batch of events.
+    pub fn record_stages(&self, stages: &Stages) {
         let metrics = self.metrics();
         metrics.commit_to_decoded.record(stages.commit_to_decoded);
         metrics
@@ -228,152 +248,155 @@ impl ConnectorStatus {
         metrics
             .enqueued_to_acknowledged
             .record(stages.enqueued_to_acknowledged);
-        self.shared.tally.read(stages.commit_to_decoded);
+        self.shared
+            .counters
+            .record_source_lag(stages.commit_to_decoded);
     }
 
-    /// A transaction was read.
-    pub fn transaction(&self, id: u32) {
-        self.shared.tally.transaction(id);
+    /// Records that a transaction was read.
+    pub fn record_transaction(&self, id: u32) {
+        self.shared.counters.record_transaction(id);
     }
 
-    /// Events were acknowledged (`any_events`) or the confirmed position moved.
-    pub fn progressed(&self, now: SystemTime, any_events: bool, confirmed: ConfirmedLsn) {
+    /// Records that events were acknowledged (`any_events`) or the confirmed position advanced.
+    pub fn record_progress(&self, now: SystemTime, any_events: bool, confirmed: ConfirmedLsn) {
         self.metrics().last_progress.set(unix_seconds(now));
-        self.shared.tally.progressed(now, any_events, confirmed);
+        self.shared
+            .counters
+            .record_progress(now, any_events, confirmed);
     }
 
-    /// What the broker has not acknowledged: how many events, their bytes, and when the oldest
-    /// was handed over.
-    pub fn in_flight(&self, events: usize, bytes: usize, oldest: Option<Instant>) {
+    /// Sets the number and size of unacknowledged events, and the enqueue time of the oldest one.
+    pub fn set_in_flight(&self, events: usize, bytes: usize, oldest: Option<Instant>) {
         let metrics = self.metrics();
-        metrics.in_flight_events.set(float(events as u64));
-        metrics.in_flight_bytes.set(float(bytes as u64));
-        self.shared.tally.in_flight(events, bytes);
-        self.shared.health.oldest_unacknowledged(oldest);
+        metrics.in_flight_events.set(u64_to_f64(events as u64));
+        metrics.in_flight_bytes.set(u64_to_f64(bytes as u64));
+        self.shared.counters.set_in_flight(events, bytes);
+        self.shared.health.set_oldest_unacknowledged(oldest);
     }
 
-    /// Something interrupted delivery. Like other reasons this one is shown, so it holds no
-    /// secret and no payload.
-    pub fn error(&self, class: ErrorClass, said: &str) {
-        self.shared.metrics.error(class);
-        self.recent_errors().add(class, said, SystemTime::now());
+    /// Records an error that interrupted delivery. The message is exposed over HTTP, so it must not
+    /// contain secrets or payloads.
+    pub fn record_error(&self, class: ErrorClass, message: &str) {
+        self.shared.metrics.record_error(class);
+        self.recent_errors().add(class, message, SystemTime::now());
     }
 
-    /// What the Kafka client says of itself.
-    pub fn client(&self, statistics: ClientStatistics) {
+    /// Records the Kafka client's statistics.
+    pub fn record_client_statistics(&self, statistics: ClientStatistics) {
         self.shared
             .metrics
-            .client(&self.shared.registry, &statistics);
+            .record_client_statistics(&self.shared.registry, &statistics);
         let client = self.shared.client.lock();
         *client.unwrap_or_else(PoisonError::into_inner) = Some(statistics);
     }
 
-    /// When the token expires that is used for `purpose`.
-    pub fn token(&self, purpose: &'static str, expiry: SystemTime) {
-        let Shared {
-            about, registry, ..
-        } = &*self.shared;
-        ConnectorMetrics::token(registry, &about.name, purpose, expiry);
+    /// Records the expiry time of the token used for `purpose`.
+    pub fn record_token_expiry(&self, purpose: &'static str, expiry: SystemTime) {
+        let StatusInner { info, registry, .. } = &*self.shared;
+        ConnectorMetrics::record_token_expiry(registry, &info.name, purpose, expiry);
     }
 
-    /// An event can never be sent as it is.
-    pub fn poisoned(&self) {
+    /// Records a poison event.
+    pub fn record_poison_event(&self) {
         self.metrics().poison_events.increment(1);
-        self.shared.tally.erroneous();
+        self.shared.counters.record_erroneous_event();
     }
 
-    /// An event went to the dead-letter topic instead of its own.
-    pub fn dead_letter(&self) {
+    /// Records that an event was sent to the dead-letter topic.
+    pub fn record_dead_letter(&self) {
         self.metrics().dead_letters.increment(1);
-        self.shared.tally.erroneous();
+        self.shared.counters.record_erroneous_event();
     }
 
-    /// A snapshot begins or ends.
-    pub fn snapshot(&self, runs: bool) {
-        self.metrics().snapshot_running.set(flag(runs));
-        self.shared.tally.snapshot(runs);
+    /// Records the start or end of a snapshot.
+    pub fn set_snapshot_running(&self, is_running: bool) {
+        self.metrics().snapshot_running.set(bool_to_f64(is_running));
+        self.shared.counters.set_snapshot_running(is_running);
     }
 
-    /// The slot was looked at; `None`: it does not exist.
-    pub fn slot(&self, view: Option<&SlotView>) {
-        let inactive = self.slot_watch().observed(view, Instant::now());
-        self.shared.metrics.slot(view, inactive, SystemTime::now());
+    /// Records the state of the slot. `None` means that the slot does not exist.
+    pub fn record_slot(&self, view: Option<&SlotView>) {
+        let inactive_duration = self.slot_watch().record(view, Instant::now());
+        self.shared
+            .metrics
+            .record_slot(view, inactive_duration, SystemTime::now());
     }
 
-    /// The slot was asked for from `begun` on, and not everything was answered: what was seen before may
-    /// not hold any more.
-    pub fn slot_unanswered(&self, begun: Instant) {
-        if self.slot_watch().unanswered(begun) {
-            self.shared.metrics.slot_is_old();
+    /// Records that a slot query failed or was incomplete. Observations from before the query
+    /// started are marked as stale.
+    pub fn record_slot_query_failure(&self, started_at: Instant) {
+        if self.slot_watch().record_failure(started_at) {
+            self.shared.metrics.mark_slot_stale();
         }
     }
 
-    /// What is to be measured of a polled table.
-    pub fn queue(&self, table: &str) -> QueueMetrics {
-        let Shared {
-            about,
+    /// Registers the metrics of a polled table.
+    pub fn queue_metrics(&self, table: &str) -> QueueMetrics {
+        let StatusInner {
+            info,
             registry,
             tables,
             ..
         } = &*self.shared;
         let mut tables = tables.lock().unwrap_or_else(PoisonError::into_inner);
-        let waiting = Arc::clone(tables.entry(table.to_owned()).or_default());
-        QueueMetrics::register(registry, &about.name, table, waiting)
+        let backlog = Arc::clone(tables.entry(table.to_owned()).or_default());
+        QueueMetrics::register(registry, &info.name, table, backlog)
     }
 
-    /// What is to be measured of a table whose delivered rows are deleted.
-    pub fn table(&self, table: &str) -> TableMetrics {
-        TableMetrics::register(&self.shared.registry, &self.shared.about.name, table)
+    /// Registers the metrics of a table whose delivered rows are deleted.
+    pub fn table_metrics(&self, table: &str) -> TableMetrics {
+        TableMetrics::register(&self.shared.registry, &self.shared.info.name, table)
     }
 
-    /// What is to be measured of change tables.
-    pub fn capture(&self) -> CaptureMetrics {
-        let Shared {
-            about,
+    /// Registers the change data capture metrics.
+    pub fn capture_metrics(&self) -> CaptureMetrics {
+        let StatusInner {
+            info,
             registry,
             capture,
             ..
         } = &*self.shared;
-        CaptureMetrics::register(registry, &about.name, Arc::clone(capture))
+        CaptureMetrics::register(registry, &info.name, Arc::clone(capture))
     }
 
-    pub(super) fn captured(&self) -> Option<CaptureView> {
+    pub(super) fn capture_view(&self) -> Option<CaptureView> {
         let capture = self.shared.capture.lock();
         *capture.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What waits in each polled table.
-    pub(super) fn tables(&self) -> Vec<(String, Waiting)> {
+    /// Returns the backlog of each polled table.
+    pub(super) fn tables(&self) -> Vec<(String, TableBacklog)> {
         let tables = self.shared.tables.lock();
         let tables = tables.unwrap_or_else(PoisonError::into_inner);
-        let seen =
-            |waiting: &Mutex<Waiting>| *waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshot =
+            |backlog: &Mutex<TableBacklog>| *backlog.lock().unwrap_or_else(PoisonError::into_inner);
         tables
             .iter()
-            .map(|(table, waiting)| (table.clone(), seen(waiting)))
+            .map(|(table, backlog)| (table.clone(), snapshot(backlog)))
             .collect()
     }
 
-    // === For whoever asks ===
+    // === Accessors ===
 
-    /// Its name.
+    /// Returns the connector name.
     pub fn name(&self) -> &str {
-        &self.shared.about.name
+        &self.shared.info.name
     }
 
-    pub(super) fn about(&self) -> &About {
-        &self.shared.about
+    pub(super) fn info(&self) -> &ConnectorInfo {
+        &self.shared.info
     }
 
     pub(super) fn health(&self) -> &Health {
         &self.shared.health
     }
 
-    pub(super) fn tally(&self) -> &Tally {
-        &self.shared.tally
+    pub(super) fn counters(&self) -> &ActivityCounters {
+        &self.shared.counters
     }
 
-    /// How many events each topic has had, from most to fewest.
+    /// Returns the number of delivered events per topic, in descending order.
     pub(super) fn events_by_topic(&self) -> Vec<(String, u64)> {
         self.shared.metrics.events_by_topic()
     }
@@ -388,7 +411,7 @@ impl ConnectorStatus {
         client.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The id of the cluster that it delivers to, once the client knows it.
+    /// Returns the Kafka cluster id, once the client has received it.
     pub(super) fn cluster(&self) -> Option<String> {
         self.client_statistics()?.cluster_id
     }
@@ -408,85 +431,111 @@ impl ConnectorStatus {
         interruptions.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How it stands in a word.
-    pub(super) fn headline(&self, now: Instant) -> Headline {
+    /// Returns a one-line summary of the connector's state.
+    pub(super) fn status_summary(&self, now: Instant) -> StatusSummary {
         let (health, tables) = (self.health(), self.tables());
-        Headline::of(&Standing {
+        StatusSummary::new(&StatusInput {
             state: &health.state(),
-            is_live: health.live(now).is_ok(),
-            is_ready: health.ready(now).is_ok(),
-            slot: (&self.about().slot, self.slot_watch().last(now)),
-            stands_by: !tables.is_empty()
+            is_live: health.check_live(now).is_ok(),
+            is_ready: health.check_ready(now).is_ok(),
+            slot: (&self.info().slot, self.slot_watch().last(now)),
+            is_standby: !tables.is_empty()
                 && tables
                     .iter()
                     .all(|(_, table)| table.seen.is_some() && !table.is_ours),
         })
     }
 
-    /// Looks whether anything keeps it from delivering, for the list of interruptions.
-    pub(super) fn look_for_interruptions(&self, now: Instant) {
+    /// Updates the interruption history from the current health.
+    pub(super) fn update_interruptions(&self, now: Instant) {
         let (state, since) = self.health().state_since();
         let wall_clock = SystemTime::now();
-        let not_ready = self.health().ready(now).err();
-        // An event may have been waiting before anybody knew why.
-        let waits = self.health().oldest_age(now).unwrap_or_default();
-        let oldest = wall_clock.checked_sub(waits).unwrap_or(wall_clock);
+        let not_ready_reason = self.health().check_ready(now).err();
+        // An event may have been pending before the state changed.
+        let oldest_age = self.health().oldest_age(now).unwrap_or_default();
+        let oldest_enqueued_at = wall_clock.checked_sub(oldest_age).unwrap_or(wall_clock);
         let mut interruptions = self.interruptions();
-        let (kind, begin, cause) = match (state, not_ready) {
-            (State::Streaming | State::Finishing(_) | State::Standby(_), None)
-            | (State::Finishing(_) | State::Standby(_), Some(_)) => {
-                return interruptions.over(since, wall_clock);
+        let (kind, started_at, cause) = match (state, not_ready_reason) {
+            (
+                ConnectorHealthState::Streaming
+                | ConnectorHealthState::Finishing(_)
+                | ConnectorHealthState::Standby(_),
+                None,
+            )
+            | (ConnectorHealthState::Finishing(_) | ConnectorHealthState::Standby(_), Some(_)) => {
+                return interruptions.end_current(since, wall_clock);
             }
-            // Its first start is none, and that after an interruption belongs to it.
-            (State::Starting(None), _) | (_, None) => return,
-            // An event is overdue, or nothing moves.
-            (State::Streaming, Some(why)) => (Kind::Waiting, oldest, why),
-            (State::Failed(_), Some(why)) => (Kind::Failed, since, why),
-            (State::Paused, Some(why)) => (Kind::Paused, since, why),
-            (State::Waiting(_) | State::Degraded(_) | State::Starting(Some(_)), Some(why)) => {
-                (Kind::Waiting, since.min(oldest), why)
+            // Initial startup is not an interruption, and a restart is part of the current one.
+            (ConnectorHealthState::Starting(None), _) | (_, None) => return,
+            // An acknowledgement is overdue, or the relay has stalled.
+            (ConnectorHealthState::Streaming, Some(reason)) => {
+                (InterruptionKind::Waiting, oldest_enqueued_at, reason)
             }
+            (ConnectorHealthState::Failed(_), Some(reason)) => {
+                (InterruptionKind::Failed, since, reason)
+            }
+            (ConnectorHealthState::Paused, Some(reason)) => {
+                (InterruptionKind::Paused, since, reason)
+            }
+            (
+                ConnectorHealthState::Waiting(_)
+                | ConnectorHealthState::Degraded(_)
+                | ConnectorHealthState::Starting(Some(_)),
+                Some(reason),
+            ) => (
+                InterruptionKind::Waiting,
+                since.min(oldest_enqueued_at),
+                reason,
+            ),
         };
-        interruptions.lasts(Interruption::new(kind, begin, cause), wall_clock);
+        interruptions.observe(Interruption::new(kind, started_at, cause), wall_clock);
     }
 
-    /// Brings the metrics up to date that change by standing still.
-    pub(super) fn settle(&self, now: Instant) {
+    /// Refreshes the metrics that depend on the current time and state.
+    pub(super) fn refresh_metrics(&self, now: Instant) {
         let health = &self.shared.health;
         let state = health.state();
         let streaming = matches!(
             state,
-            State::Streaming | State::Degraded(_) | State::Finishing(_)
+            ConnectorHealthState::Streaming
+                | ConnectorHealthState::Degraded(_)
+                | ConnectorHealthState::Finishing(_)
         );
-        let settled = Settled {
+        let health_sample = HealthSample {
             streaming,
-            ready: health.ready(now).is_ok(),
-            paused: state == State::Paused,
-            standby: matches!(state, State::Standby(_)),
-            interruptions: Kind::ALL.map(|kind| (kind, self.interruptions().total(kind))),
-            oldest: health.oldest_age(now),
+            ready: health.check_ready(now).is_ok(),
+            paused: state == ConnectorHealthState::Paused,
+            standby: matches!(state, ConnectorHealthState::Standby(_)),
+            interruptions: InterruptionKind::ALL
+                .map(|kind| (kind, self.interruptions().total(kind))),
+            oldest_age: health.oldest_age(now),
         };
-        let seen = self.shared.tally.seen(streaming, SystemTime::now());
-        self.shared.metrics.health(&settled, &seen);
+        let debezium_sample = self
+            .shared
+            .counters
+            .debezium_sample(streaming, SystemTime::now());
+        self.shared
+            .metrics
+            .update_health(&health_sample, &debezium_sample);
     }
 
     /// Adds a point to the trend.
     pub(super) fn sample(&self) {
-        let tally = &self.shared.tally;
+        let counters = &self.shared.counters;
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        // What is old is no point of now.
+        // Do not record stale slot values as a current sample.
         let (retained_wal, confirmed_lag) = match self.slot_watch().last(Instant::now()) {
-            Some(look) if !look.is_old => look
+            Some(observation) if !observation.is_stale => observation
                 .view
                 .map_or((None, None), |view| (view.retained_wal, view.confirmed_lag)),
             _ => (None, None),
         };
-        let moment = Moment {
+        let sample = TrendSample {
             at: now.unwrap_or_default().as_secs(),
-            slowest: tally.take_slowest(),
+            max_latency: counters.take_max_latency(),
             retained_wal,
             confirmed_lag,
         };
-        self.trend().add(tally.totals(), moment);
+        self.trend().add(counters.totals(), sample);
     }
 }

@@ -1,36 +1,38 @@
+//! Delivery of pause, resume and restart requests to a relay.
+
 use tokio::sync::watch;
 
-/// What somebody wants of a connector. The relay compares what it acts on with what holds now.
+/// The desired state of a connector. The relay compares it with the state that it last applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Wanted {
-    /// Nothing is to be read until this changes.
+pub struct DesiredState {
+    /// Whether reading is suspended.
     pub paused: bool,
-    /// How often a new beginning was asked for.
+    /// The number of restart requests so far.
     restarts: u64,
 }
 
-/// Carries what is wanted from whoever asks over HTTP to the relay, on whatever thread it runs.
+/// A channel that carries the desired state from the HTTP handlers to the relay's thread.
 #[derive(Debug, Default)]
-pub(super) struct Control(watch::Sender<Wanted>);
+pub(super) struct Control(watch::Sender<DesiredState>);
 
 impl Control {
     pub(super) fn pause(&self, paused: bool) {
-        self.0.send_modify(|wanted| wanted.paused = paused);
+        self.0.send_modify(|state| state.paused = paused);
     }
 
     pub(super) fn restart(&self) {
-        self.0.send_modify(|wanted| wanted.restarts += 1);
+        self.0.send_modify(|state| state.restarts += 1);
     }
 
-    pub(super) fn wanted(&self) -> Wanted {
+    pub(super) fn desired_state(&self) -> DesiredState {
         *self.0.borrow()
     }
 
-    /// Waits until something else is wanted than `seen`. Cancel-safe.
-    pub(super) async fn differs_from(&self, seen: Wanted) {
+    /// Waits until the desired state differs from the given state. Cancel-safe.
+    pub(super) async fn wait_for_change(&self, last_seen: DesiredState) {
         let mut receiver = self.0.subscribe();
-        // The sender is ours, so there is always one.
-        let _ = receiver.wait_for(|wanted| *wanted != seen).await;
+        // Cannot fail, because `self` owns the sender.
+        let _ = receiver.wait_for(|state| *state != last_seen).await;
     }
 }
 
@@ -39,15 +41,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_order_given_before_the_wait_ends_it() {
+    async fn change_made_before_wait_is_observed() {
         let control = Control::default();
-        let seen = control.wanted();
+        let last_seen = control.desired_state();
         control.pause(true);
-        control.differs_from(seen).await;
-        let paused = control.wanted();
-        assert!(paused.paused);
+        control.wait_for_change(last_seen).await;
+        let paused_state = control.desired_state();
+        assert!(paused_state.paused);
         control.restart();
-        control.differs_from(paused).await;
-        assert!(control.wanted().paused, "a restart resumes nothing");
+        control.wait_for_change(paused_state).await;
+        assert!(
+            control.desired_state().paused,
+            "a restart must not resume a paused connector"
+        );
     }
 }

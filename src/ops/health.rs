@@ -1,30 +1,32 @@
+//! Liveness and readiness of a connector.
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How far a connector is.
+/// The lifecycle state of a connector.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum State {
-    /// Not reading the slot yet; why what comes before that stands still, where it does.
+pub(super) enum ConnectorHealthState {
+    /// Not streaming yet. Contains a reason if startup is blocked.
     Starting(Option<String>),
-    /// Something outside has to come back or to be set right; it is tried again.
+    /// Retrying until an external problem is resolved.
     Waiting(String),
-    /// Connected, and delivering what comes.
+    /// Connected and delivering.
     Streaming,
-    /// Connected, but nothing can be delivered now.
+    /// Connected, but currently unable to deliver.
     Degraded(String),
-    /// Connected, and delivering only what was written before something went wrong.
+    /// Connected, but delivering only the events written before an error occurred.
     Finishing(String),
-    /// Another instance delivers; this one goes on when that one ends.
+    /// Waiting to take over from another instance.
     Standby(String),
-    /// Only a person can fix it.
+    /// Stopped by an error that requires manual intervention.
     Failed(String),
-    /// Somebody paused it; nothing is read until it is resumed.
+    /// Paused on request. Nothing is read until the connector is resumed.
     Paused,
 }
 
-impl State {
-    /// The state as one word.
+impl ConnectorHealthState {
+    /// Returns the state's name in API responses.
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Starting(_) => "starting",
@@ -37,122 +39,130 @@ impl State {
         }
     }
 
-    /// Why it is not delivering, where that is known.
+    /// Returns the reason the connector is not delivering, or `None` if it is streaming.
     pub(super) fn reason(&self) -> Option<&str> {
         match self {
-            Self::Waiting(why)
-            | Self::Degraded(why)
-            | Self::Finishing(why)
-            | Self::Standby(why)
-            | Self::Failed(why) => Some(why),
-            Self::Paused => Some("it is paused; PUT /connectors/NAME/resume lets it go on"),
-            Self::Starting(why) => Some(why.as_deref().unwrap_or("starting")),
+            Self::Waiting(reason)
+            | Self::Degraded(reason)
+            | Self::Finishing(reason)
+            | Self::Standby(reason)
+            | Self::Failed(reason) => Some(reason),
+            Self::Paused => Some("paused; resume with PUT /connectors/NAME/resume"),
+            Self::Starting(reason) => Some(reason.as_deref().unwrap_or("starting")),
             Self::Streaming => None,
         }
     }
 }
 
-/// What is known of one connector's health (rule R10). Whatever stands still goes red here
-/// without its doing: ages are told by the reader's clock.
+/// The health of one connector (rule R10).
+///
+/// Ages are computed at read time, so a stalled relay is reported as unhealthy even though it no
+/// longer updates its state.
 #[derive(Debug)]
 pub(super) struct Health {
-    begun: Instant,
-    /// Milliseconds after `begun` at which the relay's loop last turned.
-    turned: AtomicU64,
-    /// Milliseconds after `begun` at which the oldest unacknowledged event was handed to the
-    /// sink; `NONE` when there is none.
-    oldest: AtomicU64,
-    state: Mutex<Held>,
+    created_at: Instant,
+    /// Time of the relay loop's last iteration, in milliseconds since creation.
+    last_alive: AtomicU64,
+    /// Time at which the oldest unacknowledged event was passed to the sink, in milliseconds since
+    /// creation, or [`NO_EVENT`].
+    oldest_enqueued_at: AtomicU64,
+    state: Mutex<TimedState>,
     max_unacknowledged: Duration,
 }
 
-/// A state, and since when it has been one of this kind.
+/// A state and the time at which its variant was entered.
 #[derive(Debug)]
-struct Held {
-    state: State,
+struct TimedState {
+    state: ConnectorHealthState,
     since: SystemTime,
 }
 
-const NONE: u64 = u64::MAX;
+const NO_EVENT: u64 = u64::MAX;
 
 impl Health {
-    /// A relay's loop, also a waiting one, turns at least every few seconds. Past this it
-    /// stands still, and a restart may help.
-    const STANDSTILL: Duration = Duration::from_secs(30);
+    /// The relay loop runs at least every few seconds, even when idle. After this timeout it is
+    /// considered stalled, and a restart may help.
+    const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
     pub(super) fn new(max_unacknowledged: Duration, now: Instant) -> Self {
         Self {
-            begun: now,
-            turned: AtomicU64::new(0),
-            oldest: AtomicU64::new(NONE),
-            state: Mutex::new(Held {
-                state: State::Starting(None),
+            created_at: now,
+            last_alive: AtomicU64::new(0),
+            oldest_enqueued_at: AtomicU64::new(NO_EVENT),
+            state: Mutex::new(TimedState {
+                state: ConnectorHealthState::Starting(None),
                 since: SystemTime::now(),
             }),
             max_unacknowledged,
         }
     }
 
-    pub(super) fn turned(&self, now: Instant) {
-        self.turned.store(self.millis(now), Ordering::Relaxed);
+    pub(super) fn record_alive(&self, now: Instant) {
+        self.last_alive.store(self.millis(now), Ordering::Relaxed);
     }
 
-    pub(super) fn oldest_unacknowledged(&self, since: Option<Instant>) {
-        let since = since.map_or(NONE, |since| self.millis(since));
-        self.oldest.store(since, Ordering::Relaxed);
+    pub(super) fn set_oldest_unacknowledged(&self, since: Option<Instant>) {
+        let since = since.map_or(NO_EVENT, |since| self.millis(since));
+        self.oldest_enqueued_at.store(since, Ordering::Relaxed);
     }
 
-    /// Passes from one state to the next; `next` sees the one that holds.
-    pub(super) fn change(&self, next: impl FnOnce(&State) -> Option<State>) {
-        let mut held = self.held();
-        if let Some(next) = next(&held.state) {
-            if std::mem::discriminant(&next) != std::mem::discriminant(&held.state) {
-                held.since = SystemTime::now();
+    /// Replaces the state with the result of `next`. A result of `None` leaves the state unchanged.
+    pub(super) fn transition(
+        &self,
+        next: impl FnOnce(&ConnectorHealthState) -> Option<ConnectorHealthState>,
+    ) {
+        let mut current = self.lock_state();
+        if let Some(next) = next(&current.state) {
+            if std::mem::discriminant(&next) != std::mem::discriminant(&current.state) {
+                current.since = SystemTime::now();
             }
-            held.state = next;
+            current.state = next;
         }
     }
 
-    pub(super) fn state(&self) -> State {
-        self.held().state.clone()
+    pub(super) fn state(&self) -> ConnectorHealthState {
+        self.lock_state().state.clone()
     }
 
-    /// The state, and since when it has been one of this kind.
-    pub(super) fn state_since(&self) -> (State, SystemTime) {
-        let held = self.held();
-        (held.state.clone(), held.since)
+    /// Returns the state and the time at which its variant was entered.
+    pub(super) fn state_since(&self) -> (ConnectorHealthState, SystemTime) {
+        let current = self.lock_state();
+        (current.state.clone(), current.since)
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn lock_state(&self) -> MutexGuard<'_, TimedState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How long the oldest unacknowledged event has been waiting.
+    /// Returns the age of the oldest unacknowledged event.
     pub(super) fn oldest_age(&self, now: Instant) -> Option<Duration> {
-        let since = self.oldest.load(Ordering::Relaxed);
-        (since != NONE).then(|| self.elapsed(since, now))
+        let since = self.oldest_enqueued_at.load(Ordering::Relaxed);
+        (since != NO_EVENT).then(|| self.elapsed(since, now))
     }
 
-    /// Whether the loop turns.
+    /// Checks that the relay loop is running.
     ///
     /// # Errors
-    /// The reason why it counts as standing still.
-    pub(super) fn live(&self, now: Instant) -> Result<(), String> {
-        let age = self.elapsed(self.turned.load(Ordering::Relaxed), now);
-        if age <= Self::STANDSTILL {
+    /// Returns the reason if the loop has stalled.
+    pub(super) fn check_live(&self, now: Instant) -> Result<(), String> {
+        let age = self.elapsed(self.last_alive.load(Ordering::Relaxed), now);
+        if age <= Self::STALL_TIMEOUT {
             return Ok(());
         }
-        Err(format!("the relay has stood still for {} s", age.as_secs()))
+        Err(format!(
+            "the relay has been stalled for {} s",
+            age.as_secs()
+        ))
     }
 
-    /// Whether events are being delivered.
+    /// Checks that events are being delivered.
     ///
     /// # Errors
-    /// The reason why not.
-    pub(super) fn ready(&self, now: Instant) -> Result<(), String> {
-        self.live(now)?;
-        if let Some(why) = self.state().reason() {
-            return Err(why.to_owned());
+    /// Returns the reason if the connector is not ready.
+    pub(super) fn check_ready(&self, now: Instant) -> Result<(), String> {
+        self.check_live(now)?;
+        if let Some(reason) = self.state().reason() {
+            return Err(reason.to_owned());
         }
         match self.oldest_age(now) {
             Some(age) if age > self.max_unacknowledged => Err(format!(
@@ -165,8 +175,8 @@ impl Health {
     }
 
     fn millis(&self, at: Instant) -> u64 {
-        let millis = at.saturating_duration_since(self.begun).as_millis();
-        u64::try_from(millis).unwrap_or(NONE - 1)
+        let millis = at.saturating_duration_since(self.created_at).as_millis();
+        u64::try_from(millis).unwrap_or(NO_EVENT - 1)
     }
 
     fn elapsed(&self, millis: u64, now: Instant) -> Duration {
@@ -185,52 +195,66 @@ mod tests {
         let now = Instant::now();
         let health = Health::new(10 * SECOND, now);
         for (state, ready) in [
-            (State::Starting(None), Err("starting")),
+            (ConnectorHealthState::Starting(None), Err("starting")),
             (
-                State::Starting(Some("broker away".into())),
-                Err("broker away"),
+                ConnectorHealthState::Starting(Some("broker unavailable".into())),
+                Err("broker unavailable"),
             ),
-            (State::Waiting("no route".into()), Err("no route")),
-            (State::Degraded("broker away".into()), Err("broker away")),
-            (State::Failed("slot lost".into()), Err("slot lost")),
             (
-                State::Paused,
-                Err("it is paused; PUT /connectors/NAME/resume lets it go on"),
+                ConnectorHealthState::Waiting("no route".into()),
+                Err("no route"),
             ),
-            (State::Streaming, Ok(())),
+            (
+                ConnectorHealthState::Degraded("broker unavailable".into()),
+                Err("broker unavailable"),
+            ),
+            (
+                ConnectorHealthState::Failed("slot lost".into()),
+                Err("slot lost"),
+            ),
+            (
+                ConnectorHealthState::Paused,
+                Err("paused; resume with PUT /connectors/NAME/resume"),
+            ),
+            (ConnectorHealthState::Streaming, Ok(())),
         ] {
-            health.change(|_| Some(state));
-            assert_eq!(health.ready(now), ready.map_err(str::to_owned));
-            assert_eq!(health.live(now), Ok(()));
+            health.transition(|_| Some(state));
+            assert_eq!(health.check_ready(now), ready.map_err(str::to_owned));
+            assert_eq!(health.check_live(now), Ok(()));
         }
     }
 
     #[test]
-    fn an_old_unacknowledged_event_is_not_ready_until_it_is_acknowledged() {
+    fn overdue_event_fails_readiness_until_acknowledged() {
         let now = Instant::now();
         let health = Health::new(10 * SECOND, now);
-        health.change(|_| Some(State::Streaming));
-        health.oldest_unacknowledged(Some(now + SECOND));
-        assert_eq!(health.ready(now + 11 * SECOND), Ok(()));
-        let late = now + 12 * SECOND;
-        assert_eq!(health.oldest_age(late), Some(11 * SECOND));
-        let why = health.ready(late).expect_err("too old");
-        assert!(why.contains("11 s") && why.contains("10000"), "{why}");
-        assert_eq!(health.live(late), Ok(()));
-        health.oldest_unacknowledged(None);
-        assert_eq!(health.ready(late), Ok(()));
+        health.transition(|_| Some(ConnectorHealthState::Streaming));
+        health.set_oldest_unacknowledged(Some(now + SECOND));
+        assert_eq!(health.check_ready(now + 11 * SECOND), Ok(()));
+        let overdue_at = now + 12 * SECOND;
+        assert_eq!(health.oldest_age(overdue_at), Some(11 * SECOND));
+        let reason = health
+            .check_ready(overdue_at)
+            .expect_err("an overdue event must fail readiness");
+        assert!(
+            reason.contains("11 s") && reason.contains("10000"),
+            "{reason}"
+        );
+        assert_eq!(health.check_live(overdue_at), Ok(()));
+        health.set_oldest_unacknowledged(None);
+        assert_eq!(health.check_ready(overdue_at), Ok(()));
     }
 
     #[test]
-    fn a_loop_that_stands_still_is_neither_live_nor_ready() {
+    fn stalled_loop_is_neither_live_nor_ready() {
         let now = Instant::now();
         let health = Health::new(10 * SECOND, now);
-        health.change(|_| Some(State::Streaming));
-        health.turned(now + 5 * SECOND);
-        assert_eq!(health.live(now + 35 * SECOND), Ok(()));
-        let still = now + 36 * SECOND;
-        assert!(health.live(still).is_err() && health.ready(still).is_err());
-        health.turned(still);
-        assert_eq!(health.ready(still), Ok(()));
+        health.transition(|_| Some(ConnectorHealthState::Streaming));
+        health.record_alive(now + 5 * SECOND);
+        assert_eq!(health.check_live(now + 35 * SECOND), Ok(()));
+        let stalled_at = now + 36 * SECOND;
+        assert!(health.check_live(stalled_at).is_err() && health.check_ready(stalled_at).is_err());
+        health.record_alive(stalled_at);
+        assert_eq!(health.check_ready(stalled_at), Ok(()));
     }
 }

@@ -1,3 +1,5 @@
+//! The HTTP server and its health, metrics and status page handlers.
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,30 +17,32 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use super::{Answer, ConnectorStatus, Monitor, connect, quarkus, runbooks};
+use super::{ConnectorStatus, HealthResponse, Monitor, connect, quarkus, runbooks};
 
-/// The HTTP endpoint: metrics, health, the status page, and Kafka Connect's REST interface.
+/// The HTTP server for metrics, health checks, the status page and the Kafka Connect REST API.
 ///
-/// It holds nothing up: it ends with the runtime, whoever is still connected.
+/// It never delays shutdown: open connections are dropped with the runtime.
 pub struct Server {
     listener: TcpListener,
-    verbs: bool,
+    allow_remote_control: bool,
 }
 
-/// What every answer is made from.
+/// State shared by all request handlers.
 #[derive(Clone)]
-pub(super) struct Endpoint {
+pub(super) struct AppState {
     pub(super) monitor: Monitor,
-    /// Where it listens, which is how Kafka Connect names a worker.
-    pub(super) worker: String,
-    /// Whether requests from other machines may pause, resume and restart.
-    pub(super) verbs: bool,
+    /// The listen address, which Kafka Connect uses as the worker id.
+    pub(super) worker_id: String,
+    /// Whether remote clients may pause, resume and restart connectors.
+    pub(super) allow_remote_control: bool,
 }
 
-/// The address cannot be listened on.
+/// An error that occurs while binding the listen address.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot listen on {host}:{port} for metrics and health: {source}. Set outboxd.http.host and outboxd.http.port (environment: OUTBOXD_HTTP_HOST, OUTBOXD_HTTP_PORT) to an address that is free, perhaps another outboxd has this one; outboxd.http.port=off runs without"
+    "cannot listen on {host}:{port} for metrics and health: {source}. Another outboxd may be using this \
+     address. Set outboxd.http.host and outboxd.http.port (environment: OUTBOXD_HTTP_HOST, \
+     OUTBOXD_HTTP_PORT) to a free address, or set outboxd.http.port=off to disable the HTTP server"
 )]
 pub struct ListenError {
     host: String,
@@ -46,38 +50,47 @@ pub struct ListenError {
     source: std::io::Error,
 }
 
-impl Endpoint {
-    /// The connector of this name.
+impl AppState {
+    /// Returns the connector with this name.
     pub(super) fn connector(&self, name: &str) -> Option<ConnectorStatus> {
         let connectors = self.monitor.connectors();
-        connectors.into_iter().find(|it| it.about().name == name)
+        connectors
+            .into_iter()
+            .find(|connector| connector.info().name == name)
     }
 }
 
-impl Endpoint {
-    /// The first connector, which is the only one in most processes.
+impl AppState {
+    /// Returns the first connector, which in most processes is the only one.
     pub(super) fn first_connector(&self) -> Option<ConnectorStatus> {
         self.monitor.connectors().into_iter().next()
     }
 
-    /// Where this machine reaches it.
+    /// Returns the address at which the server can be reached from this host.
     pub(super) fn address(&self) -> String {
-        match self.worker.rsplit_once(':') {
+        match self.worker_id.rsplit_once(':') {
             Some(("0.0.0.0" | "[::]", port)) => format!("127.0.0.1:{port}"),
-            _ => self.worker.clone(),
+            _ => self.worker_id.clone(),
         }
     }
 }
 
 impl Server {
-    /// Takes the address; port 0 takes a free one. Nobody is answered yet. With `verbs`, requests
-    /// from other machines may pause, resume and restart connectors.
+    /// Binds the address without serving requests yet. Port 0 selects a free port. If
+    /// `allow_remote_control` is true, remote clients may pause, resume and restart connectors.
     ///
     /// # Errors
-    /// When the address is taken or not this machine's.
-    pub async fn listen(host: &str, port: u16, verbs: bool) -> Result<Self, ListenError> {
+    /// Fails if the address is in use or is not local.
+    pub async fn listen(
+        host: &str,
+        port: u16,
+        allow_remote_control: bool,
+    ) -> Result<Self, ListenError> {
         match TcpListener::bind((host, port)).await {
-            Ok(listener) => Ok(Self { listener, verbs }),
+            Ok(listener) => Ok(Self {
+                listener,
+                allow_remote_control,
+            }),
             Err(source) => Err(ListenError {
                 host: host.to_owned(),
                 port,
@@ -86,21 +99,21 @@ impl Server {
         }
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any error reported by the operating system.
     pub fn address(&self) -> std::io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 
-    /// Answers until dropped.
+    /// Serves requests until the future is dropped.
     pub async fn serve(self, monitor: Monitor) {
         let address = self.address();
-        let endpoint = Endpoint {
+        let state = AppState {
             monitor,
-            worker: address.map_or_else(|_| "unknown".to_owned(), |address| address.to_string()),
-            verbs: self.verbs,
+            worker_id: address.map_or_else(|_| "unknown".to_owned(), |address| address.to_string()),
+            allow_remote_control: self.allow_remote_control,
         };
         let router = Router::new()
             .route("/", get(root))
@@ -111,50 +124,50 @@ impl Server {
             .route("/report", get(report))
             .merge(runbooks::routes())
             .merge(quarkus::routes())
-            .merge(connect::routes(&endpoint))
+            .merge(connect::routes(&state))
             .fallback(connect::unknown_path)
             .method_not_allowed_fallback(connect::unknown_method)
-            .with_state(endpoint);
-        answer(self.listener, router, IDLE).await;
+            .with_state(state);
+        serve_connections(self.listener, router, IDLE_TIMEOUT).await;
     }
 }
 
-/// Connections at once; others wait until one ends.
-const MOST_CONNECTIONS: usize = 256;
-/// A connection without a whole request for so long is closed: clients go away without a word.
-const IDLE: Duration = Duration::from_secs(30);
+/// Maximum number of concurrent connections. Additional connections wait until one is closed.
+const MAX_CONNECTIONS: usize = 256;
+/// Timeout for receiving a request, so that abandoned connections are closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Like [`axum::serve`], which waits for a request for ever.
-async fn answer(mut listener: TcpListener, router: Router, idle: Duration) {
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+/// Serves connections like [`axum::serve`], but with an idle timeout and a connection limit.
+async fn serve_connections(mut listener: TcpListener, router: Router, idle_timeout: Duration) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let (socket, peer) = Listener::accept(&mut listener).await;
         let service = router.clone().layer(Extension(ConnectInfo(peer)));
         tokio::spawn(async move {
             let service = TowerToHyperService::new(service);
-            let served = http1::Builder::new()
+            let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(idle)
+                .header_read_timeout(idle_timeout)
                 .serve_connection(TokioIo::new(socket), service);
-            // A connection that breaks is the client's affair.
-            let _ = served.await;
-            drop(place);
+            // Connection errors affect only the client.
+            let _ = connection.await;
+            drop(permit);
         });
     }
 }
 
-/// The status page for a browser, and for everybody else what Kafka Connect answers here.
-async fn root(Shared(endpoint): Shared<Endpoint>, headers: HeaderMap) -> Response {
+/// Serves the status page to browsers, and Kafka Connect's root response to other clients.
+async fn root(Shared(state): Shared<AppState>, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT);
-    let wants_page = accept
+    let accepts_html = accept
         .and_then(|accept| accept.to_str().ok())
         .is_some_and(|accept| accept.contains("text/html"));
-    if !wants_page {
-        return connect::root(&endpoint.monitor);
+    if !accepts_html {
+        return connect::root(&state.monitor);
     }
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-        // It loads nothing but what it asks this endpoint for, and nobody may frame it.
+        // The page may load data only from this server, and must not be framed.
         (
             header::CONTENT_SECURITY_POLICY,
             "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; img-src data:; frame-ancestors 'none'",
@@ -164,52 +177,57 @@ async fn root(Shared(endpoint): Shared<Endpoint>, headers: HeaderMap) -> Respons
     (headers, include_str!("page.html")).into_response()
 }
 
-async fn overview(Shared(endpoint): Shared<Endpoint>) -> Response {
-    json(StatusCode::OK, &endpoint.monitor.overview())
+async fn overview(Shared(state): Shared<AppState>) -> Response {
+    json(StatusCode::OK, &state.monitor.overview())
 }
 
-async fn metrics(Shared(endpoint): Shared<Endpoint>) -> Response {
-    // The text format's own content type (Prometheus documentation, "Exposition formats").
-    let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
-    (kind, endpoint.monitor.metrics()).into_response()
+async fn metrics(Shared(state): Shared<AppState>) -> Response {
+    // The content type of the text format (Prometheus documentation, "Exposition formats").
+    let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
+    (content_type, state.monitor.metrics()).into_response()
 }
 
-async fn live(Shared(endpoint): Shared<Endpoint>) -> Response {
-    respond(&endpoint.monitor.live())
+async fn live(Shared(state): Shared<AppState>) -> Response {
+    respond(&state.monitor.live())
 }
 
 #[derive(Deserialize)]
-struct Ready {
-    /// Whether an instance counts as ready that stands by.
+struct ReadyParams {
+    /// Whether a standby instance counts as ready.
     #[serde(default)]
     standbyok: bool,
 }
 
-async fn ready(Shared(endpoint): Shared<Endpoint>, Query(asked): Query<Ready>) -> Response {
-    respond(&match asked.standbyok {
-        true => endpoint.monitor.ready_or_standby(),
-        false => endpoint.monitor.ready(),
+async fn ready(Shared(state): Shared<AppState>, Query(params): Query<ReadyParams>) -> Response {
+    respond(&match params.standbyok {
+        true => state.monitor.ready_or_standby(),
+        false => state.monitor.ready(),
     })
 }
 
-async fn report(Shared(endpoint): Shared<Endpoint>) -> Response {
-    json(StatusCode::OK, &endpoint.monitor.report())
+async fn report(Shared(state): Shared<AppState>) -> Response {
+    json(StatusCode::OK, &state.monitor.report())
 }
 
-fn respond(answer: &Answer) -> Response {
-    let status = if answer.ok {
+fn respond(health: &HealthResponse) -> Response {
+    let status = if health.ok {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    json(status, answer)
+    json(status, health)
 }
 
-pub(super) fn json<T: Serialize>(status: StatusCode, answer: &T) -> Response {
-    let kind = [(header::CONTENT_TYPE, "application/json")];
-    match serde_json::to_string(answer) {
-        Ok(body) => (status, kind, body).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, kind, error.to_string()).into_response(),
+pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
+    let content_type = [(header::CONTENT_TYPE, "application/json")];
+    match serde_json::to_string(value) {
+        Ok(body) => (status, content_type, body).into_response(),
+        Err(error) => (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            content_type,
+            error.to_string(),
+        )
+            .into_response(),
     }
 }
 
@@ -221,21 +239,25 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_without_a_request_is_closed() {
+    async fn idle_connection_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let router = Router::new().route("/", get(|| async { "here" }));
-        tokio::spawn(answer(listener, router, Duration::from_millis(200)));
-        for (said, answer) in [
+        tokio::spawn(serve_connections(
+            listener,
+            router,
+            Duration::from_millis(200),
+        ));
+        for (request, expected) in [
             ("", ""),
             ("GET / HTTP/1.1\r\n", ""),
             ("GET / HTTP/1.1\r\nHost: a\r\n\r\n", "here"),
         ] {
             let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_all(said.as_bytes()).await.unwrap();
-            let mut heard = String::new();
-            client.read_to_string(&mut heard).await.unwrap();
-            assert!(heard.ends_with(answer), "{heard}");
+            client.write_all(request.as_bytes()).await.unwrap();
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
+            assert!(response.ends_with(expected), "{response}");
         }
     }
 }

@@ -1,3 +1,5 @@
+//! History of the periods during which a connector was not delivering events.
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
@@ -5,32 +7,32 @@ use serde::Serialize;
 
 use super::metrics::unix_seconds;
 
-/// Most interruptions remembered.
-const MOST: usize = 50;
-/// What is over sooner is none: a connection that breaks is there again within milliseconds.
-const LEAST: Duration = Duration::from_secs(1);
+/// Maximum number of interruptions kept.
+const MAX_INTERRUPTIONS: usize = 50;
+/// Shorter interruptions are ignored: a broken connection is often restored within milliseconds.
+const MIN_DURATION: Duration = Duration::from_secs(1);
 
-/// When a connector did not deliver, and why, for as long as the process lives.
+/// The interruptions of a connector since the process started.
 #[derive(Debug, Default)]
 pub(super) struct Interruptions {
-    past: VecDeque<Interruption>,
-    now: Option<Interruption>,
-    totals: BTreeMap<Kind, Total>,
+    history: VecDeque<Interruption>,
+    current: Option<Interruption>,
+    totals: BTreeMap<InterruptionKind, InterruptionTotals>,
 }
 
-/// What kind of thing keeps a connector from delivering.
+/// The category of an interruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
-    /// Something outside has to come back: the database, the broker, the network.
+pub(super) enum InterruptionKind {
+    /// The database, the broker or the network is unavailable.
     Waiting,
-    /// Only a person can fix it.
+    /// Manual intervention is required.
     Failed,
-    /// Somebody wanted it.
+    /// The connector was paused on request.
     Paused,
 }
 
-impl Kind {
+impl InterruptionKind {
     pub(super) const ALL: [Self; 3] = [Self::Waiting, Self::Failed, Self::Paused];
 
     pub(super) const fn name(self) -> &'static str {
@@ -42,141 +44,153 @@ impl Kind {
     }
 }
 
-/// What is seen of an interruption while it lasts.
+/// A period without delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Interruption {
-    kind: Kind,
-    begin: SystemTime,
-    /// While it lasts, the time at which it was last seen.
-    end: SystemTime,
-    /// The one that was seen most often, and how often that was: while a server restarts, or a client
-    /// tries in vain, errors follow from one another.
+    kind: InterruptionKind,
+    started_at: SystemTime,
+    /// The end time or, for an ongoing interruption, the time of the last observation.
+    ended_at: SystemTime,
+    /// The most frequent cause and its count. A server restart or a series of failed retries can
+    /// produce several different errors.
     cause: (String, u32),
-    /// The one seen last, if it is another.
-    rival: (String, u32),
+    /// The most recent other cause and its count.
+    other_cause: (String, u32),
 }
 
-/// An interruption for whoever asks.
+/// An interruption as shown in API responses.
 #[derive(Debug, PartialEq, Serialize)]
-pub(super) struct Told {
-    kind: Kind,
-    /// In seconds since 1970.
+pub(super) struct InterruptionSummary {
+    kind: InterruptionKind,
+    /// Start time in Unix seconds.
     begin: f64,
     seconds: f64,
-    /// Whether it lasts.
+    /// Whether the interruption is ongoing.
     now: bool,
     cause: String,
 }
 
-/// All interruptions of a kind.
+/// The count and total duration of the interruptions of one kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Total {
-    pub(super) times: u64,
-    pub(super) time: Duration,
+pub(super) struct InterruptionTotals {
+    pub(super) count: u64,
+    pub(super) duration: Duration,
 }
 
 impl Interruption {
-    pub(super) fn new(kind: Kind, begin: SystemTime, cause: String) -> Self {
+    pub(super) fn new(kind: InterruptionKind, started_at: SystemTime, cause: String) -> Self {
         Self {
             kind,
-            begin,
-            end: begin,
+            started_at,
+            ended_at: started_at,
             cause: (cause, 1),
-            rival: (String::new(), 0),
+            other_cause: (String::new(), 0),
         }
     }
 
-    /// It is seen again, with this cause.
-    fn goes_on(&mut self, cause: String, now: SystemTime) {
-        self.end = now.max(self.begin);
+    /// Extends the interruption with a new observation.
+    fn extend(&mut self, cause: String, now: SystemTime) {
+        self.ended_at = now.max(self.started_at);
         if self.cause.0 == cause {
             self.cause.1 += 1;
             return;
         }
-        if self.rival.0 != cause {
-            self.rival = (cause, 0);
+        if self.other_cause.0 != cause {
+            self.other_cause = (cause, 0);
         }
-        self.rival.1 += 1;
-        if self.rival.1 > self.cause.1 {
-            std::mem::swap(&mut self.cause, &mut self.rival);
+        self.other_cause.1 += 1;
+        if self.other_cause.1 > self.cause.1 {
+            std::mem::swap(&mut self.cause, &mut self.other_cause);
         }
     }
 
-    fn length(&self) -> Duration {
-        self.end.duration_since(self.begin).unwrap_or_default()
+    fn duration(&self) -> Duration {
+        self.ended_at
+            .duration_since(self.started_at)
+            .unwrap_or_default()
     }
 
-    fn counts(&self) -> bool {
-        self.length() >= LEAST
+    fn is_significant(&self) -> bool {
+        self.duration() >= MIN_DURATION
     }
 }
 
 impl Interruptions {
-    /// Nothing of this kind interrupts delivery any more; `since` is when that became so, as far as it is
-    /// known.
-    pub(super) fn over(&mut self, since: SystemTime, now: SystemTime) {
-        if let Some(mut ended) = self.now.take() {
-            ended.end = match since >= ended.begin {
+    /// Ends the current interruption, if any. `since` is the best estimate of its end time.
+    pub(super) fn end_current(&mut self, since: SystemTime, now: SystemTime) {
+        if let Some(mut interruption) = self.current.take() {
+            interruption.ended_at = match since >= interruption.started_at {
                 true => since,
-                // An event that was overdue changes no state.
-                false => now.max(ended.begin),
+                // An overdue event causes no state change, so `since` predates the interruption.
+                false => now.max(interruption.started_at),
             };
-            self.keep(ended);
+            self.archive(interruption);
         }
     }
 
-    /// This interrupts delivery at the moment. Where the kind changes, it is another one.
-    pub(super) fn lasts(&mut self, seen: Interruption, now: SystemTime) {
-        match &mut self.now {
-            Some(known) if known.kind == seen.kind => known.goes_on(seen.cause.0, now),
+    /// Records an ongoing interruption. A change of kind starts a new one.
+    pub(super) fn observe(&mut self, observation: Interruption, now: SystemTime) {
+        match &mut self.current {
+            Some(current) if current.kind == observation.kind => {
+                current.extend(observation.cause.0, now)
+            }
             _ => {
-                self.over(seen.begin, now);
-                self.now = Some(Interruption { end: now, ..seen });
+                self.end_current(observation.started_at, now);
+                self.current = Some(Interruption {
+                    ended_at: now,
+                    ..observation
+                });
             }
         }
     }
 
-    fn keep(&mut self, ended: Interruption) {
-        if !ended.counts() {
+    fn archive(&mut self, interruption: Interruption) {
+        if !interruption.is_significant() {
             return;
         }
-        let total = self.totals.entry(ended.kind).or_default();
-        total.times += 1;
-        total.time += ended.length();
-        if self.past.len() == MOST {
-            self.past.pop_front();
+        let total = self.totals.entry(interruption.kind).or_default();
+        total.count += 1;
+        total.duration += interruption.duration();
+        if self.history.len() == MAX_INTERRUPTIONS {
+            self.history.pop_front();
         }
-        self.past.push_back(ended);
+        self.history.push_back(interruption);
     }
 
-    /// From new to old.
-    pub(super) fn all(&self) -> Vec<Told> {
-        let now = self.now.iter().filter(|lasting| lasting.counts());
-        let now = now.map(|lasting| Told::of(lasting, true));
-        let past = self.past.iter().rev();
-        now.chain(past.map(|ended| Told::of(ended, false)))
+    /// Returns the interruptions, newest first.
+    pub(super) fn all(&self) -> Vec<InterruptionSummary> {
+        let current = self
+            .current
+            .iter()
+            .filter(|interruption| interruption.is_significant());
+        let current = current.map(|interruption| InterruptionSummary::new(interruption, true));
+        let past = self.history.iter().rev();
+        current
+            .chain(past.map(|interruption| InterruptionSummary::new(interruption, false)))
             .collect()
     }
 
-    /// Those of a kind, with one that lasts.
-    pub(super) fn total(&self, kind: Kind) -> Total {
+    /// Returns the totals for a kind, including the ongoing interruption.
+    pub(super) fn total(&self, kind: InterruptionKind) -> InterruptionTotals {
         let mut total = self.totals.get(&kind).copied().unwrap_or_default();
-        let now = self.now.as_ref();
-        if let Some(lasting) = now.filter(|lasting| lasting.kind == kind && lasting.counts()) {
-            total.times += 1;
-            total.time += lasting.length();
+        let current = self.current.as_ref();
+        if let Some(interruption) = current
+            .filter(|interruption| interruption.kind == kind && interruption.is_significant())
+        {
+            total.count += 1;
+            total.duration += interruption.duration();
         }
         total
     }
 }
 
-impl Told {
-    fn of(interruption: &Interruption, now: bool) -> Self {
+impl InterruptionSummary {
+    fn new(interruption: &Interruption, is_ongoing: bool) -> Self {
         Self {
             kind: interruption.kind,
-            begin: unix_seconds(interruption.begin),
-            seconds: interruption.length().as_secs_f64(),
-            now,
+            begin: unix_seconds(interruption.started_at),
+            seconds: interruption.duration().as_secs_f64(),
+            now: is_ongoing,
             cause: interruption.cause.0.clone(),
         }
     }
@@ -193,47 +207,56 @@ mod tests {
     }
 
     fn waiting(begin: u64, cause: &str) -> Interruption {
-        Interruption::new(Kind::Waiting, at(begin), cause.to_owned())
+        Interruption::new(InterruptionKind::Waiting, at(begin), cause.to_owned())
     }
 
     #[test]
-    fn each_has_its_begin_its_length_and_its_main_cause() {
-        let mut all = Interruptions::default();
-        all.lasts(waiting(100, "the session was ended"), at(101));
+    fn records_start_duration_and_main_cause() {
+        let mut interruptions = Interruptions::default();
+        interruptions.observe(waiting(100, "the session was ended"), at(101));
         for now in 102..=159 {
-            all.lasts(waiting(102, "no route"), at(now));
+            interruptions.observe(waiting(102, "no route"), at(now));
         }
-        all.lasts(waiting(130, "starting up"), at(160));
-        let lasting = &all.all()[0];
-        assert_eq!((lasting.begin, lasting.seconds), (100.0, 60.0));
-        assert!(lasting.now && lasting.cause == "no route");
-        assert_eq!(all.total(Kind::Waiting).times, 1);
+        interruptions.observe(waiting(130, "starting up"), at(160));
+        let interruption = &interruptions.all()[0];
+        assert_eq!((interruption.begin, interruption.seconds), (100.0, 60.0));
+        assert!(interruption.now && interruption.cause == "no route");
+        assert_eq!(interruptions.total(InterruptionKind::Waiting).count, 1);
 
-        // It cannot mend itself any more.
-        let failed = Interruption::new(Kind::Failed, at(170), "slot lost".to_owned());
-        all.lasts(failed, at(171));
-        all.over(at(200), at(201));
-        let told: Vec<_> = all
+        // The error becomes permanent.
+        let failed = Interruption::new(InterruptionKind::Failed, at(170), "slot lost".to_owned());
+        interruptions.observe(failed, at(171));
+        interruptions.end_current(at(200), at(201));
+        let summaries: Vec<_> = interruptions
             .all()
             .iter()
-            .map(|one| (one.kind, one.seconds))
+            .map(|summary| (summary.kind, summary.seconds))
             .collect();
-        assert_eq!(told, [(Kind::Failed, 30.0), (Kind::Waiting, 70.0)]);
-        assert_eq!(all.total(Kind::Waiting).time, Duration::from_secs(70));
-        assert!(all.all().iter().all(|one| !one.now));
+        assert_eq!(
+            summaries,
+            [
+                (InterruptionKind::Failed, 30.0),
+                (InterruptionKind::Waiting, 70.0)
+            ]
+        );
+        assert_eq!(
+            interruptions.total(InterruptionKind::Waiting).duration,
+            Duration::from_secs(70)
+        );
+        assert!(interruptions.all().iter().all(|summary| !summary.now));
     }
 
     #[test]
-    fn a_moment_is_none_and_old_ones_are_only_counted() {
-        let mut all = Interruptions::default();
-        all.lasts(waiting(10, "a moment"), at(11));
-        all.over(at(10), at(11));
-        assert_eq!(all.all(), []);
+    fn ignores_brief_interruptions_and_counts_evicted_ones() {
+        let mut interruptions = Interruptions::default();
+        interruptions.observe(waiting(10, "a moment"), at(11));
+        interruptions.end_current(at(10), at(11));
+        assert_eq!(interruptions.all(), []);
         for number in 1..=60 {
-            all.lasts(waiting(number * 100, "away"), at(number * 100 + 1));
-            all.over(at(0), at(number * 100 + 2));
+            interruptions.observe(waiting(number * 100, "away"), at(number * 100 + 1));
+            interruptions.end_current(at(0), at(number * 100 + 2));
         }
-        assert_eq!(all.all().len(), MOST);
-        assert_eq!(all.total(Kind::Waiting).times, 60);
+        assert_eq!(interruptions.all().len(), MAX_INTERRUPTIONS);
+        assert_eq!(interruptions.total(InterruptionKind::Waiting).count, 60);
     }
 }

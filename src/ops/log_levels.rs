@@ -1,21 +1,23 @@
+//! Log level changes at runtime.
+
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use tracing_subscriber::{EnvFilter, reload};
 
-/// What is logged, and what changes it; there is one log a process.
+/// The process-wide log filter and its reload handle.
 static FILTER: Mutex<Option<Filter>> = Mutex::new(None);
 
 struct Filter {
-    /// What holds where nothing else is said.
+    /// The directives that apply to modules without an override.
     root: String,
-    /// Levels of single modules.
+    /// Per-module overrides.
     modules: BTreeMap<String, String>,
     apply: Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send>,
 }
 
-/// The log begins with these directives.
-pub(super) fn begin<S: 'static>(directives: String, handle: reload::Handle<EnvFilter, S>) {
+/// Registers the initial directives and the reload handle.
+pub(super) fn register<S: 'static>(directives: String, handle: reload::Handle<EnvFilter, S>) {
     let filter = Filter {
         root: directives,
         modules: BTreeMap::new(),
@@ -24,21 +26,21 @@ pub(super) fn begin<S: 'static>(directives: String, handle: reload::Handle<EnvFi
     *FILTER.lock().unwrap_or_else(PoisonError::into_inner) = Some(filter);
 }
 
-/// Levels that were set while the process ran, by module.
-pub(super) fn of_modules() -> BTreeMap<String, String> {
+/// Returns the per-module levels that were set at runtime.
+pub(super) fn module_levels() -> BTreeMap<String, String> {
     let filter = FILTER.lock().unwrap_or_else(PoisonError::into_inner);
     let modules = filter.as_ref().map(|filter| filter.modules.clone());
     modules.unwrap_or_default()
 }
 
-/// Logs this module from now on at `level`, or without one everything.
+/// Sets the level of `module`, or the root level if `module` is `None`.
 ///
 /// # Errors
-/// When these are no module and no level.
+/// Fails if the module or the level is invalid, or if logging is not initialised.
 pub(super) fn set(module: Option<&str>, level: &str) -> Result<(), String> {
     let mut filter = FILTER.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(filter) = filter.as_mut() else {
-        return Err("nothing is logged".to_owned());
+        return Err("logging is not initialised".to_owned());
     };
     let (mut root, mut modules) = (filter.root.clone(), filter.modules.clone());
     match module {
@@ -51,8 +53,8 @@ pub(super) fn set(module: Option<&str>, level: &str) -> Result<(), String> {
             .iter()
             .map(|(module, level)| format!("{module}={level}")),
     );
-    let new = EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())?;
-    (filter.apply)(new).map_err(|error| error.to_string())?;
+    let new_filter = EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())?;
+    (filter.apply)(new_filter).map_err(|error| error.to_string())?;
     (filter.root, filter.modules) = (root, modules);
     Ok(())
 }

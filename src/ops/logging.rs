@@ -1,3 +1,5 @@
+//! Logging setup for text and JSON output.
+
 use std::fmt;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
@@ -11,74 +13,75 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::log_levels;
 
-/// How log lines look.
+/// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum LogFormat {
     /// Text on a terminal, JSON otherwise.
     #[default]
     Auto,
-    /// One readable line an event.
+    /// One human-readable line per log event.
     Text,
-    /// One JSON object an event.
+    /// One JSON object per log event.
     Json,
 }
 
-/// Sends log lines to standard error. `OUTBOXD_LOG` filters them as `RUST_LOG` does elsewhere;
-/// `level` is what holds without it, and `json` what [`LogFormat::Auto`] means.
+/// Initialises logging to standard error.
+///
+/// `OUTBOXD_LOG` sets the filter in `RUST_LOG` syntax and defaults to `level`. If `json` is set, it
+/// determines the format for [`LogFormat::Auto`].
 ///
 /// # Errors
-/// When `OUTBOXD_LOG` cannot be understood, with the reason.
+/// Fails if `OUTBOXD_LOG` is invalid.
 pub fn init(format: LogFormat, level: &str, json: Option<bool>) -> Result<(), String> {
     let directives = std::env::var("OUTBOXD_LOG").unwrap_or_else(|_| level.to_owned());
     let filter = EnvFilter::try_new(&directives).map_err(|error| {
-        format!("OUTBOXD_LOG: {error}; give a level such as info, or module=level pairs")
+        format!("OUTBOXD_LOG: {error}; specify a level such as info, or module=level pairs")
     })?;
-    let text = match format {
+    let is_text = match format {
         LogFormat::Text => true,
         LogFormat::Json => false,
         LogFormat::Auto => json.map_or_else(|| std::io::stderr().is_terminal(), |json| !json),
     };
-    let lines = tracing_subscriber::fmt()
+    let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        .with_ansi(text && std::io::stderr().is_terminal());
-    if text {
-        let lines = lines.with_target(false).with_filter_reloading();
-        log_levels::begin(directives, lines.reload_handle());
-        lines.init();
+        .with_ansi(is_text && std::io::stderr().is_terminal());
+    if is_text {
+        let builder = builder.with_target(false).with_filter_reloading();
+        log_levels::register(directives, builder.reload_handle());
+        builder.init();
     } else {
-        let lines = lines
+        let builder = builder
             .json()
             .flatten_event(true)
-            // Says whose line it is, where there are several connectors.
+            // The current span is enough to identify the connector.
             .with_span_list(false)
-            .map_event_format(|format| ByConnector { format })
+            .map_event_format(|format| ConnectorFormatter { format })
             .with_filter_reloading();
-        log_levels::begin(directives, lines.reload_handle());
-        lines.init();
+        log_levels::register(directives, builder.reload_handle());
+        builder.init();
     }
     Ok(())
 }
 
-/// The key by which JSON lines say whose they are.
-const CONNECTOR: &str = "connector";
+/// The JSON field that identifies the connector.
+const CONNECTOR_FIELD: &str = "connector";
 
-/// Where there is one connector, its lines have no span.
-static ONLY: OnceLock<String> = OnceLock::new();
+/// The connector name in a single-connector process, whose log events have no span.
+static DEFAULT_CONNECTOR: OnceLock<String> = OnceLock::new();
 
-/// Every line is this connector's, which is the only one of the process.
-pub fn log_for(connector: &str) {
-    // The first one said stays.
-    let _ = ONLY.set(connector.to_owned());
+/// Attributes all log events to `connector`, the only connector in the process.
+pub fn set_default_connector(connector: &str) {
+    // The first call wins.
+    let _ = DEFAULT_CONNECTOR.set(connector.to_owned());
 }
 
-/// JSON lines that have the connector's name under one key, whether it is told by the line itself or by the
-/// span that the line is in.
-struct ByConnector<F> {
+/// A JSON formatter that adds a top-level connector field, taken from the event or from its span.
+struct ConnectorFormatter<F> {
     format: F,
 }
 
-impl<S, N, F> FormatEvent<S, N> for ByConnector<F>
+impl<S, N, F> FormatEvent<S, N> for ConnectorFormatter<F>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -93,20 +96,28 @@ where
         let mut line = String::new();
         self.format
             .format_event(context, Writer::new(&mut line), event)?;
-        let only = ONLY.get().map(String::as_str);
-        writeln!(writer, "{}", by_connector(line.trim_end(), only))
+        let default_connector = DEFAULT_CONNECTOR.get().map(String::as_str);
+        writeln!(
+            writer,
+            "{}",
+            add_connector_field(line.trim_end(), default_connector)
+        )
     }
 }
 
-/// The line with the name at its top.
-fn by_connector(line: &str, only: Option<&str>) -> String {
+/// Adds the top-level connector field to a JSON line, unless it is already present.
+fn add_connector_field(line: &str, default_connector: Option<&str>) -> String {
     let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(line) else {
         return line.to_owned();
     };
-    let of_span = fields.get("span").and_then(|span| span.get(CONNECTOR));
-    let connector = of_span.cloned().or_else(|| only.map(Value::from));
+    let span_connector = fields
+        .get("span")
+        .and_then(|span| span.get(CONNECTOR_FIELD));
+    let connector = span_connector
+        .cloned()
+        .or_else(|| default_connector.map(Value::from));
     if let Some(connector) = connector {
-        fields.entry(CONNECTOR).or_insert(connector);
+        fields.entry(CONNECTOR_FIELD).or_insert(connector);
     }
     Value::Object(fields).to_string()
 }
@@ -116,15 +127,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_its_connector_at_the_top() {
-        let of_span = r#"{"message":"m","span":{"connector":"claims","name":"relay"}}"#;
-        for (line, only, expected) in [
-            (of_span, None, Some("claims")),
+    fn connector_is_a_top_level_field() {
+        let line_with_span = r#"{"message":"m","span":{"connector":"claims","name":"relay"}}"#;
+        for (line, default_connector, expected) in [
+            (line_with_span, None, Some("claims")),
             (r#"{"message":"m"}"#, Some("orders"), Some("orders")),
             (r#"{"connector":"own"}"#, Some("orders"), Some("own")),
             (r#"{"message":"m"}"#, None, None),
         ] {
-            let line: Value = serde_json::from_str(&by_connector(line, only)).unwrap();
+            let line: Value =
+                serde_json::from_str(&add_connector_field(line, default_connector)).unwrap();
             assert_eq!(line.get("connector").and_then(Value::as_str), expected);
         }
     }

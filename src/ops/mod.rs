@@ -1,16 +1,14 @@
-//! What an operator watches and tells: logs, metrics, health, the status page, and Kafka
-//! Connect's REST interface.
+//! Logging, metrics, health checks, the status page and the Kafka Connect REST API.
 //!
-//! The relay tells a [`ConnectorStatus`] what happened, in its own words, and looks there for what is
-//! wanted of it; a [`Monitor`] knows all connectors of the process and says what is answered; the
-//! [`Server`] answers. Nothing here holds the relay up: telling costs a few atomic operations, and
-//! whoever asks reads them.
+//! Each relay reports its state to a [`ConnectorStatus`] and reads control requests from it. A
+//! [`Monitor`] aggregates all connectors of the process, and the [`Server`] exposes the result over
+//! HTTP. Nothing here blocks the relay: an update costs a few atomic operations.
 
-mod about;
 mod connect;
+mod connector_info;
 mod connector_status;
 mod control;
-mod headline;
+mod counters;
 mod health;
 mod http;
 mod interruptions;
@@ -23,20 +21,27 @@ mod quarkus;
 mod recent_errors;
 mod runbooks;
 mod slot_watch;
-mod tally;
+mod status_summary;
 mod trend;
 
-pub use about::About;
 pub use connect::{EventFinder, EventQuery, FoundEvent};
+pub use connector_info::ConnectorInfo;
 pub use connector_status::ConnectorStatus;
-/// The name that other programs know it by.
+/// Alias kept for compatibility with existing users of the crate.
 pub use connector_status::ConnectorStatus as Connector;
-pub use control::Wanted;
+pub use control::DesiredState;
 pub use http::{ListenError, Server};
-pub use logging::{LogFormat, init, log_for};
+pub use logging::{LogFormat, init, set_default_connector};
 pub use metrics::{CaptureMetrics, Handles, QueueMetrics, Stages, TableMetrics};
-pub use monitor::{Answer, Monitor};
-pub use runbooks::{Names, Runbook};
+pub use monitor::{HealthResponse, Monitor};
+pub use runbooks::{Runbook, RunbookVariables};
 
-/// The commit that the program was built from, as far as `build.rs` knows it.
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    ConnectorInfo as About, DesiredState as Wanted, HealthResponse as Answer,
+    RunbookVariables as Names, set_default_connector as log_for,
+};
+
+/// The commit that outboxd was built from, as determined by `build.rs`.
 pub(crate) const COMMIT: &str = env!("OUTBOXD_COMMIT");

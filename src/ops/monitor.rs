@@ -1,68 +1,83 @@
+//! Aggregated health and metrics of all connectors in the process.
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use serde::Serialize;
 
 use super::metrics::Metrics;
-use super::overview::{ConnectorState, History, Overview, unix_seconds};
-use super::{About, ConnectorStatus, trend};
+use super::overview::{ConnectorHistory, ConnectorState, Overview, unix_seconds};
+use super::{ConnectorInfo, ConnectorStatus, trend};
+use crate::model::{ConnectorClass, DatabaseKind};
 
-/// All connectors of the process, and what is said of them together.
+/// The registry of all connectors in the process.
 #[derive(Clone)]
 pub struct Monitor {
     metrics: Arc<Metrics>,
     connectors: Arc<Mutex<Vec<ConnectorStatus>>>,
-    begun: Instant,
+    started_at: Instant,
 }
 
-/// What happened in a process's life.
+/// A diagnostic report covering the lifetime of the process.
 #[derive(Debug, Serialize)]
-pub struct Report {
+pub struct ProcessReport {
     version: &'static str,
     commit: &'static str,
     up_seconds: u64,
-    connectors: Vec<History>,
+    connectors: Vec<ConnectorHistory>,
 }
 
-/// All that the status page shows.
+/// The data shown on the status page.
 #[derive(Debug, Serialize)]
-pub struct OverviewOfAll {
+pub struct ProcessOverview {
     version: &'static str,
-    /// In seconds since 1970.
+    /// The current time in Unix seconds.
     now: u64,
     up_seconds: u64,
     connectors: Vec<Overview>,
 }
 
-/// An answer about health: every connector's part, and whether all of them are well.
+/// The overall result of a health check and the result for each connector.
 #[derive(Debug, Serialize)]
-pub struct Answer {
-    /// Whether all are.
+pub struct HealthResponse {
+    /// Whether all connectors are healthy.
     pub ok: bool,
     connectors: Vec<ConnectorState>,
 }
 
-impl Answer {
+impl HealthResponse {
     pub(super) fn connectors(&self) -> &[ConnectorState] {
         &self.connectors
     }
 }
 
 impl Monitor {
-    /// Watches nothing yet. `client` is the version of the Kafka client.
+    /// Creates a monitor without connectors. `client` is the version of the Kafka client.
     pub fn new(client: &str) -> Self {
         let metrics = Metrics::new();
-        metrics.built(client);
+        metrics.set_build_info(client);
         Self {
             metrics: Arc::new(metrics),
             connectors: Arc::default(),
-            begun: Instant::now(),
+            started_at: Instant::now(),
         }
     }
 
-    /// Another connector.
-    pub fn connector(&self, about: About) -> ConnectorStatus {
-        let connector = ConnectorStatus::new(about, Arc::clone(&self.metrics));
+    /// Adds a connector. Its database kind comes from `connector.class` and defaults to PostgreSQL.
+    pub fn connector(&self, info: ConnectorInfo) -> ConnectorStatus {
+        self.add_connector_with_database(info, DatabaseKind::Postgres)
+    }
+
+    /// Adds a connector with an explicit database kind, for use when `connector.class` is masked.
+    pub(crate) fn add_connector_with_database(
+        &self,
+        info: ConnectorInfo,
+        database: DatabaseKind,
+    ) -> ConnectorStatus {
+        let class_name = info.settings.get(ConnectorClass::KEY);
+        let class = class_name.and_then(|name| ConnectorClass::find(name.trim()));
+        let class = class.unwrap_or(database.class());
+        let connector = ConnectorStatus::new(info, class, Arc::clone(&self.metrics));
         self.connectors
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -70,75 +85,80 @@ impl Monitor {
         connector
     }
 
-    /// Everything measured, in Prometheus's text format.
+    /// Renders all metrics in the Prometheus text format.
     pub fn metrics(&self) -> String {
         let now = Instant::now();
         for connector in self.connectors() {
-            connector.look_for_interruptions(now);
-            connector.settle(now);
+            connector.update_interruptions(now);
+            connector.refresh_metrics(now);
         }
         self.metrics.render()
     }
 
-    /// Whether every relay's loop turns; where not, a restart of the process may help.
-    pub fn live(&self) -> Answer {
+    /// Checks that every relay loop is running. If one has stalled, a restart may help.
+    pub fn live(&self) -> HealthResponse {
         let now = Instant::now();
-        self.answer(|connector| connector.live(now))
+        self.check_all(|connector| connector.live(now))
     }
 
-    /// Whether every connector streams and delivers.
-    pub fn ready(&self) -> Answer {
+    /// Checks that every connector is streaming and delivering.
+    pub fn ready(&self) -> HealthResponse {
         let now = Instant::now();
-        self.answer(|connector| connector.ready(now))
+        self.check_all(|connector| connector.ready(now))
     }
 
-    /// Whether every connector delivers, or would as soon as the instance ends that does.
-    pub fn ready_or_standby(&self) -> Answer {
+    /// Checks that every connector is delivering or is on standby.
+    pub fn ready_or_standby(&self) -> HealthResponse {
         let now = Instant::now();
-        self.answer(|connector| connector.ready_or_standby(now))
+        self.check_all(|connector| connector.ready_or_standby(now))
     }
 
-    /// What happened in this process's life, for whoever has to find out why something went wrong.
-    pub fn report(&self) -> Report {
+    /// Returns the error and interruption history of the process, for troubleshooting.
+    pub fn report(&self) -> ProcessReport {
         let now = Instant::now();
         let connectors = self.connectors();
-        Report {
+        ProcessReport {
             version: env!("CARGO_PKG_VERSION"),
             commit: super::COMMIT,
             up_seconds: self.up_seconds(now),
-            connectors: connectors.iter().map(|one| one.history(now)).collect(),
+            connectors: connectors
+                .iter()
+                .map(|connector| connector.history(now))
+                .collect(),
         }
     }
 
-    /// How everything stands, and how it stood over the last hour.
-    pub fn overview(&self) -> OverviewOfAll {
+    /// Returns the current state of all connectors and their trends over the last hour.
+    pub fn overview(&self) -> ProcessOverview {
         let now = Instant::now();
         let connectors = self.connectors();
-        OverviewOfAll {
+        ProcessOverview {
             version: env!("CARGO_PKG_VERSION"),
             now: unix_seconds(SystemTime::now()),
             up_seconds: self.up_seconds(now),
-            connectors: connectors.iter().map(|one| one.overview(now)).collect(),
+            connectors: connectors
+                .iter()
+                .map(|connector| connector.overview(now))
+                .collect(),
         }
     }
 
     fn up_seconds(&self, now: Instant) -> u64 {
-        now.saturating_duration_since(self.begun).as_secs()
+        now.saturating_duration_since(self.started_at).as_secs()
     }
 
-    /// Keeps what is measured from piling up while nobody asks for it, and remembers the last
-    /// hour. Runs until dropped.
+    /// Aggregates metrics between scrapes and samples the trends. Runs until dropped.
     pub async fn upkeep(self) {
-        let mut sampled = Instant::now();
+        let mut last_sampled_at = Instant::now();
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.metrics.upkeep();
             for connector in self.connectors() {
-                connector.look_for_interruptions(Instant::now());
+                connector.update_interruptions(Instant::now());
             }
-            if sampled.elapsed() >= trend::STEP {
-                // In step with the clock, however late this comes.
-                sampled += trend::STEP;
+            if last_sampled_at.elapsed() >= trend::SAMPLE_INTERVAL {
+                // Advance by a fixed step, so that a late tick does not cause drift.
+                last_sampled_at += trend::SAMPLE_INTERVAL;
                 for connector in self.connectors() {
                     connector.sample();
                 }
@@ -146,9 +166,9 @@ impl Monitor {
         }
     }
 
-    fn answer(&self, ask: impl Fn(&ConnectorStatus) -> ConnectorState) -> Answer {
-        let connectors: Vec<ConnectorState> = self.connectors().iter().map(ask).collect();
-        Answer {
+    fn check_all(&self, check: impl Fn(&ConnectorStatus) -> ConnectorState) -> HealthResponse {
+        let connectors: Vec<ConnectorState> = self.connectors().iter().map(check).collect();
+        HealthResponse {
             ok: connectors.iter().all(|state| state.ok),
             connectors,
         }
@@ -168,7 +188,7 @@ mod tests {
     use crate::model::{BrokerStatistics, ClientStatistics, ErrorClass, SlotView, WalStatus};
     use crate::ops::Stages;
 
-    /// The value of a series, with its labels as Prometheus writes them.
+    /// Returns the value of a series, given with its labels in the exposition format.
     fn value(monitor: &Monitor, series: &str) -> Option<String> {
         let text = monitor.metrics();
         let line = text.lines().find_map(|line| line.strip_prefix(series))?;
@@ -176,20 +196,20 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_shows_with_the_connector_as_label() {
+    fn metrics_are_labelled_with_the_connector() {
         let monitor = Monitor::new("2");
-        let connector = monitor.connector(About::named("claims"));
-        connector.streaming(None);
-        connector.delivered("claim.events", 3);
-        connector.delivered("claim.events", 4);
-        connector.acknowledged(Duration::from_millis(3));
-        connector.went_through(&Stages {
+        let connector = monitor.connector(ConnectorInfo::named("claims"));
+        connector.set_streaming(None);
+        connector.record_delivered("claim.events", 3);
+        connector.record_delivered("claim.events", 4);
+        connector.record_acknowledged(Duration::from_millis(3));
+        connector.record_stages(&Stages {
             commit_to_decoded: Duration::from_millis(1),
             decoded_to_enqueued: Duration::ZERO,
             enqueued_to_acknowledged: Duration::from_millis(2),
         });
-        connector.error(ErrorClass::Rewind, "the record was refused");
-        connector.in_flight(2, 300, Some(Instant::now()));
+        connector.record_error(ErrorClass::Rewind, "the record was rejected");
+        connector.set_in_flight(2, 300, Some(Instant::now()));
         for (series, expected) in [
             (
                 r#"outboxd_events_delivered_total{connector="claims",topic="claim.events"}"#,
@@ -239,18 +259,19 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_shows_what_is_known_of_it_and_nan_for_the_rest() {
+    fn unknown_slot_metrics_are_nan() {
         let monitor = Monitor::new("2");
-        let connector = monitor.connector(About::named("claims"));
-        let of = |metric: &str| value(&monitor, &format!(r#"{metric}{{connector="claims"}}"#));
-        let status = |word: &str| {
+        let connector = monitor.connector(ConnectorInfo::named("claims"));
+        let metric_value =
+            |metric: &str| value(&monitor, &format!(r#"{metric}{{connector="claims"}}"#));
+        let status = |label: &str| {
             let series =
-                format!(r#"outboxd_slot_wal_status{{connector="claims",status="{word}"}}"#);
+                format!(r#"outboxd_slot_wal_status{{connector="claims",status="{label}"}}"#);
             value(&monitor, &series)
         };
-        // Nothing that a rule could take for a zero.
-        assert_eq!(of("outboxd_slot_active").as_deref(), Some("NaN"));
-        connector.slot(Some(&SlotView {
+        // An unknown value must not look like zero to an alerting rule.
+        assert_eq!(metric_value("outboxd_slot_active").as_deref(), Some("NaN"));
+        connector.record_slot(Some(&SlotView {
             retained_wal: Some(500),
             safe_wal_size: Some(-7),
             wal_status: Some(WalStatus::Unreserved),
@@ -259,35 +280,38 @@ mod tests {
             invalidation_reason: Some("idle_timeout".to_owned()),
             ..SlotView::default()
         }));
-        assert_eq!(of("outboxd_slot_catalog_xmin_age").as_deref(), Some("42"));
+        assert_eq!(
+            metric_value("outboxd_slot_catalog_xmin_age").as_deref(),
+            Some("42")
+        );
         let series = r#"outboxd_slot_invalidated{connector="claims",reason="idle_timeout"}"#;
         assert_eq!(value(&monitor, series).as_deref(), Some("1"));
         assert_eq!(
-            of("outboxd_slot_retained_wal_bytes").as_deref(),
+            metric_value("outboxd_slot_retained_wal_bytes").as_deref(),
             Some("500")
         );
         assert_eq!(
-            of("outboxd_slot_safe_wal_size_bytes").as_deref(),
+            metric_value("outboxd_slot_safe_wal_size_bytes").as_deref(),
             Some("-7")
         );
         assert_eq!(
-            of("outboxd_slot_confirmed_lag_bytes").as_deref(),
+            metric_value("outboxd_slot_confirmed_lag_bytes").as_deref(),
             Some("NaN")
         );
-        assert_eq!(of("outboxd_slot_active").as_deref(), Some("1"));
+        assert_eq!(metric_value("outboxd_slot_active").as_deref(), Some("1"));
         assert_eq!(status("unreserved").as_deref(), Some("1"));
         assert_eq!(status("lost").as_deref(), Some("0"));
-        connector.slot(None);
-        assert_eq!(of("outboxd_slot_missing").as_deref(), Some("1"));
-        assert_eq!(of("outboxd_slot_active").as_deref(), Some("0"));
+        connector.record_slot(None);
+        assert_eq!(metric_value("outboxd_slot_missing").as_deref(), Some("1"));
+        assert_eq!(metric_value("outboxd_slot_active").as_deref(), Some("0"));
         assert_eq!(status("unreserved").as_deref(), Some("0"));
     }
 
-    /// A broker that is gone must not look as if it were there.
+    /// A removed broker must not be reported as connected.
     #[test]
-    fn brokers_show_as_the_client_sees_them_and_not_at_all_once_it_does_not() {
+    fn removed_broker_metrics_become_nan() {
         let monitor = Monitor::new("2");
-        let connector = monitor.connector(About::named("claims"));
+        let connector = monitor.connector(ConnectorInfo::named("claims"));
         let broker = |name: &str| BrokerStatistics {
             name: name.to_owned(),
             state: "UP".to_owned(),
@@ -310,65 +334,72 @@ mod tests {
             cluster_id: None,
             brokers: vec![broker("a:1/1"), broker("b:1/2")],
         };
-        connector.client(statistics.clone());
-        let of = |metric: &str, broker: &str, more: &str| {
-            let series = format!(r#"{metric}{{connector="claims",broker="{broker}"{more}}}"#);
+        connector.record_client_statistics(statistics.clone());
+        let metric_value = |metric: &str, broker: &str, extra_labels: &str| {
+            let series =
+                format!(r#"{metric}{{connector="claims",broker="{broker}"{extra_labels}}}"#);
             value(&monitor, &series)
         };
-        let slow = r#",quantile="0.99""#;
+        let p99 = r#",quantile="0.99""#;
         assert_eq!(
-            of("outboxd_broker_round_trip_seconds", "a:1/1", slow).as_deref(),
+            metric_value("outboxd_broker_round_trip_seconds", "a:1/1", p99).as_deref(),
             Some("0.0025")
         );
         assert_eq!(
-            of("outboxd_broker_throttle_seconds", "b:1/2", "").as_deref(),
+            metric_value("outboxd_broker_throttle_seconds", "b:1/2", "").as_deref(),
             Some("0.04")
         );
         statistics.brokers.pop();
-        connector.client(statistics);
-        assert_eq!(of("outboxd_broker_up", "a:1/1", "").as_deref(), Some("1"));
-        assert_eq!(of("outboxd_broker_up", "b:1/2", "").as_deref(), Some("NaN"));
+        connector.record_client_statistics(statistics);
+        assert_eq!(
+            metric_value("outboxd_broker_up", "a:1/1", "").as_deref(),
+            Some("1")
+        );
+        assert_eq!(
+            metric_value("outboxd_broker_up", "b:1/2", "").as_deref(),
+            Some("NaN")
+        );
         let batch = r#"outboxd_client_batch_records{connector="claims"}"#;
         assert_eq!(value(&monitor, batch).as_deref(), Some("2.5"));
     }
 
     #[test]
-    fn topics_without_end_are_counted_together() {
+    fn topics_over_the_limit_share_one_label() {
         let monitor = Monitor::new("2");
-        let connector = monitor.connector(About::named("claims"));
+        let connector = monitor.connector(ConnectorInfo::named("claims"));
         for number in 0..3000 {
-            connector.delivered(&format!("topic-{number}"), 1);
+            connector.record_delivered(&format!("topic-{number}"), 1);
         }
         let text = monitor.metrics();
         let series = text
             .lines()
             .filter(|line| line.starts_with("outboxd_events_delivered_total{"));
         assert_eq!(series.count(), 1001);
-        let further =
+        let overflow =
             r#"outboxd_events_delivered_total{connector="claims",topic="(further topics)"}"#;
-        assert_eq!(value(&monitor, further).as_deref(), Some("2000"));
+        assert_eq!(value(&monitor, overflow).as_deref(), Some("2000"));
     }
 
     #[test]
-    fn all_must_be_well_and_each_says_why_it_is_not() {
+    fn readiness_requires_all_connectors_and_reports_reasons() {
         let monitor = Monitor::new("2");
-        let claims = monitor.connector(About::named("claims"));
-        let orders = monitor.connector(About::named("orders"));
-        claims.streaming(None);
-        // Not connected, so there is nothing to be degraded.
-        orders.degraded("the broker is away");
+        let claims = monitor.connector(ConnectorInfo::named("claims"));
+        let orders = monitor.connector(ConnectorInfo::named("orders"));
+        claims.set_streaming(None);
+        // The connector is still starting, so this does not make it degraded.
+        orders.set_degraded("the broker is unavailable");
         assert!(!monitor.ready().ok && monitor.live().ok);
-        orders.waiting("no route to host");
-        let said = serde_json::to_string(&monitor.ready()).expect("JSON");
+        orders.set_waiting("no route to host");
+        let json = serde_json::to_string(&monitor.ready()).expect("JSON");
         assert_eq!(
-            said,
+            json,
             r#"{"ok":false,"connectors":[{"connector":"claims","state":"streaming","ok":true},{"connector":"orders","state":"waiting","ok":false,"reason":"no route to host","runbook":"README"}]}"#
         );
-        orders.streaming(None);
+        orders.set_streaming(None);
         assert!(monitor.ready().ok);
-        orders.degraded("the broker is away");
+        orders.set_degraded("the broker is unavailable");
         assert!(!monitor.ready().ok);
-        orders.delivering();
+        orders.clear_degraded();
         assert!(monitor.ready().ok);
     }
 }

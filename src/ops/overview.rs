@@ -1,23 +1,23 @@
-//! What a connector answers when it is asked how it stands.
+//! Per-connector responses of the health, report and overview endpoints.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 
-use super::headline::Headline;
-use super::health::State;
-use super::interruptions::Told;
-use super::metrics::Waiting;
+use super::health::ConnectorHealthState;
+use super::interruptions::InterruptionSummary;
+use super::metrics::TableBacklog;
 use super::recent_errors::RecentError;
-use super::slot_watch::Look;
+use super::slot_watch::SlotObservation;
+use super::status_summary::StatusSummary;
 use super::trend::Point;
 use super::{ConnectorStatus, Runbook};
 use crate::model::{CaptureView, ClientStatistics};
 
-/// Most topics named in an overview.
-const MOST_TOPICS: usize = 20;
+/// Maximum number of topics listed in an overview.
+const MAX_TOPICS: usize = 20;
 
-/// A connector's line in an answer about health.
+/// A connector's entry in a health response.
 #[derive(Debug, Serialize)]
 pub(super) struct ConnectorState {
     pub(super) connector: String,
@@ -25,45 +25,45 @@ pub(super) struct ConnectorState {
     pub(super) ok: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
-    /// The page under `/runbooks` that has the steps.
+    /// The name of the relevant page under `/runbooks`.
     #[serde(skip_serializing_if = "Option::is_none")]
     runbook: Option<&'static str>,
 }
 
-/// What a connector has lived through.
+/// A connector's recent errors and interruptions.
 #[derive(Debug, Serialize)]
-pub(super) struct History {
+pub(super) struct ConnectorHistory {
     #[serde(flatten)]
     connector: ConnectorState,
     #[serde(flatten)]
-    headline: Headline,
-    /// The last times without delivery, from new to old.
-    interruptions: Vec<Told>,
-    /// The last ones, from old to new.
+    headline: StatusSummary,
+    /// Recent interruptions, newest first.
+    interruptions: Vec<InterruptionSummary>,
+    /// Recent errors, oldest first.
     errors: Vec<RecentError>,
-    /// What the Kafka client said last.
+    /// The latest Kafka client statistics.
     client: Option<ClientStatistics>,
 }
 
-/// All that the status page shows of a connector.
+/// The data shown for one connector on the status page.
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
     #[serde(flatten)]
     connector: ConnectorState,
     #[serde(flatten)]
-    headline: Headline,
-    /// Since when it has been in this state, in seconds since 1970.
+    headline: StatusSummary,
+    /// The time at which the current state was entered, in Unix seconds.
     since: u64,
-    /// In words.
+    /// Human-readable description of the source.
     source: String,
     target: String,
     slot_name: String,
-    /// Null until it was looked at, and where it does not exist.
+    /// Null until the slot has been queried, or if it does not exist.
     slot: Option<SlotOverview>,
     slot_missing: bool,
-    /// Those that are polled; then there is no slot.
+    /// The polled tables. A polling connector has no slot.
     tables: Vec<TableOverview>,
-    /// Of change tables; null where none are read, or the database does not answer.
+    /// CDC progress; null for other sources, or if the database is not responding.
     capture: Option<CaptureView>,
     events: u64,
     topics: Vec<TopicOverview>,
@@ -75,8 +75,8 @@ pub(super) struct Overview {
     oldest_unacknowledged_seconds: f64,
     confirmed_lsn: Option<String>,
     last_error: Option<RecentError>,
-    /// The last times without delivery, from new to old.
-    interruptions: Vec<Told>,
+    /// Recent interruptions, newest first.
+    interruptions: Vec<InterruptionSummary>,
     trend: Vec<Point>,
 }
 
@@ -84,8 +84,8 @@ pub(super) struct Overview {
 struct TableOverview {
     table: String,
     #[serde(flatten)]
-    waiting: Waiting,
-    /// Null before it was counted.
+    waiting: TableBacklog,
+    /// Null until the rows have been counted.
     seen_seconds_ago: Option<f64>,
 }
 
@@ -95,11 +95,11 @@ struct TopicOverview {
     events: u64,
 }
 
-/// The slot as it was last seen. What is not known is null.
+/// The last observed state of the slot. Unknown values are null.
 #[derive(Debug, Serialize)]
 struct SlotOverview {
     seen_seconds_ago: f64,
-    /// Whether the server has not answered since.
+    /// Whether the values are stale because the server has stopped responding.
     is_old: bool,
     active: bool,
     wal_status: Option<&'static str>,
@@ -107,9 +107,9 @@ struct SlotOverview {
     retained_wal_bytes: Option<u64>,
     confirmed_lag_bytes: Option<u64>,
     safe_wal_bytes: Option<i64>,
-    /// Null without a limit.
+    /// Null if there is no limit.
     wal_limit_bytes: Option<u64>,
-    /// In words.
+    /// Human-readable description of the slot's consumer.
     read_by: Option<String>,
     standbys: Vec<String>,
     confirmed_lsn: Option<String>,
@@ -117,44 +117,44 @@ struct SlotOverview {
 }
 
 impl ConnectorStatus {
-    /// Whether its loop turns.
+    /// Checks that the relay loop is running.
     pub(super) fn live(&self, now: Instant) -> ConnectorState {
-        self.state(self.health().live(now))
+        self.state(self.health().check_live(now))
     }
 
-    /// Whether it delivers.
+    /// Checks that the connector is delivering.
     pub(super) fn ready(&self, now: Instant) -> ConnectorState {
-        self.state(self.health().ready(now))
+        self.state(self.health().check_ready(now))
     }
 
-    /// Whether it delivers, or stands by for another instance that does.
+    /// Checks that the connector is delivering or is on standby.
     pub(super) fn ready_or_standby(&self, now: Instant) -> ConnectorState {
         let health = self.health();
         match health.state() {
-            State::Standby(_) => self.live(now),
+            ConnectorHealthState::Standby(_) => self.live(now),
             _ => self.ready(now),
         }
     }
 
-    fn state(&self, judged: Result<(), String>) -> ConnectorState {
+    fn state(&self, result: Result<(), String>) -> ConnectorState {
         let state = self.health().state();
-        let reason = judged.err();
+        let reason = result.err();
         ConnectorState {
-            connector: self.about().name.clone(),
+            connector: self.info().name.clone(),
             state: state.name(),
             ok: reason.is_none(),
-            runbook: reason
-                .as_deref()
-                .map(|why| Runbook::of(&state, why, self.about().names.contains_key("SLOT"))),
+            runbook: reason.as_deref().map(|message| {
+                Runbook::select(&state, message, self.info().names.contains_key("SLOT"))
+            }),
             reason,
         }
     }
 
-    pub(super) fn history(&self, now: Instant) -> History {
-        self.look_for_interruptions(now);
-        History {
+    pub(super) fn history(&self, now: Instant) -> ConnectorHistory {
+        self.update_interruptions(now);
+        ConnectorHistory {
             connector: self.ready(now),
-            headline: self.headline(now),
+            headline: self.status_summary(now),
             interruptions: self.interruptions().all(),
             errors: self.recent_errors().all(),
             client: self.client_statistics(),
@@ -162,54 +162,57 @@ impl ConnectorStatus {
     }
 
     pub(super) fn overview(&self, now: Instant) -> Overview {
-        let about = self.about();
-        let (in_flight_events, in_flight_bytes) = self.tally().unacknowledged();
+        let info = self.info();
+        let (in_flight_events, in_flight_bytes) = self.counters().unacknowledged();
         let mut topics = self.events_by_topic();
-        let further_topics = topics.len().saturating_sub(MOST_TOPICS);
-        topics.truncate(MOST_TOPICS);
+        let further_topics = topics.len().saturating_sub(MAX_TOPICS);
+        topics.truncate(MAX_TOPICS);
         let (slot, slot_missing) = match self.slot_watch().last(now) {
             None => (None, false),
-            Some(look) => (SlotOverview::of(&look), look.view.is_none()),
+            Some(observation) => (
+                SlotOverview::from_observation(&observation),
+                observation.view.is_none(),
+            ),
         };
-        self.look_for_interruptions(now);
+        self.update_interruptions(now);
         let oldest = self.health().oldest_age(now);
         Overview {
             connector: self.ready(now),
-            headline: self.headline(now),
+            headline: self.status_summary(now),
             since: unix_seconds(self.health().state_since().1),
-            source: about.source.clone(),
-            target: about.target.clone(),
-            slot_name: about.slot.clone(),
+            source: info.source.clone(),
+            target: info.target.clone(),
+            slot_name: info.slot.clone(),
             slot,
             slot_missing,
             tables: self
                 .tables()
                 .into_iter()
-                .map(|(table, waiting)| TableOverview {
+                .map(|(table, backlog)| TableOverview {
                     table,
-                    waiting,
-                    seen_seconds_ago: waiting
+                    waiting: backlog,
+                    seen_seconds_ago: backlog
                         .seen
-                        .map(|seen| now.saturating_duration_since(seen).as_secs_f64()),
+                        .map(|counted_at| now.saturating_duration_since(counted_at).as_secs_f64()),
                 })
                 .collect(),
-            capture: self.captured(),
-            events: self.tally().events(),
+            capture: self.capture_view(),
+            events: self.counters().events(),
             topics: topics
                 .into_iter()
                 .map(|(topic, events)| TopicOverview { topic, events })
                 .collect(),
             further_topics,
             seconds_since_last_event: self
-                .tally()
+                .counters()
                 .since_last_event(SystemTime::now())
                 .as_ref()
                 .map(Duration::as_secs_f64),
             in_flight_events,
             in_flight_bytes,
-            in_flight_events_limit: about.max_events,
+            in_flight_events_limit: info.max_events,
             oldest_unacknowledged_seconds: oldest.unwrap_or_default().as_secs_f64(),
-            confirmed_lsn: self.tally().confirmed().map(|lsn| lsn.to_string()),
+            confirmed_lsn: self.counters().confirmed().map(|lsn| lsn.to_string()),
             last_error: self.recent_errors().all().pop(),
             interruptions: self.interruptions().all(),
             trend: self.trend().points(),
@@ -218,11 +221,11 @@ impl ConnectorStatus {
 }
 
 impl SlotOverview {
-    fn of(look: &Look<'_>) -> Option<Self> {
-        let view = look.view?;
+    fn from_observation(observation: &SlotObservation<'_>) -> Option<Self> {
+        let view = observation.view?;
         Some(Self {
-            seen_seconds_ago: look.age.as_secs_f64(),
-            is_old: look.is_old,
+            seen_seconds_ago: observation.age.as_secs_f64(),
+            is_old: observation.is_stale,
             active: view.active,
             wal_status: view.wal_status.map(|status| status.as_str()),
             invalidation_reason: view.invalidation_reason.clone(),

@@ -1,5 +1,6 @@
-//! Health where Debezium Server has it, in its shape (MicroProfile Health; Quarkus, "SmallRye
-//! Health"), for probes that are there already.
+//! Health endpoints compatible with Debezium Server, so that existing probes keep working.
+//!
+//! Paths and responses follow MicroProfile Health (Quarkus documentation, "SmallRye Health").
 
 use axum::Router;
 use axum::extract::State as Shared;
@@ -8,63 +9,63 @@ use axum::response::Response;
 use axum::routing::get;
 use serde_json::{Value, json};
 
-use super::Answer;
-use super::http::{Endpoint, json};
+use super::HealthResponse;
+use super::http::{AppState, json};
 
-/// The paths.
-pub(super) fn routes() -> Router<Endpoint> {
+/// Returns the `/q/health` routes.
+pub(super) fn routes() -> Router<AppState> {
     Router::new()
-        .route("/q/health", get(all))
+        .route("/q/health", get(overall))
         .route("/q/health/live", get(live))
         .route("/q/health/ready", get(ready))
-        // It answers, so it has started.
-        .route("/q/health/started", get(nothing_to_check))
-        .route("/q/health/well", get(nothing_to_check))
+        // If the process responds at all, it has started.
+        .route("/q/health/started", get(always_up))
+        .route("/q/health/well", get(always_up))
 }
 
-async fn all(Shared(endpoint): Shared<Endpoint>) -> Response {
-    // Whoever is ready is alive.
-    respond(&endpoint.monitor.ready())
+async fn overall(Shared(state): Shared<AppState>) -> Response {
+    // Readiness implies liveness.
+    respond(&state.monitor.ready())
 }
 
-async fn live(Shared(endpoint): Shared<Endpoint>) -> Response {
-    respond(&endpoint.monitor.live())
+async fn live(Shared(state): Shared<AppState>) -> Response {
+    respond(&state.monitor.live())
 }
 
-async fn ready(Shared(endpoint): Shared<Endpoint>) -> Response {
-    respond(&endpoint.monitor.ready())
+async fn ready(Shared(state): Shared<AppState>) -> Response {
+    respond(&state.monitor.ready())
 }
 
-async fn nothing_to_check() -> Response {
+async fn always_up() -> Response {
     json(StatusCode::OK, &json!({"status": "UP", "checks": []}))
 }
 
-fn respond(answer: &Answer) -> Response {
-    let word = |ok| if ok { "UP" } else { "DOWN" };
-    let checks: Vec<Value> = answer
+fn respond(health: &HealthResponse) -> Response {
+    let label = |ok| if ok { "UP" } else { "DOWN" };
+    let checks: Vec<Value> = health
         .connectors()
         .iter()
         .map(|state| {
-            // Debezium Server has one connector, and calls its check so.
-            let name = match answer.connectors().len() {
+            // Debezium Server has a single connector, whose check is named "debezium".
+            let name = match health.connectors().len() {
                 1 => "debezium",
                 _ => state.connector.as_str(),
             };
             match &state.reason {
-                None => json!({"name": name, "status": word(state.ok)}),
+                None => json!({"name": name, "status": label(state.ok)}),
                 Some(reason) => {
                     let data = json!({"reason": reason});
-                    json!({"name": name, "status": word(state.ok), "data": data})
+                    json!({"name": name, "status": label(state.ok), "data": data})
                 }
             }
         })
         .collect();
-    let status = match answer.ok {
+    let status = match health.ok {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
     json(
         status,
-        &json!({"status": word(answer.ok), "checks": checks}),
+        &json!({"status": label(health.ok), "checks": checks}),
     )
 }

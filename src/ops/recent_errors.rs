@@ -1,3 +1,5 @@
+//! A bounded history of a connector's errors.
+
 use std::collections::VecDeque;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -5,20 +7,19 @@ use serde::Serialize;
 
 use crate::model::ErrorClass;
 
-/// Most errors remembered.
-const MOST: usize = 10;
+/// Maximum number of errors kept.
+const MAX_ERRORS: usize = 10;
 
-/// The last errors of a connector, for whoever asks what happened; the same one again and again
-/// is one.
+/// The most recent errors of a connector. Repeated errors are merged into one entry.
 #[derive(Debug, Default)]
 pub(super) struct RecentErrors {
     errors: VecDeque<RecentError>,
 }
 
-/// What interrupted delivery.
+/// An error that interrupted delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct RecentError {
-    /// When it was met first and last, in seconds since 1970.
+    /// The first and last occurrence, in Unix seconds.
     first: u64,
     last: u64,
     times: u64,
@@ -27,14 +28,18 @@ pub(super) struct RecentError {
 }
 
 impl RecentErrors {
-    pub(super) fn add(&mut self, class: ErrorClass, said: &str, now: SystemTime) {
+    pub(super) fn add(&mut self, class: ErrorClass, message: &str, now: SystemTime) {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        if let Some(known) = self.errors.iter_mut().find(|known| known.error == said) {
-            known.last = now;
-            known.times += 1;
+        if let Some(existing) = self
+            .errors
+            .iter_mut()
+            .find(|existing| existing.error == message)
+        {
+            existing.last = now;
+            existing.times += 1;
             return;
         }
-        if self.errors.len() == MOST {
+        if self.errors.len() == MAX_ERRORS {
             self.errors.pop_front();
         }
         self.errors.push_back(RecentError {
@@ -42,7 +47,7 @@ impl RecentErrors {
             last: now,
             times: 1,
             class: class.name(),
-            error: said.to_owned(),
+            error: message.to_owned(),
         });
     }
 
@@ -58,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_kept_and_what_comes_again_is_counted() {
+    fn keeps_latest_errors_and_counts_repeats() {
         let mut recent_errors = RecentErrors::default();
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
         for number in 0..12 {
@@ -66,7 +71,7 @@ mod tests {
         }
         recent_errors.add(ErrorClass::Retry, "error 11", at(99));
         let errors = recent_errors.all();
-        assert_eq!(errors.len(), MOST);
+        assert_eq!(errors.len(), MAX_ERRORS);
         assert_eq!(errors[0].error, "error 2");
         let last = &errors[9];
         assert_eq!((last.first, last.last, last.times), (11, 99, 2));

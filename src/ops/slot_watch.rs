@@ -1,33 +1,36 @@
+//! Tracking of the last observed state of a replication slot.
+
 use std::time::{Duration, Instant};
 
 use crate::model::SlotView;
 
-/// The slot as it was last seen.
+/// The last observed state of the slot.
 #[derive(Debug, Default)]
 pub(super) struct SlotWatch {
-    seen: Option<(Instant, Option<SlotView>)>,
-    /// Whether it was asked for again in vain.
-    is_old: bool,
-    /// Since when it has not been read, as far as this process saw. Servers before 17 do not
-    /// tell.
+    latest: Option<(Instant, Option<SlotView>)>,
+    /// Whether the latest query for the slot failed.
+    is_stale: bool,
+    /// The time at which this process first saw the slot inactive. PostgreSQL reports this only in
+    /// version 17 and later.
     inactive_since: Option<Instant>,
 }
 
-/// The last look at the slot.
+/// The latest observation of the slot.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Look<'s> {
-    /// `None` where the slot does not exist.
+pub(super) struct SlotObservation<'s> {
+    /// `None` if the slot does not exist.
     pub(super) view: Option<&'s SlotView>,
-    /// How long ago that was.
+    /// Time since the observation.
     pub(super) age: Duration,
-    /// Whether the server has not answered since, so that nobody knows what holds now.
-    pub(super) is_old: bool,
+    /// Whether the server has stopped responding since the observation.
+    pub(super) is_stale: bool,
 }
 
 impl SlotWatch {
-    /// It was looked at; `None`: it does not exist. For how long nothing has read it.
-    pub(super) fn observed(&mut self, view: Option<&SlotView>, now: Instant) -> Duration {
-        let inactive = match view {
+    /// Records an observation (`None` if the slot does not exist) and returns how long the slot has
+    /// been inactive.
+    pub(super) fn record(&mut self, view: Option<&SlotView>, now: Instant) -> Duration {
+        let inactive_duration = match view {
             Some(view) if view.active => {
                 self.inactive_since = None;
                 Duration::ZERO
@@ -41,31 +44,34 @@ impl SlotWatch {
                 now.saturating_duration_since(since)
             }
         };
-        self.seen = Some((now, view.cloned()));
-        self.is_old = false;
-        inactive
+        self.latest = Some((now, view.cloned()));
+        self.is_stale = false;
+        inactive_duration
     }
 
-    /// It was asked for from `begun` on, and that ended without an answer about everything. Whether what
-    /// is known of it is old by that.
-    pub(super) fn unanswered(&mut self, begun: Instant) -> bool {
-        self.is_old = self.seen.as_ref().is_some_and(|(at, _)| *at < begun);
-        self.is_old
+    /// Records a failed or incomplete query. Returns whether the last observation predates the
+    /// query and is therefore stale.
+    pub(super) fn record_failure(&mut self, started_at: Instant) -> bool {
+        self.is_stale = self
+            .latest
+            .as_ref()
+            .is_some_and(|(observed_at, _)| *observed_at < started_at);
+        self.is_stale
     }
 
-    /// `None` before the first look.
-    pub(super) fn last(&self, now: Instant) -> Option<Look<'_>> {
-        let (at, view) = self.seen.as_ref()?;
-        Some(Look {
+    /// Returns the latest observation, or `None` before the first one.
+    pub(super) fn last(&self, now: Instant) -> Option<SlotObservation<'_>> {
+        let (observed_at, view) = self.latest.as_ref()?;
+        Some(SlotObservation {
             view: view.as_ref(),
-            age: now.saturating_duration_since(*at),
-            is_old: self.is_old,
+            age: now.saturating_duration_since(*observed_at),
+            is_stale: self.is_stale,
         })
     }
 
-    /// The slot, if there is one.
+    /// Returns the slot's last observed state, if the slot exists.
     pub(super) fn view(&self) -> Option<&SlotView> {
-        self.seen.as_ref()?.1.as_ref()
+        self.latest.as_ref()?.1.as_ref()
     }
 }
 
@@ -74,48 +80,51 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inactive_is_what_the_server_says_or_what_was_seen() {
+    fn inactive_time_comes_from_server_or_local_tracking() {
         const SECOND: Duration = Duration::from_secs(1);
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut watch = SlotWatch::default();
         let mut view = SlotView::default();
-        assert_eq!(watch.observed(Some(&view), begun), Duration::ZERO);
+        assert_eq!(watch.record(Some(&view), started_at), Duration::ZERO);
         assert_eq!(
-            watch.observed(Some(&view), begun + 20 * SECOND),
+            watch.record(Some(&view), started_at + 20 * SECOND),
             20 * SECOND
         );
         view.inactive = Some(300 * SECOND);
         assert_eq!(
-            watch.observed(Some(&view), begun + 30 * SECOND),
+            watch.record(Some(&view), started_at + 30 * SECOND),
             300 * SECOND
         );
         view.active = true;
         assert_eq!(
-            watch.observed(Some(&view), begun + 40 * SECOND),
+            watch.record(Some(&view), started_at + 40 * SECOND),
             Duration::ZERO
         );
         view.active = false;
         view.inactive = None;
         assert_eq!(
-            watch.observed(Some(&view), begun + 50 * SECOND),
+            watch.record(Some(&view), started_at + 50 * SECOND),
             Duration::ZERO
         );
-        assert_eq!(watch.observed(None, begun + 60 * SECOND), 10 * SECOND);
+        assert_eq!(watch.record(None, started_at + 60 * SECOND), 10 * SECOND);
         assert!(watch.view().is_none());
     }
 
     #[test]
-    fn what_was_seen_is_old_once_the_server_does_not_answer() {
-        let begun = Instant::now();
-        let later = begun + Duration::from_secs(60);
+    fn observation_becomes_stale_after_a_failed_query() {
+        let started_at = Instant::now();
+        let later = started_at + Duration::from_secs(60);
         let mut watch = SlotWatch::default();
-        assert!(!watch.unanswered(begun) && watch.last(begun).is_none());
-        watch.observed(Some(&SlotView::default()), begun);
-        assert!(!watch.unanswered(begun), "the slot's part was answered");
-        assert!(watch.unanswered(later));
-        let look = watch.last(later).unwrap();
-        assert!(look.is_old && look.age == Duration::from_secs(60));
-        watch.observed(None, later);
-        assert!(!watch.last(later).unwrap().is_old);
+        assert!(!watch.record_failure(started_at) && watch.last(started_at).is_none());
+        watch.record(Some(&SlotView::default()), started_at);
+        assert!(
+            !watch.record_failure(started_at),
+            "the slot was observed during this query"
+        );
+        assert!(watch.record_failure(later));
+        let observation = watch.last(later).unwrap();
+        assert!(observation.is_stale && observation.age == Duration::from_secs(60));
+        watch.record(None, later);
+        assert!(!watch.last(later).unwrap().is_stale);
     }
 }

@@ -1,46 +1,48 @@
+//! The one-hour time series shown on the status page.
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// How often a point is taken.
-pub(super) const STEP: Duration = Duration::from_secs(10);
-/// An hour of them.
-const POINTS: usize = 360;
+/// The sampling interval.
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The number of points in one hour.
+const MAX_POINTS: usize = 360;
 
-/// The last hour of a connector, for whoever looks at it without a Prometheus.
+/// A connector's throughput, latency and WAL usage over the last hour.
 #[derive(Debug, Default)]
 pub(super) struct Trend {
     points: VecDeque<Point>,
-    before: Totals,
+    previous: Totals,
 }
 
-/// What is counted since the process started.
+/// Cumulative counters since the process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     pub(super) events: u64,
-    /// Over all latencies observed: their number, and their sum in microseconds.
-    pub(super) observed: u64,
+    /// The number of latency observations; `latency_micros` is their sum.
+    pub(super) latency_count: u64,
     pub(super) latency_micros: u64,
 }
 
-/// What holds at a moment.
+/// Gauge values at one point in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Moment {
-    /// Seconds since 1970.
+pub(super) struct TrendSample {
+    /// The sample time in Unix seconds.
     pub(super) at: u64,
-    pub(super) slowest: Option<Duration>,
+    pub(super) max_latency: Option<Duration>,
     pub(super) retained_wal: Option<u64>,
     pub(super) confirmed_lag: Option<u64>,
 }
 
-/// Ten seconds of a connector. What is not known is null.
+/// The values for one sampling interval. Unknown values are null.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(super) struct Point {
-    /// Their end, in seconds since 1970.
+    /// The end of the interval, in Unix seconds.
     at: u64,
     events_per_second: f64,
-    /// From commit to acknowledgement, in milliseconds.
+    /// Mean latency from commit to acknowledgement, in milliseconds.
     latency_mean_ms: Option<f64>,
     latency_max_ms: Option<f64>,
     retained_wal_bytes: Option<u64>,
@@ -48,23 +50,26 @@ pub(super) struct Point {
 }
 
 impl Trend {
-    /// Adds the time since the last point.
-    pub(super) fn add(&mut self, totals: Totals, moment: Moment) {
-        let before = std::mem::replace(&mut self.before, totals);
-        let since = |now: u64, before: u64| now.saturating_sub(before) as f64;
-        let observed = since(totals.observed, before.observed);
-        let micros = since(totals.latency_micros, before.latency_micros);
-        let mean = (observed > 0.0).then(|| micros / observed / 1e3);
-        if self.points.len() == POINTS {
+    /// Adds a point for the interval since the previous one.
+    pub(super) fn add(&mut self, totals: Totals, sample: TrendSample) {
+        let previous = std::mem::replace(&mut self.previous, totals);
+        let delta = |now: u64, previous: u64| now.saturating_sub(previous) as f64;
+        let latency_count = delta(totals.latency_count, previous.latency_count);
+        let micros = delta(totals.latency_micros, previous.latency_micros);
+        let mean = (latency_count > 0.0).then(|| micros / latency_count / 1e3);
+        if self.points.len() == MAX_POINTS {
             self.points.pop_front();
         }
         self.points.push_back(Point {
-            at: moment.at,
-            events_per_second: since(totals.events, before.events) / STEP.as_secs_f64(),
+            at: sample.at,
+            events_per_second: delta(totals.events, previous.events)
+                / SAMPLE_INTERVAL.as_secs_f64(),
             latency_mean_ms: mean,
-            latency_max_ms: moment.slowest.map(|slowest| slowest.as_secs_f64() * 1e3),
-            retained_wal_bytes: moment.retained_wal,
-            confirmed_lag_bytes: moment.confirmed_lag,
+            latency_max_ms: sample
+                .max_latency
+                .map(|max_latency| max_latency.as_secs_f64() * 1e3),
+            retained_wal_bytes: sample.retained_wal,
+            confirmed_lag_bytes: sample.confirmed_lag,
         });
     }
 
@@ -78,22 +83,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_is_what_came_since_the_one_before() {
+    fn point_covers_the_interval_since_the_previous_one() {
         let mut trend = Trend::default();
-        let totals = |events, observed, latency_micros| Totals {
+        let totals = |events, latency_count, latency_micros| Totals {
             events,
-            observed,
+            latency_count,
             latency_micros,
         };
-        trend.add(totals(100, 10, 20_000), Moment::default());
-        let moment = Moment {
+        trend.add(totals(100, 10, 20_000), TrendSample::default());
+        let sample = TrendSample {
             at: 20,
-            slowest: Some(Duration::from_millis(9)),
+            max_latency: Some(Duration::from_millis(9)),
             retained_wal: Some(7),
             confirmed_lag: None,
         };
-        trend.add(totals(150, 12, 28_000), moment);
-        trend.add(totals(150, 12, 28_000), Moment::default());
+        trend.add(totals(150, 12, 28_000), sample);
+        trend.add(totals(150, 12, 28_000), TrendSample::default());
         let points = trend.points();
         let expected = Point {
             at: 20,
@@ -108,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_is_kept() {
+    fn keeps_one_hour_of_points() {
         let mut trend = Trend::default();
         for at in 0..1000 {
-            let moment = Moment {
+            let sample = TrendSample {
                 at,
-                ..Moment::default()
+                ..TrendSample::default()
             };
-            trend.add(Totals::default(), moment);
+            trend.add(Totals::default(), sample);
         }
         let points = trend.points();
         assert_eq!((points.len(), points[0].at), (360, 640));

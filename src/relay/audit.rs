@@ -13,9 +13,9 @@ mod waiting;
 use std::collections::BTreeMap;
 
 use super::error::RelayError;
-use super::ids::IdSet;
 use super::replay::{Replay, Selection};
 use crate::config::{AnyConfig, Common, PoisonPolicy};
+use crate::relay::event::ids::IdSet;
 use crate::sink::{KafkaOptions, SinkOptions};
 use crate::source::postgres::SourceError;
 use topics::Seeing;
@@ -90,7 +90,7 @@ impl Audit {
     ) -> Result<Self, RelayError> {
         let kafka = topics_of(config)?;
         let bookmark = Bookmark::of(config).await?;
-        let mut rows = Replay::of(config, wanted, None).await?;
+        let mut rows = Replay::new(config, wanted, None).await?;
         let dead = dead_among(config, &mut rows).await?.len() as u64;
         let mut counts = Counts {
             waiting: leave_out_unmarked(&mut rows).await?.saturating_sub(dead),
@@ -116,7 +116,7 @@ impl Audit {
                 extents.insert(topic, extent);
             }
             seeing.count(&mut counts);
-            absent.extend(seeing.ids.unmet());
+            absent.extend(seeing.ids.unseen());
             if absent.len() as u64 > MOST_IDS {
                 let what = format!(
                     "more than {MOST_IDS} events are in no topic, too many to look at each; choose fewer, for instance with --since"
@@ -124,11 +124,11 @@ impl Audit {
                 return Err(SourceError::Unusable(what).into());
             }
         }
-        let mut absent = IdSet::of(absent);
+        let mut absent = IdSet::new(absent);
         if let Some(bookmark) = bookmark.filter(|_| absent.len() > 0) {
             bookmark.find(&rows, &mut absent).await?;
             let all = absent.len();
-            absent = IdSet::of(absent.unmet().collect());
+            absent = IdSet::new(absent.unseen().collect());
             counts.waiting += (all - absent.len()) as u64;
         }
         absent::judge(&mut rows, absent, &extents, &mut counts, tell).await?;

@@ -1,25 +1,32 @@
-//! The relay of SQL Server's change tables: `reader` is its life, `reading` an attempt. `captured` knows the change
-//! tables, `window` reads what was captured since the last look, `progress` knows how far everything is, and `watch`
-//! measures it. `findings` judges what it stands on and `gaps` what is missing, for `check` as for `run`. `standing`,
-//! `peek` and `undelivered` are for those who ask, and `adopt` takes over from Debezium.
+//! The relay for SQL Server change tables.
+//!
+//! - `reader` manages the connector's lifecycle.
+//! - `read_loop` runs one connection attempt.
+//! - `captured` tracks the change tables.
+//! - `window` reads the changes captured since the last poll.
+//! - `progress` tracks log positions.
+//! - `watch` measures lag.
+//! - `findings` checks prerequisites and `gaps` detects missing events, for `check` and `run`.
+//! - `status`, `peek` and `undelivered` implement the inspection commands.
+//! - `adopt` prepares a takeover from Debezium.
 
 mod adopt;
 mod captured;
 mod findings;
 mod gaps;
-mod look;
 mod peek;
+mod preflight;
 mod progress;
+mod read_loop;
 mod reader;
-mod reading;
-mod standing;
+mod status;
 mod undelivered;
 mod watch;
 mod window;
 
 pub use adopt::{ChangeOffset, ChangesAdoption};
-pub use look::look_at_change_tables;
 pub use peek::peek_changes;
+pub use preflight::check_change_tables;
 pub(super) use reader::ChangeReader;
-pub use standing::ChangesStanding;
-pub(super) use undelivered::KeptPosition;
+pub use status::ChangeTableStatus;
+pub(super) use undelivered::PositionSnapshot;

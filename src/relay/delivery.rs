@@ -1,21 +1,30 @@
-//! One producer and everything that is known of its records: `send` numbers and hands over, `collect` takes
-//! the reports, `ack` says what may be confirmed, `resume` what came before. `poison` finds the record that
-//! is refused, `dead_letter` takes its place; `broker_watch` and `broker_health` look at the brokers. `claimed` is for
-//! instances that take over from one another.
+//! A producer and the state of its records.
+//!
+//! - `send` assigns sequence numbers to records and enqueues them.
+//! - `collect` processes delivery reports.
+//! - `ack` determines which position may be confirmed.
+//! - `resume` tracks the transactions sent on earlier connections.
+//! - `poison` isolates a rejected record, and `dead_letter` builds its replacement.
+//! - `broker_watch` and `broker_health` monitor the brokers.
+//! - `producer` opens and replaces the producer.
+//! - `health` reports whether events can be delivered.
+//! - `wait` waits for the broker.
 
 pub mod ack;
 pub(super) mod batches;
 pub(super) mod broker_health;
 pub(super) mod broker_watch;
-pub(super) mod claimed;
 mod collect;
 pub(super) mod dead_letter;
+mod health;
 pub(super) mod heartbeat;
 pub(super) mod poison;
+mod producer;
 pub(super) mod resume;
 pub(super) mod send;
 #[cfg(test)]
 mod tests;
+mod wait;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,62 +33,66 @@ use tokio::task::JoinSet;
 
 use super::error::RelayError;
 use crate::config::DeliveryOptions;
-use crate::model::{ConfirmedLsn, Lsn, Sequence};
+use crate::model::{Begin, ConfirmedLsn, Lsn, Sequence, Timestamp};
 use crate::ops::ConnectorStatus;
-use crate::sink::{Report, Reports, Sink, SinkError, SinkOptions};
+use crate::sink::{DeliveryReport, Reports, Sink, SinkError, SinkOptions};
 use crate::source::postgres::SystemIdentity;
-use crate::source::postgres::pgoutput::{Begin, Timestamp};
 use ack::{AckWindow, Limits};
 use batches::Batches;
 use broker_health::BrokerHealth;
 use broker_watch::watch_brokers;
-use poison::{RowPlace, Suspects};
-use resume::{Continuity, Resume};
+use poison::{RowPosition, Suspects};
+use resume::{Continuity, ResumeHistory};
+use send::limit_batch_size;
 
 pub(super) use dead_letter::DEAD_LETTER_ID;
-pub(super) use send::{Meanwhile, fit_batches};
+pub(super) use health::{DeliveryHealth, SchemaWatch};
+pub(super) use producer::{DeliveryOutcome, Producer};
+pub(super) use send::WaitStrategy;
+pub(super) use wait::{BrokerWait, CheckedWait};
 
-/// A record that has its number and is not handed over yet.
-struct Numbered {
+/// A record that has a sequence number but has not been passed to the sink yet.
+struct DeferredRecord {
     sequence: Sequence,
     topic: Arc<str>,
     since: Instant,
 }
 
-/// One producer with everything that is known of its records: the sink, its reports, the window
-/// of what is not acknowledged yet, and what was handed over already. They live and die together
-/// (rule R3), and outlive a lost database connection (rule R4).
+/// A producer and the state of its records: the sink, its delivery reports, the ack window, and the
+/// history of sent transactions. These are created and discarded together (rule R3), and they
+/// survive the loss of a database connection (rule R4).
 pub(super) struct Delivery {
-    /// What another producer in its place is opened with.
+    /// The options for opening a replacement producer.
     options: SinkOptions,
     limits: DeliveryOptions,
     sink: Sink,
     reports: Arc<Reports>,
     window: AckWindow,
-    resume: Resume,
-    /// A record the sink had no room for, and which is tried again.
-    numbered: Option<Numbered>,
-    /// When the sink's client was last asked what it has to say.
-    served: Instant,
-    /// How often in a row reports were waited for, and none came.
-    waited_in_vain: u32,
-    /// Reports being handled; empty between calls, kept for its capacity.
-    handling: Vec<Report>,
-    /// Of what and of when the records in flight are, for those who watch.
+    resume: ResumeHistory,
+    /// A record waiting to be retried because the sink's queue was full.
+    pending: Option<DeferredRecord>,
+    /// The time at which the sink's client was last polled.
+    last_polled: Instant,
+    /// The number of consecutive waits that produced no report.
+    empty_waits: u32,
+    /// A buffer for the reports being processed. Empty between calls; reused to avoid allocation.
+    report_buffer: Vec<DeliveryReport>,
+    /// The topics and timestamps of in-flight records, for monitoring.
     batches: Batches,
     status: ConnectorStatus,
-    trouble: BrokerHealth,
-    /// These go one by one: what fails alone is known.
+    stall_reason: BrokerHealth,
+    /// Records to send one at a time, so that a failure identifies the rejected record.
     suspects: Option<Suspects>,
-    /// Where the record that was handed over last stands.
-    last: Option<RowPlace>,
-    /// Whether that is a record of the row message that comes now. Places do not tell: polled rows can share one.
+    /// The position of the most recently enqueued record.
+    last_enqueued: Option<RowPosition>,
+    /// Whether that record belongs to the current row message. Comparing positions is not enough,
+    /// because polled rows can share a position.
     is_sent: bool,
-    /// Watches the brokers; ends with the producer.
-    _watching: JoinSet<()>,
-    /// The confirmed position that the metrics know.
-    noted: ConfirmedLsn,
-    /// Since when there is no connection.
+    /// The task that monitors the brokers. It stops when the producer is dropped.
+    _broker_watch: JoinSet<()>,
+    /// The confirmed position last reported to the metrics.
+    last_reported: ConfirmedLsn,
+    /// The time at which the database connection was lost.
     disconnected_at: Option<Instant>,
 }
 
@@ -88,16 +101,16 @@ impl Delivery {
         options: &SinkOptions,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
-        predecessor_failed: Option<String>,
+        previous_error: Option<String>,
         suspects: Option<Suspects>,
     ) -> Result<Self, SinkError> {
         options.ready().await?;
         let reports = Arc::new(Reports::default());
         let sink = Sink::open(options, Arc::clone(&reports))?;
-        let trouble = BrokerHealth::new(limits.ready_max_unacknowledged, predecessor_failed);
-        let mut watching = JoinSet::new();
+        let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, previous_error);
+        let mut broker_watch = JoinSet::new();
         if let Some(probe) = sink.probe() {
-            watching.spawn(watch_brokers(probe, trouble.clone()));
+            broker_watch.spawn(watch_brokers(probe, broker_health.clone()));
         }
         Ok(Self {
             options: options.clone(),
@@ -108,33 +121,33 @@ impl Delivery {
                 events: limits.max_queue_size,
                 bytes: limits.max_queue_bytes,
             }),
-            resume: Resume::new(limits.resume_transactions),
-            numbered: None,
-            served: Instant::now(),
-            waited_in_vain: 0,
-            handling: Vec::new(),
+            resume: ResumeHistory::new(limits.resume_transactions),
+            pending: None,
+            last_polled: Instant::now(),
+            empty_waits: 0,
+            report_buffer: Vec::new(),
             batches: Batches::new(Instant::now()),
             status,
-            trouble,
+            stall_reason: broker_health,
             suspects,
-            last: None,
+            last_enqueued: None,
             is_sent: false,
-            _watching: watching,
-            noted: ConfirmedLsn::NONE,
+            _broker_watch: broker_watch,
+            last_reported: ConfirmedLsn::NONE,
             disconnected_at: None,
         })
     }
 
-    /// What is handed over from here on counts as handed over now. Called once a turn, so that
-    /// an event needs no look at the clock.
-    pub(super) fn turned(&mut self) {
-        self.batches.turned(Instant::now());
+    /// Updates the timestamp applied to newly enqueued records. Called once per loop iteration, to
+    /// avoid reading the clock for every event.
+    pub(super) fn tick(&mut self) {
+        self.batches.tick(Instant::now());
     }
 
-    /// A connection was made to this system.
-    pub(super) fn connected(&mut self, system: SystemIdentity) -> Continuity {
+    /// Records a new connection to `system`.
+    pub(super) fn on_connected(&mut self, system: SystemIdentity) -> Continuity {
         self.disconnected_at = None;
-        let continuity = self.resume.connected(system);
+        let continuity = self.resume.on_connected(system);
         if continuity != Continuity::Continues {
             self.window.forget_positions();
             self.suspects = None;
@@ -142,164 +155,174 @@ impl Delivery {
         continuity
     }
 
-    /// The connection is gone; what was not confirmed comes again on the next one.
-    pub(super) fn disconnected(&mut self) {
+    /// Records the loss of the connection. Unconfirmed events are resent on the next one.
+    pub(super) fn on_disconnected(&mut self) {
         self.disconnected_at.get_or_insert_with(Instant::now);
-        // A record that the sink had no room for comes again, if it does, as a new one.
-        if self.numbered.take().is_some() {
+        // If a record that did not fit into the sink's queue is resent, it gets a new number.
+        if self.pending.take().is_some() {
             self.window.withdraw_last();
         }
-        self.resume.disconnected();
+        self.resume.on_disconnected();
         self.window.abandon_open_transaction();
     }
 
-    /// Whether records are still on their way although the last connection broke so long ago.
-    pub(super) fn hangs_for(&mut self, time: Duration) -> bool {
-        let is_over = self.disconnected_at.is_some_and(|at| at.elapsed() >= time);
-        // What is wrong with the producer, if anything, shows on the next connection.
-        is_over && self.collect().is_ok() && self.in_flight() > 0
+    /// Returns whether records are still in flight after being disconnected for the given duration.
+    pub(super) fn is_stuck_for(&mut self, duration: Duration) -> bool {
+        let has_elapsed = self
+            .disconnected_at
+            .is_some_and(|at| at.elapsed() >= duration);
+        // A producer error, if any, is reported on the next connection.
+        has_elapsed && self.collect().is_ok() && self.in_flight() > 0
     }
 
-    /// A transaction begins.
+    /// Starts a transaction.
     pub(super) fn begin(&mut self, begin: Begin) -> Result<(), RelayError> {
-        self.begin_known_as(begin, begin.commit_time)
+        self.begin_with_identity(begin, begin.commit_time)
     }
 
-    /// A message comes that belongs to no transaction, and so is one of its own. When it comes again
-    /// it is sent at another time.
+    /// Starts a non-transactional message, which is treated as its own transaction. Its timestamp
+    /// is not part of its identity, because it changes when the message is resent.
     pub(super) fn begin_message(&mut self, begin: Begin) -> Result<(), RelayError> {
-        let known_as = Begin {
+        let identity = Begin {
             commit_time: Timestamp(0),
             ..begin
         };
-        self.begin_known_as(known_as, begin.commit_time)
+        self.begin_with_identity(identity, begin.commit_time)
     }
 
-    fn begin_known_as(&mut self, begin: Begin, committed: Timestamp) -> Result<(), RelayError> {
+    fn begin_with_identity(
+        &mut self,
+        begin: Begin,
+        commit_time: Timestamp,
+    ) -> Result<(), RelayError> {
         self.window.begin()?;
-        self.batches.begin(committed);
+        self.batches.begin(commit_time);
         self.resume.begin(begin);
         self.is_sent = false;
-        self.status.transaction(begin.xid.0);
+        self.status.record_transaction(begin.xid.0);
         Ok(())
     }
 
-    /// Whether the row message that comes now was handled on an earlier connection.
+    /// Returns whether the current row message was handled on an earlier connection.
     pub(super) fn is_handled(&self) -> bool {
         self.resume.is_handled()
     }
 
-    /// The row message is handled, whatever that meant for it.
-    pub(super) fn handled(&mut self) {
-        self.resume.handled();
+    /// Marks the current row message as handled, whether or not a record was sent for it.
+    pub(super) fn mark_handled(&mut self) {
+        self.resume.mark_handled();
         self.is_sent = false;
     }
 
-    /// The transaction ends; `end` may be confirmed once all before it is acknowledged.
+    /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
     pub(super) fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
         self.window.commit(end)?;
         self.resume.commit();
-        self.resume.received(end);
+        self.resume.on_received(end);
         Ok(())
     }
 
-    /// A keepalive says that nothing for us lies before `wal_end` but what we were sent.
-    pub(super) fn idle(&mut self, wal_end: Lsn) {
+    /// Handles a keepalive, which guarantees that all relevant changes before `wal_end` have been
+    /// received.
+    pub(super) fn on_keepalive(&mut self, wal_end: Lsn) {
         self.window.idle_position(wal_end);
-        self.resume.received(wal_end);
+        self.resume.on_received(wal_end);
     }
 
-    /// The records of which one was refused.
+    /// Returns the range of records that contains the rejected one.
     pub(super) fn suspects(&self) -> Option<Suspects> {
-        let before = self.window.acknowledged_in_vain();
-        self.last.map(|last| Suspects { before, last })
+        let before = self.window.acknowledged_unconfirmed();
+        self.last_enqueued.map(|last| Suspects {
+            preceding_count: before,
+            last,
+        })
     }
 
-    /// Whether a record of the row message that comes now was handed over.
+    /// Returns whether a record has been enqueued for the current row message.
     pub(super) fn is_sent(&self) -> bool {
         self.is_sent
     }
 
-    /// How many row messages of the open transaction are handled.
+    /// Returns the number of row messages handled in the open transaction.
     pub(super) fn rows_handled(&self) -> u64 {
-        self.place().map_or(0, |place| place.row)
+        self.row_position().map_or(0, |position| position.row)
     }
 
-    /// Where the row message that comes now stands.
-    fn place(&self) -> Option<RowPlace> {
-        self.resume.place()
+    /// Returns the position of the current row message.
+    fn row_position(&self) -> Option<RowPosition> {
+        self.resume.row_position()
     }
 
-    /// Whether the producer takes nothing more.
+    /// Returns whether the producer has stopped accepting records.
     pub(super) fn is_finished(&self) -> bool {
         self.reports.is_finished()
     }
 
-    /// Why nothing is delivered, as far as it is known.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.trouble.now()
+    /// Returns the reason delivery is stalled, if known.
+    pub(super) fn stall_reason(&self) -> Option<String> {
+        self.stall_reason.reason()
     }
 
-    /// Replaces the known reason, until a record is acknowledged or a probe finds another.
-    pub(super) fn set_trouble(&self, why: String) {
-        self.trouble.set_reason(why);
+    /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.
+    pub(super) fn set_stall_reason(&self, reason: String) {
+        self.stall_reason.set_reason(reason);
     }
 
-    /// Everything before this is acknowledged.
+    /// Returns the position before which everything is acknowledged.
     pub(super) fn confirmed(&self) -> ConfirmedLsn {
         self.window.confirmed()
     }
 
-    /// Since when the oldest record that is not acknowledged has been waiting.
+    /// Returns the time at which the oldest unacknowledged record was enqueued.
     pub(super) fn oldest(&self) -> Option<Instant> {
         self.batches.oldest().map(|(_, since)| since)
     }
 
-    /// How many of so many records can be sent without waiting: none, rather than a few of them.
-    pub(in crate::relay) fn room_for(&self, records: usize) -> usize {
-        let (in_flight, most) = (self.in_flight(), self.limits.max_queue_size);
-        match in_flight + records <= most {
+    /// Returns how many of `records` can be sent without waiting: all of them or none. If they
+    /// would not fit even into an empty queue, returns the queue's capacity once it is empty.
+    pub(in crate::relay) fn capacity_for(&self, records: usize) -> usize {
+        let (in_flight, max) = (self.in_flight(), self.limits.max_queue_size);
+        match in_flight + records <= max {
             true => records,
-            false if in_flight == 0 => most,
+            false if in_flight == 0 => max,
             false => 0,
         }
     }
 
-    /// How many records are not acknowledged yet.
+    /// Returns the number of unacknowledged records.
     pub(super) fn in_flight(&self) -> usize {
         self.window.in_flight()
     }
 
-    /// Whether stopping now would cut a transaction whose events are partly handed over, so
-    /// that they would be sent twice.
+    /// Returns whether stopping now would interrupt a partly sent transaction and cause duplicates.
     pub(super) fn is_inside_sent_transaction(&self) -> bool {
-        self.window.open_events() > 0 || self.resume.has_cut()
+        self.window.open_events() > 0 || self.resume.has_interrupted()
     }
 
-    /// Returns once nothing is on its way.
+    /// Waits until nothing is in flight.
     ///
     /// # Errors
-    /// As those of [`Self::collect`].
-    pub(super) async fn settled(&mut self) -> Result<(), RelayError> {
+    /// See [`Self::collect`].
+    pub(super) async fn drain(&mut self) -> Result<(), RelayError> {
         self.collect()?;
         while self.in_flight() > 0 {
-            self.needed().await;
+            self.wait_for_report_eagerly().await;
             self.collect()?;
         }
         Ok(())
     }
 
-    /// Gives the producer up. What it has not delivered is thrown away; it comes again.
+    /// Closes the producer. Undelivered records are discarded and will be read again.
     pub(super) async fn close(self) {
-        self.status.in_flight(0, 0, None);
+        self.status.set_in_flight(0, 0, None);
         close(self.sink).await;
     }
 }
 
-/// Ends the client's threads, which can take a while when a broker does not answer.
+/// Stops the client's threads, which can take a while if a broker is not responding.
 pub(super) async fn close(sink: Sink) {
-    let closing = tokio::task::spawn_blocking(move || sink.close());
-    if closing.await.is_err() {
-        tracing::error!("Closing the sink failed.");
+    let close_task = tokio::task::spawn_blocking(move || sink.close());
+    if close_task.await.is_err() {
+        tracing::error!("Could not close the sink.");
     }
 }

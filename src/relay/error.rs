@@ -1,135 +1,151 @@
+//! Relay errors and their classification (rule R9).
+
+mod event;
+mod preflight;
+mod runbook;
+mod skip;
+mod window;
+
+pub use event::EventError;
+pub(super) use event::{EventLocation, EventRejection};
+pub use preflight::PreflightError;
+pub use skip::SkipError;
+pub use window::{AckError, ProtocolViolation};
+
 use crate::convert::ConvertError;
-use crate::model::{ErrorClass, Lsn, TableName};
-use crate::relay::delivery::ack::{AckError, ProtocolViolation};
-use crate::relay::event::{EventError, EventPlace};
-use crate::relay::log::findings::unfit::Unfit;
-use crate::relay::log::skipping::SkipError;
+use crate::model::{ErrorChain, ErrorClass, Lsn, TableName};
 use crate::router::RouteError;
-use crate::sink::{DeliveryFailure, Pause, SinkError};
+use crate::sink::{DeliveryFailure, RetryDelay, SinkError};
+use crate::source::DatabaseError;
 use crate::source::cosmos::CosmosError;
 use crate::source::postgres::{ReplicationStream, SourceError};
 use crate::source::sqlserver::SqlServerError;
+use crate::source::table::InvalidRow;
 use crate::translate::{TableError, TranslateError};
 
-/// What ends an attempt to relay.
+/// An error that ends a relay attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayError {
-    /// Between us and PostgreSQL.
+    /// A PostgreSQL error.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// Between us and SQL Server.
+    /// A SQL Server error.
     #[error(transparent)]
     SqlServer(#[from] SqlServerError),
-    /// Between us and Cosmos DB.
+    /// A Cosmos DB error.
     #[error(transparent)]
     Cosmos(#[from] CosmosError),
-    /// Between us and the broker.
+    /// A broker error.
     #[error(transparent)]
     Sink(#[from] SinkError),
-    /// Server, role, slot, publication or tables are not as they have to be.
+    /// The server, role, slot, publication or tables do not meet the requirements.
     #[error(transparent)]
-    Unfit(#[from] Unfit),
-    /// A table's shape does not fit the configuration.
+    Unfit(#[from] PreflightError),
+    /// A table's schema does not match the configuration.
     #[error(transparent)]
     Table(#[from] Box<TableError>),
-    /// The context headers cannot be written by the header converter.
+    /// The header converter cannot serialise the context headers.
     #[error(
-        "the context headers cannot be converted: {0}; set extended.headers.enabled=false or another header.converter"
+        "could not convert the context headers: {0}; set extended.headers.enabled=false or use a different header.converter"
     )]
     ContextHeaders(ConvertError),
-    /// Heartbeats cannot be made.
-    #[error("heartbeats cannot be sent: {0}; with heartbeat.interval.ms=0 there are none")]
+    /// Heartbeat records cannot be created.
+    #[error("could not send heartbeats: {0}; set heartbeat.interval.ms=0 to disable them")]
     Heartbeat(HeartbeatError),
-    /// One event cannot be routed or converted.
+    /// An event cannot be routed or converted.
     #[error(transparent)]
     Event(#[from] Box<EventError>),
-    /// An update of an outbox row, with `table.op.invalid.behavior=fatal`.
+    /// An outbox row was updated and `table.op.invalid.behavior=fatal` is set.
     #[error(
-        "a row of the outbox table {table} was updated in the transaction that commits at {lsn}, and table.op.invalid.behavior=fatal; events are only ever inserted"
+        "a row in outbox table {table} was updated in the transaction that commits at {lsn}, and \
+         table.op.invalid.behavior=fatal; outbox tables must be insert-only"
     )]
     Updated {
         table: TableName,
         /// The transaction's commit position.
         lsn: Lsn,
     },
-    /// The server fails at a row of a table, whenever it is read.
+    /// The server fails on the same row every time the table is read.
     #[error(
-        "the rows of table {table}{} cannot be read: {why}; correct or delete the one that is the cause",
-        .behind.as_ref().map(|event| format!(" behind the event {event}")).unwrap_or_default()
+        "could not read rows from table {table}{}: {why}; correct or delete the offending row",
+        .behind.as_ref().map(|event| format!(" after event {event}")).unwrap_or_default()
     )]
     Rows {
         table: TableName,
-        /// The last event before it that could be read, in the order of the reading.
+        /// The last event that was read successfully, in read order.
         behind: Option<String>,
-        /// What the server says.
+        /// The server's error.
         why: Box<SourceError>,
     },
-    /// The rows that were there before the slot were sent in part, or all, and no slot was made.
+    /// The snapshot sent some or all of the existing rows, but the slot was not created.
     #[error(
-        "{rows} rows that were there before the slot were sent, and no slot was made: {why}; whoever starts again sends them again"
+        "the snapshot sent {rows} existing rows, but the slot was not created: {why}; the rows will be sent again on the next start"
     )]
     Snapshot {
-        /// How many.
+        /// The number of rows sent.
         rows: u64,
-        /// What ended it.
+        /// The error that ended the snapshot.
         why: Box<RelayError>,
     },
-    /// The server fails at a transaction, whenever it comes to it.
+    /// The server fails every time it decodes a transaction.
     #[error(
-        "PostgreSQL cannot send the transaction that commits at {lsn}: {why}; as long as that is so, nothing behind it can be delivered. outboxd skip --transaction --lsn {lsn} leaves the whole transaction out"
+        "PostgreSQL cannot send the transaction that commits at {lsn}: {why}; no later event can be delivered \
+         until this is fixed. To skip the whole transaction, run outboxd skip --transaction --lsn {lsn}"
     )]
     Unreadable {
         /// The transaction's commit position.
         lsn: Lsn,
-        /// What the server says.
+        /// The server's error.
         why: Box<SourceError>,
     },
-    /// The record in hand was refused, and nothing before it.
+    /// The current record was rejected, and no earlier record was.
     #[error(transparent)]
     Unsendable(DeliveryFailure),
-    /// The stream is no sequence of transactions.
+    /// The stream is not a valid sequence of transactions.
     #[error(transparent)]
     Stream(#[from] ProtocolViolation),
-    /// The broker client's reports make no sense.
+    /// The broker client's delivery reports are inconsistent.
     #[error(transparent)]
     Reports(#[from] AckError),
-    /// The stream ended although nobody asked it to.
-    #[error("PostgreSQL ended the replication stream")]
+    /// The stream ended unexpectedly.
+    #[error("PostgreSQL closed the replication stream")]
     StreamEnded,
-    /// The server says nothing although it is asked.
-    #[error("PostgreSQL has not answered for {seconds} s; the connection is taken for dead")]
+    /// The server does not respond to requests.
+    #[error("PostgreSQL has not responded for {seconds} s; assuming the connection is dead")]
     Silent {
-        /// For how long.
+        /// The time since the last response.
         seconds: u64,
     },
-    /// There is no event to pass over where one was named.
+    /// The event to skip was not found at the given position.
     #[error("nothing was skipped: {0}")]
     Skip(SkipError),
-    /// The database server is shutting down and was held up long enough.
+    /// The database server is shutting down and the grace period has expired.
     #[error(
-        "PostgreSQL is shutting down, and what is in flight was not acknowledged in time; it is confirmed once the server is back"
+        "PostgreSQL is shutting down, and in-flight events were not acknowledged in time; these events will be \
+         confirmed when the server is available again"
     )]
     ServerGoing,
-    /// The system gives no thread or no descriptor for another connector.
-    #[error("cannot start the runtime: {0}")]
+    /// The system cannot provide a thread or file descriptor for another connector.
+    #[error("could not start the async runtime: {0}")]
     Runtime(std::io::Error),
-    /// The time for a clean end is over.
-    #[error("the time for a clean stop is over")]
+    /// The graceful shutdown timeout expired.
+    #[error("graceful shutdown timed out")]
     Overdue,
 }
 
-/// Why heartbeats cannot be made.
+/// An error creating a heartbeat record.
 #[derive(Debug, thiserror::Error)]
 pub enum HeartbeatError {
-    /// A transform gives up on the topic, or gives it a name that Kafka does not take.
+    /// A transform fails on the topic, or produces a name that Kafka does not accept.
     #[error(transparent)]
     Topic(#[from] RouteError),
-    /// A converter cannot write a part of it.
+    /// A converter cannot serialise part of the record.
     #[error(transparent)]
     Part(#[from] ConvertError),
 }
 
-// Their words are part of the error's own, so they are no cause that is told behind it.
+// `#[from]` is not used because the outer message already includes the inner one, which would then
+// be repeated as the error source.
 
 impl From<HeartbeatError> for RelayError {
     fn from(error: HeartbeatError) -> Self {
@@ -155,6 +171,29 @@ impl From<TranslateError> for RelayError {
     }
 }
 
+/// PostgreSQL, SQL Server and Cosmos DB errors map to their own variants, which are part of the
+/// public API. Any other error is reduced to a class and a message.
+impl From<DatabaseError> for RelayError {
+    fn from(error: DatabaseError) -> Self {
+        let result = error.downcast().map(Self::Source);
+        let result = result.or_else(|error| error.downcast().map(Self::SqlServer));
+        let result = result.or_else(|error| error.downcast().map(Self::Cosmos));
+        result.unwrap_or_else(|error| {
+            let message = ErrorChain(&error).to_string();
+            Self::Source(match error.class().is_transient() {
+                true => SourceError::NotYet(message),
+                false => SourceError::Unusable(message),
+            })
+        })
+    }
+}
+
+impl From<InvalidRow> for RelayError {
+    fn from(error: InvalidRow) -> Self {
+        Self::Source(error.into())
+    }
+}
+
 impl From<SkipError> for RelayError {
     fn from(error: SkipError) -> Self {
         Self::Skip(error)
@@ -162,33 +201,35 @@ impl From<SkipError> for RelayError {
 }
 
 impl RelayError {
-    /// What ended a stream in the middle of the transaction that commits at this position, or
-    /// between two.
-    pub(super) fn of_stream(
+    /// Converts an error that ended a stream. `transaction` is the commit position of the open
+    /// transaction, or `None` between transactions.
+    pub(super) fn from_stream_error(
         error: SourceError,
         transaction: Option<Lsn>,
         stream: &ReplicationStream,
     ) -> Self {
-        let is_server = matches!(error, SourceError::Server { .. });
+        let is_server_error = matches!(error, SourceError::Server { .. });
         match transaction {
-            Some(lsn) if is_server && error.class() == ErrorClass::Fatal => Self::Unreadable {
-                lsn,
-                why: Box::new(error),
-            },
+            Some(lsn) if is_server_error && error.class() == ErrorClass::Fatal => {
+                Self::Unreadable {
+                    lsn,
+                    why: Box::new(error),
+                }
+            }
             Some(_) => error.into(),
             None => stream.between_transactions(error).into(),
         }
     }
 
-    /// What ended the reading of a table behind this event.
-    pub(super) fn of_rows(self, table: &TableName, behind: Option<String>) -> Self {
+    /// Adds the table and the last event read to a fatal server error from a table scan.
+    pub(super) fn with_table_context(self, table: &TableName, last_event: Option<String>) -> Self {
         match self {
             Self::Source(error @ SourceError::Server { .. })
                 if error.class() == ErrorClass::Fatal =>
             {
                 Self::Rows {
                     table: table.clone(),
-                    behind,
+                    behind: last_event,
                     why: Box::new(error),
                 }
             }
@@ -196,15 +237,16 @@ impl RelayError {
         }
     }
 
-    /// Whether it comes again whenever the stream comes to this place.
-    pub(super) fn is_of_a_place(&self) -> bool {
+    /// Returns whether the error recurs every time the stream reaches this position.
+    pub(super) fn recurs_at_position(&self) -> bool {
         matches!(self, Self::Table(_) | Self::Event(_) | Self::Updated { .. })
     }
 
-    /// Whether what is known of the producer's records is still good (rule R4): it is about the
-    /// database only, or about a place in the stream before which everything is handed over.
-    pub(super) fn spares_the_producer(&self) -> bool {
-        if self.is_of_a_place() {
+    /// Returns whether the producer's state remains valid (rule R4). This is the case if the error
+    /// affects only the database, or occurred at a stream position after all earlier events were
+    /// enqueued.
+    pub(super) fn preserves_producer(&self) -> bool {
+        if self.recurs_at_position() {
             return true;
         }
         matches!(
@@ -220,7 +262,7 @@ impl RelayError {
         )
     }
 
-    /// What to do about it (rule R9).
+    /// Returns the class that determines how the error is handled (rule R9).
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Source(error) => error.class(),
@@ -228,10 +270,10 @@ impl RelayError {
             Self::Cosmos(error) => error.class(),
             Self::Snapshot { why, .. } => why.class(),
             Self::Rows { why, .. } => why.class(),
-            // Of several in flight one is refused, and it takes another try to tell which.
-            Self::Sink(_) if self.is_of_some_record() => ErrorClass::Rewind,
+            // One of several in-flight records was rejected, and a retry is needed to identify it.
+            Self::Sink(_) if self.has_poison_record_in_flight() => ErrorClass::Rewind,
             Self::Sink(error) => error.class(),
-            Self::Unfit(unfit) => unfit.class(),
+            Self::Unfit(error) => error.class(),
             Self::Event(_) | Self::Unsendable(_) | Self::Unreadable { .. } => ErrorClass::Poison,
             Self::Table(_)
             | Self::ContextHeaders(_)
@@ -239,7 +281,7 @@ impl RelayError {
             | Self::Updated { .. }
             | Self::Skip(_)
             | Self::Runtime(_) => ErrorClass::Fatal,
-            // What was remembered is not to be trusted any more.
+            // The in-memory state can no longer be trusted.
             Self::Stream(_) | Self::Reports(_) => ErrorClass::Rewind,
             Self::StreamEnded | Self::Silent { .. } | Self::ServerGoing | Self::Overdue => {
                 ErrorClass::Retry
@@ -247,61 +289,56 @@ impl RelayError {
         }
     }
 
-    /// Whether trying again would send rows again, and in vain, that were there before the slot.
-    pub(super) fn ends_the_snapshot(&self) -> bool {
+    /// Returns whether a retry would only resend snapshot rows and fail again.
+    pub(super) fn aborts_snapshot(&self) -> bool {
         match self {
             Self::Snapshot { .. } => true,
-            Self::Event(error) => error.at == EventPlace::Snapshot,
+            Self::Event(error) => error.at == EventLocation::Snapshot,
             _ => false,
         }
     }
 
-    /// Whether one of the records in flight can never be sent.
-    pub(super) fn is_of_some_record(&self) -> bool {
+    /// Returns whether one of the in-flight records can never be sent.
+    pub(super) fn has_poison_record_in_flight(&self) -> bool {
         matches!(self, Self::Sink(error) if error.class() == ErrorClass::Poison)
     }
 
-    /// Whether the database refuses the login, or its certificate is refused.
-    pub(super) fn is_login(&self) -> bool {
+    /// Returns the underlying database error, if any.
+    pub(super) fn database_error(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Source(error) => Some(error),
+            Self::SqlServer(error) => Some(error),
+            Self::Cosmos(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Returns whether database authentication or certificate verification failed.
+    pub(super) fn is_auth_failure(&self) -> bool {
         match self {
             Self::Source(error) => error.is_login(),
-            Self::SqlServer(error) => error.is_login(),
+            Self::SqlServer(error) => error.is_login_failure(),
             Self::Cosmos(error) => matches!(error, CosmosError::Login { .. }),
             _ => false,
         }
     }
 
-    /// How long to wait before trying again, where that is done.
-    pub(super) fn pause(&self) -> Pause {
+    /// Returns the kind of backoff to use if the attempt is retried.
+    pub(super) fn retry_delay(&self) -> RetryDelay {
         match self {
-            Self::Sink(error) if !self.is_of_some_record() => error.pause(),
-            _ => Pause::Short,
+            Self::Sink(error) if !self.has_poison_record_in_flight() => error.pause(),
+            _ => RetryDelay::Short,
         }
     }
 }
 
-/// Why a connector ended although nobody asked it to.
+/// An error that terminated a connector.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// It never streamed: something has to be set right first.
+    /// The connector failed before it started streaming.
     #[error("cannot start")]
     Preflight(#[source] RelayError),
-    /// It streamed, and then met something that only a person can fix.
+    /// The connector started streaming, then hit an error that requires manual intervention.
     #[error("stopped")]
     Stopped(#[source] RelayError),
-}
-
-/// An error with everything it was caused by, in one line.
-pub(crate) struct ErrorChain<'e>(pub(crate) &'e (dyn std::error::Error + 'e));
-
-impl std::fmt::Display for ErrorChain<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut cause = self.0.source();
-        while let Some(error) = cause {
-            write!(f, ": {error}")?;
-            cause = error.source();
-        }
-        Ok(())
-    }
 }

@@ -1,10 +1,36 @@
-//! One event on its way, wherever it was read: `sender` sends it, `error` says why it cannot be sent, and `unsent`
-//! what becomes of it then.
+//! Conversion of rows to events and sending of those events, independent of the source.
+//!
+//! - `translation` builds the translator.
+//! - `sender` sends an event.
+//! - `unsent` handles a rejected event.
+//! - `preview` shows an event without sending it.
+//! - `scan` reads whole tables.
 
-mod error;
+pub(super) mod ids;
+mod preview;
+pub(super) mod scan;
 mod sender;
+pub(super) mod translation;
 pub(super) mod unsent;
 
-pub use error::EventError;
-pub(super) use error::{EventPlace, Refusal};
+pub use preview::PeekedRecord;
 pub(super) use sender::EventSender;
+
+use crate::model::RelationId;
+use crate::source::table::{InvalidRow, StoredRow};
+use crate::translate::{Event, EventRow};
+
+/// Converts a stored row to an event, as if the row had just been inserted.
+///
+/// # Errors
+/// Fails if a value is not valid UTF-8.
+pub(crate) fn event_from_row(
+    relation: RelationId,
+    row: &StoredRow,
+) -> Result<Event<'_>, InvalidRow> {
+    Ok(Event::Row(EventRow {
+        relation,
+        row: row.to_row()?,
+        old_key_row: None,
+    }))
+}

@@ -1,17 +1,18 @@
-//! Where a test can make the process die, or break a rule, at an exact moment. Without the
-//! feature `failpoints`, which no release has, this is nothing at all.
+//! Failpoints that let a test crash the process, or violate a rule, at an exact point.
 //!
-//! The variable `FAILPOINTS` says what happens: `after-enqueue=500*off->return` lets 500 passes
-//! go by and dies at the next one (see the crate `fail` for the language).
+//! They are no-ops without the `failpoints` feature, which release builds never enable.
+//!
+//! The `FAILPOINTS` variable configures them: `after-enqueue=500*off->return` ignores 500 hits and
+//! crashes on the next one (see the `fail` crate for the syntax).
 
-/// Where the process may die, as by `kill -9`.
+/// A point at which the process can crash, as if by `kill -9`.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Death {
-    /// A row message is decoded, and nothing done about it.
+pub(super) enum CrashPoint {
+    /// A row message has been decoded but not yet handled.
     AfterDecode,
-    /// The producer has a record.
+    /// A record has been enqueued in the producer.
     AfterEnqueue,
-    /// An acknowledgement is entered into the window, and nothing confirmed yet.
+    /// An acknowledgement has been recorded in the window but not yet confirmed.
     AfterAcknowledgement,
     /// A position is about to be reported to the server.
     BeforeConfirmation,
@@ -19,9 +20,9 @@ pub(super) enum Death {
 
 #[cfg(feature = "failpoints")]
 mod points {
-    use super::Death;
+    use super::CrashPoint;
 
-    /// For the life of the process; before any connector runs.
+    /// Enables failpoints for the lifetime of the process. Call before any connector runs.
     pub(crate) fn arm() -> impl Sized {
         fail::FailScenario::setup()
     }
@@ -30,12 +31,12 @@ mod points {
         fail::eval(name, |_| ()).is_some()
     }
 
-    pub(crate) fn may_die(death: Death) {
-        let name = match death {
-            Death::AfterDecode => "after-decode",
-            Death::AfterEnqueue => "after-enqueue",
-            Death::AfterAcknowledgement => "after-acknowledgement",
-            Death::BeforeConfirmation => "before-confirmation",
+    pub(crate) fn maybe_crash(point: CrashPoint) {
+        let name = match point {
+            CrashPoint::AfterDecode => "after-decode",
+            CrashPoint::AfterEnqueue => "after-enqueue",
+            CrashPoint::AfterAcknowledgement => "after-acknowledgement",
+            CrashPoint::BeforeConfirmation => "before-confirmation",
         };
         if is_reached(name) {
             std::process::abort();
@@ -53,11 +54,11 @@ mod points {
 
 #[cfg(not(feature = "failpoints"))]
 mod points {
-    use super::Death;
+    use super::CrashPoint;
 
     pub(crate) const fn arm() -> impl Sized {}
 
-    pub(crate) const fn may_die(_: Death) {}
+    pub(crate) const fn maybe_crash(_: CrashPoint) {}
 
     pub(crate) const fn acknowledges_on_enqueue() -> bool {
         false
@@ -69,4 +70,4 @@ mod points {
 }
 
 pub(crate) use points::arm;
-pub(super) use points::{acknowledges_on_enqueue, may_die, withholds_event};
+pub(super) use points::{acknowledges_on_enqueue, maybe_crash, withholds_event};

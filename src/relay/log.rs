@@ -1,28 +1,33 @@
-//! A slot that is read: the loop from stream to broker and back, what is looked at before and beside it, and
-//! the commands that work on the same slot and tables.
+//! The relay that streams from a PostgreSQL replication slot.
+//!
+//! This module contains the loop that moves events from the stream to the broker, the checks that
+//! run before and during streaming, and the commands that operate on the same slot and tables.
 
-pub(super) mod adopt;
-pub(super) mod disconnect;
-pub(super) mod events;
-pub mod findings;
-pub(super) mod first_start;
-pub(super) mod gaps;
-pub(super) mod held_up;
-pub(super) mod last_words;
-pub(super) mod on_stream;
-pub(super) mod peek;
-pub(super) mod pipeline;
-pub(super) mod prepare;
-pub(super) mod skipping;
-pub(super) mod snapshot;
-pub(super) mod stored;
-pub(super) mod stragglers;
-pub(super) mod upstream;
-pub(super) mod watch;
-pub(super) mod young_publication;
+mod adopt;
+mod connector;
+mod disconnect;
+mod events;
+pub(super) mod findings;
+mod first_start;
+mod gaps;
+mod monitor;
+mod peek;
+mod pipeline;
+mod prepare;
+mod publication_start;
+mod relations;
+mod shutdown_summary;
+mod skip;
+mod skip_state;
+mod snapshot;
+mod standby_lag;
+mod stream_wait;
+mod upstream;
 
 pub use adopt::Adoption;
-pub use held_up::{look_at_server, saying_who_holds_up};
-pub use peek::{Peeked, PeekedRecord, peek};
-pub use skipping::{Skip, SkipError};
-pub use stragglers::look_at_standbys;
+pub(super) use connector::WalConnector;
+pub(super) use peek::peek_copy;
+pub use peek::{PeekedEvent, peek};
+pub use skip::skip;
+pub use skip_state::SkipRequest;
+pub use standby_lag::check_standby_lag;

@@ -1,52 +1,68 @@
-//! The relay: one task per connector that reads, decodes, routes, converts and enqueues,
-//! and confirms to the server what the broker has acknowledged.
+//! Relays events from a source to a sink.
 //!
-//! [`run`] supervises attempts; an attempt prepares publication and slot (`prepare`), then
-//! runs the `pipeline` until it is stopped or something breaks. The rule the product exists
-//! for, confirm after acknowledgement, lives in `ack`.
+//! The source is allowed to discard an event only after the sink has acknowledged it.
+//!
+//! [`run`] starts one of three loops:
+//!
+//! - `log` for the PostgreSQL WAL
+//! - `poll` for polled tables and containers
+//! - `changes` for SQL Server change tables
+//!
+//! The loops share `supervisor`, `event` and `delivery`, and never import one another.
+//! ARCHITECTURE.md describes the layers.
 
 mod audit;
+mod backoff;
 mod changes;
-mod cleaning;
-mod connector;
+mod cleanup;
 mod delivery;
-mod delivery_health;
 mod error;
 mod event;
 pub(crate) mod failpoint;
-mod ids;
+pub mod findings;
 mod log;
 mod offsets;
+mod planned;
 mod poll;
-mod remedy;
+mod recovery_command;
 mod replay;
-mod runbook;
-mod skip;
+mod run;
 mod stop;
-mod supervise;
-mod translation;
+mod supervisor;
 
+#[allow(deprecated)]
+pub use crate::compat::polling::{
+    FoundTable, PolledConfig, PolledDatabase, PolledSource, PolledTables, look_at_polled_tables,
+    of_polled_database, peek_polled,
+};
+pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
 pub use changes::{
-    ChangeOffset, ChangesAdoption, ChangesStanding, look_at_change_tables, peek_changes,
+    ChangeOffset, ChangeTableStatus, ChangesAdoption, check_change_tables, peek_changes,
 };
-pub use cleaning::look_at_cleaning;
+pub use cleanup::check_cleanup;
+#[doc(hidden)] // public only for benchmarks and tests
 pub use delivery::ack;
-pub use error::{RelayError, RunError};
-pub use event::EventError;
-pub use log::findings;
-pub use log::{
-    Adoption, Peeked, PeekedRecord, Skip, SkipError, look_at_server, look_at_standbys, peek,
-    saying_who_holds_up,
-};
-pub use offsets::{DebeziumOffset, FoundOffset};
-pub use poll::{
-    FoundTable, PlannedTable, PolledConfig, PolledDatabase, PolledSource, PolledTables,
-    look_at_polled_tables, of_polled_database, peek_polled,
+pub use error::{EventError, RelayError, RunError, SkipError};
+pub use event::PeekedRecord;
+pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag, peek, skip};
+pub use offsets::{DebeziumOffset, OffsetLookup};
+pub use planned::PlannedTable;
+pub(crate) use poll::{
+    Planner, PolledOutboxes, check_polled_tables, diagnose_polled_tables, expired_rows_finding,
+    peek_pending_rows, preview_retention,
 };
 pub use replay::{Replay, Selection};
-pub use skip::skip;
+// `run_together` is the name used in the first release.
+pub use run::{run, run_all, run_all as run_together};
 pub use stop::Stop;
-pub use supervise::{Company, run, run_all::run_all};
-// The name that other programs know it by.
-pub use supervise::run_all::run_all as run_together;
+pub use supervisor::ProcessMode;
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    ChangeTableStatus as ChangesStanding, OffsetLookup as FoundOffset, PeekedEvent as Peeked,
+    ProcessMode as Company, SkipRequest as Skip, check_change_tables as look_at_change_tables,
+    check_cleanup as look_at_cleaning, check_standby_lag as look_at_standbys,
+    inspect_server as look_at_server, with_blocker_reports as saying_who_holds_up,
+};

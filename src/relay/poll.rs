@@ -1,25 +1,29 @@
-//! The relay of outbox tables that are polled: `publisher` is one instance's life, `turn` one round of
-//! reading, sending and marking, `unmarked` what is on its way (by `numbers`), `held` what may not go yet, and `pause`
-//! how long an idle table is left alone. `look` sees how the tables can be polled, and `findings` judges it, for
-//! `check` as for `run`. `database` is whichever of the databases has the tables.
+//! The relay for polled tables, which accesses databases only through [`crate::source::poll`].
+//!
+//! - `publisher` manages the lifecycle of one instance.
+//! - `poll_loop` reads, sends and marks rows during one session.
+//! - `table` holds the state of one table.
+//! - `unmarked` tracks the rows in flight.
+//! - `blocked` tracks blocked rows and keys.
+//! - `backoff` schedules the polls of an idle table.
+//! - `retention` deletes old rows.
+//! - `outboxes` discovers the tables for `run`, `check` and `peek`.
 
+mod backoff;
+mod blocked;
 mod check;
-mod database;
-mod findings;
-mod held;
-mod look;
-mod numbers;
-mod pause;
+mod outboxes;
 mod peek;
-mod planned;
+mod poll_loop;
 mod publisher;
+mod retention;
 mod table;
-mod turn;
+#[cfg(test)]
+mod tests;
 mod unmarked;
 
-pub use check::{look_at_polled_tables, of_polled_database};
-pub use database::{PolledConfig, PolledDatabase, PolledSource};
-pub use look::{FoundTable, PolledTables};
-pub use peek::peek_polled;
-pub use planned::PlannedTable;
+pub(crate) use check::{check_polled_tables, diagnose_polled_tables};
+pub(crate) use outboxes::{Planner, PolledOutboxes};
+pub(crate) use peek::peek_pending_rows;
 pub(super) use publisher::Publisher;
+pub(crate) use retention::{expired_rows_finding, preview_retention};

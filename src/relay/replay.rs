@@ -1,186 +1,190 @@
-//! Events that are still in their tables. `selection` says which, and `reader` reads them from any database.
-//! `logged`, `polled` and `captured` find the tables of a slot, of polling and of SQL Server's change tables.
+//! Resends events that are still in their tables.
+//!
+//! A [`TableReader`] reads the events.
+//!
+//! - `selection` defines which events to replay.
+//! - `logged` finds the tables for WAL streaming.
+//! - `polled` finds the tables for polling.
+//! - `captured` finds the tables for SQL Server CDC.
 
 mod captured;
 mod logged;
 mod polled;
-mod reader;
 mod selection;
 
 pub use selection::Selection;
-pub(super) use selection::only_time_column;
+pub(super) use selection::sole_timestamp_column;
 
-use super::log::PeekedRecord;
-use super::log::findings::Shapes;
-use super::log::stored::{OffStream, Progress, Sending, StoredRows, TableReader};
-use super::poll::PolledConfig;
-use crate::config::{AnyConfig, Common, Config, PoisonPolicy};
+use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode};
 use crate::model::{Lsn, TopicName};
 use crate::ops;
-use crate::relay::delivery::Delivery;
-use crate::relay::delivery_health::DeliveryHealth;
-use crate::relay::error::RelayError;
-use crate::relay::event::{EventError, EventPlace, EventSender};
-use crate::relay::ids::IdSet;
+use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
+use crate::relay::error::{EventError, EventLocation, RelayError};
+use crate::relay::event::ids::IdSet;
+use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
+use crate::relay::event::translation::build_translator;
+use crate::relay::event::{EventSender, PeekedRecord};
 use crate::relay::stop::Stop;
-use crate::relay::translation::{Origin, translator_of};
-use crate::source::postgres::{OutboxFacts, RowCondition, RowSelection};
-use crate::translate::{Position, Translator};
-use reader::AnyReader;
+use crate::source::SourceOrigin;
+use crate::source::table::{RowCondition, RowSelection, Table, TableReader};
+use crate::translate::{EventTranslator, Position};
 
-/// Events that are still in their tables, chosen to be sent again as they were: neither the slot
-/// nor whoever reads it notices.
+/// A set of events to resend unchanged from their tables. Replay affects neither the slot nor its
+/// reader.
 pub struct Replay {
     pub(in crate::relay) config: Common,
-    pub(in crate::relay) reader: AnyReader,
-    pub(in crate::relay) translator: Translator,
-    pub(in crate::relay) tables: Vec<ChosenRows>,
+    pub(in crate::relay) reader: Box<dyn TableReader>,
+    pub(in crate::relay) translator: EventTranslator,
+    pub(in crate::relay) tables: Vec<SelectedRows>,
     pub(in crate::relay) total: u64,
-    /// Of the chosen rows only these events; all, where nothing is said.
-    pub(in crate::relay) only: Option<IdSet>,
+    /// An optional filter that restricts the selected rows to these event ids.
+    pub(in crate::relay) id_filter: Option<IdSet>,
 }
 
-/// What is chosen of a table.
-pub(in crate::relay) struct ChosenRows {
-    pub(in crate::relay) outbox: OutboxFacts,
+/// The selected rows of one table.
+pub(in crate::relay) struct SelectedRows {
+    pub(in crate::relay) table: Table,
     pub(in crate::relay) selection: RowSelection,
-    /// The column that tells when a row was written, if there is one.
-    pub(in crate::relay) time: Option<String>,
-    /// What says of a polled table that a row is delivered.
-    pub(in crate::relay) delivered: Option<RowCondition>,
+    /// The column that contains a row's creation time, if any.
+    pub(in crate::relay) time_column: Option<String>,
+    /// The condition that identifies delivered rows in a polled table.
+    pub(in crate::relay) delivered_condition: Option<RowCondition>,
 }
 
 impl Replay {
-    /// Looks for the events of any connector. With `to_topic` they go there instead of where they went.
+    /// Finds the selected events for any connector. `to_topic` overrides their original topic.
     ///
     /// # Errors
-    /// When the database cannot be read, or a table has no column to choose or to order by.
-    pub async fn of(
+    /// Fails if the database cannot be read, or a table has no column to filter or order by.
+    pub async fn new(
         config: &AnyConfig,
-        wanted: &Selection,
+        selection: &Selection,
         to_topic: Option<&TopicName>,
     ) -> Result<Self, RelayError> {
-        let mut found = match (config, PolledConfig::of(config)) {
-            (_, Some(polled)) => Box::pin(polled::find(polled, wanted)).await?,
-            (AnyConfig::Postgres(config), None) => Box::pin(logged::find(config, wanted)).await?,
-            (AnyConfig::SqlServer(config), None) => {
-                Box::pin(captured::find(config, wanted)).await?
-            }
-            (AnyConfig::Cosmos(_), None) => unreachable!("a container is always polled"),
+        let mut replay = match config.mode() {
+            RelayMode::Log(config) => Box::pin(logged::find(config, selection)).await?,
+            RelayMode::Cdc(config) => Box::pin(captured::find(config, selection)).await?,
+            RelayMode::Poll(config) => Box::pin(polled::find(config, selection)).await?,
         };
-        found.translator.redirect(to_topic.cloned());
-        Ok(found)
+        replay.translator.redirect(to_topic.cloned());
+        Ok(replay)
     }
 
-    /// The same for a connector of PostgreSQL.
+    /// Finds the selected events of a PostgreSQL connector.
     ///
     /// # Errors
-    /// As [`of`](Self::of).
+    /// See [`new`](Self::new).
     pub async fn find(
         config: &Config,
-        wanted: &Selection,
+        selection: &Selection,
         to_topic: Option<&TopicName>,
     ) -> Result<Self, RelayError> {
-        Self::of(&AnyConfig::Postgres(config.clone()), wanted, to_topic).await
+        Self::new(&AnyConfig::Postgres(config.clone()), selection, to_topic).await
     }
 
-    /// Counts the events that are chosen of these tables.
-    async fn of_tables(
+    /// Creates a replay of these tables and counts the selected events.
+    async fn from_tables(
         config: &Common,
-        origin: Origin<'_>,
-        reader: AnyReader,
-        tables: Vec<ChosenRows>,
+        origin: SourceOrigin<'_>,
+        reader: Box<dyn TableReader>,
+        tables: Vec<SelectedRows>,
     ) -> Result<Self, RelayError> {
         let mut config = config.clone();
-        // A row that is read from its table stands nowhere in the log.
+        // A row that is read from its table has no WAL position.
         config.position_headers = false;
         let mut total = 0;
-        for table in &tables {
-            total += reader.count(&table.outbox, &table.selection).await?;
+        for selected_rows in &tables {
+            total += reader
+                .count(&selected_rows.table, &selected_rows.selection)
+                .await?;
         }
         Ok(Self {
-            translator: translator_of(&config, origin, &uuid::Uuid::now_v7().to_string())?,
+            translator: build_translator(&config, origin, &uuid::Uuid::now_v7().to_string())?,
             config,
             reader,
             tables,
             total,
-            only: None,
+            id_filter: None,
         })
     }
 
-    /// How many events there are.
+    /// Returns the number of selected events.
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// Tells of the first of them, in order, as they would be sent, or why one cannot be.
+    /// Invokes the callback with the record or error for each of the first `limit` events, in order.
     ///
     /// # Errors
-    /// When the database cannot be read.
+    /// Fails if the database cannot be read.
     pub async fn show(
         mut self,
-        most: usize,
-        tell: &mut dyn FnMut(Result<PeekedRecord, String>),
+        limit: usize,
+        on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
     ) -> Result<(), RelayError> {
-        let rows = StoredRows::new(&self.reader, chosen(&self.tables));
-        let mut rows = rows.only(self.only.as_ref());
-        let mut shown = 0;
-        while shown < most
+        let rows = RowScan::new(&*self.reader, table_selections(&self.tables));
+        let mut rows = rows.id_filter(self.id_filter.as_ref());
+        let mut count = 0;
+        while count < limit
             && let Some(row) = rows.next(&mut self.translator).await?
         {
             let event = row.event()?;
-            let position = Position::of_row(Lsn::ZERO, 0);
-            let (translator, at) = (&mut self.translator, EventPlace::Replay);
-            if let Some(record) = PeekedRecord::would_be(translator, &event, position, at)? {
-                tell(record);
-                shown += 1;
+            let position = Position::from_table_row(Lsn::ZERO, 0);
+            let (translator, location) = (&mut self.translator, EventLocation::Replay);
+            if let Some(record) = PeekedRecord::from_event(translator, &event, position, location)?
+            {
+                on_record(record);
+                count += 1;
             }
         }
         Ok(())
     }
 
-    /// Sends them again, in order, and waits until all are acknowledged. `progress` is told how
-    /// many are, and `refused` of each that cannot be sent; the others go without it.
+    /// Resends the events in order, and waits until all are acknowledged.
+    ///
+    /// `progress` receives the number of events acknowledged so far. `on_rejected` receives each
+    /// event that cannot be sent; such an event does not stop the replay.
     ///
     /// # Errors
-    /// Whatever ends it; [`RelayError::Overdue`] when it was asked to stop.
+    /// Returns the error that ended the replay, or [`RelayError::Overdue`] if a stop was requested.
     pub async fn send(
         mut self,
         stop: &Stop,
         status: &ops::ConnectorStatus,
         progress: &mut dyn FnMut(u64),
-        refused: &mut dyn FnMut(&EventError),
+        on_rejected: &mut dyn FnMut(&EventError),
     ) -> Result<(), RelayError> {
         let config = &self.config;
-        self.reader.let_go().await?;
+        self.reader.release_locks().await?;
         let mut delivery =
             Delivery::open(&config.sink, &config.delivery, status.clone(), None, None).await?;
-        let shapes = Shapes::default();
         let sender = EventSender {
             delivery: &mut delivery,
             translator: &mut self.translator,
-            // Whoever waits for this command is told of it.
+            // Poison events are reported to the user who runs the command.
             poison: &PoisonPolicy::Stop,
             status,
-            meanwhile: OffStream {
-                health: &mut DeliveryHealth::new(status, &shapes),
+            waiter: BrokerWait {
+                health: &mut DeliveryHealth::new(status, None),
                 stop,
                 status,
             },
         };
-        let rows = StoredRows::new(&self.reader, chosen(&self.tables));
-        let rows = rows.only(self.only.as_ref()).without_locks();
-        let sending = Sending::new(sender, EventPlace::Replay, Lsn::ZERO);
-        let mut tell = |so_far: Progress<'_>| progress(so_far.acknowledged);
-        let sent = sending.all(rows, &mut tell, Some(refused)).await;
+        let rows = RowScan::new(&*self.reader, table_selections(&self.tables));
+        let rows = rows.id_filter(self.id_filter.as_ref()).without_locks();
+        let scan_sender = ScanSender::new(sender, EventLocation::Replay, Lsn::ZERO);
+        let mut on_progress = |current: ScanProgress<'_>| progress(current.rows_acknowledged);
+        let result = scan_sender
+            .send_all(rows, &mut on_progress, Some(on_rejected))
+            .await;
         delivery.close().await;
-        sent
+        result
     }
 }
 
-pub(in crate::relay) fn chosen(
-    tables: &[ChosenRows],
-) -> impl Iterator<Item = (&OutboxFacts, &RowSelection)> {
+pub(in crate::relay) fn table_selections(
+    tables: &[SelectedRows],
+) -> impl Iterator<Item = (&Table, &RowSelection)> {
     let tables = tables.iter();
-    tables.map(|table| (&table.outbox, &table.selection))
+    tables.map(|selected_rows| (&selected_rows.table, &selected_rows.selection))
 }

@@ -1,10 +1,12 @@
+//! Graceful shutdown requests.
+
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// A request to end cleanly, and the time that may take.
+/// A graceful shutdown request and its timeout.
 #[derive(Debug, Clone)]
 pub struct Stop {
     requested: CancellationToken,
@@ -13,8 +15,8 @@ pub struct Stop {
 }
 
 impl Stop {
-    /// Ends are requested by cancelling `requested`; from then on, `timeout` may pass until
-    /// everything is left as it is.
+    /// Creates a stop signal that is triggered by cancelling `requested`. Remaining work is
+    /// abandoned `timeout` after the request.
     pub fn new(requested: CancellationToken, timeout: Duration) -> Self {
         Self {
             requested,
@@ -23,17 +25,17 @@ impl Stop {
         }
     }
 
-    /// One for a part of the work: requested with this one, or by itself. Its time counts anew.
-    pub(super) fn of_a_part(&self) -> Self {
+    /// Returns a child signal that has its own deadline and is also triggered by this signal.
+    pub(super) fn child(&self) -> Self {
         Self::new(self.requested.child_token(), self.timeout)
     }
 
-    /// Requests the end.
+    /// Requests the stop.
     pub(super) fn request(&self) {
         self.requested.cancel();
     }
 
-    /// Whether the end was requested.
+    /// Returns whether the stop was requested.
     pub(super) fn is_requested(&self) -> bool {
         self.requested.is_cancelled()
     }
@@ -43,8 +45,8 @@ impl Stop {
         self.requested.cancelled().await;
     }
 
-    /// Waits for the request and then until its time is over. Cancel-safe: the time counts
-    /// from the request that was seen first.
+    /// Waits for the request and then for the timeout. Cancel-safe: the timeout starts when the
+    /// request is first observed.
     pub(super) async fn overdue(&self) {
         self.requested.cancelled().await;
         let deadline = self.deadline.get_or_init(|| Instant::now() + self.timeout);
@@ -63,33 +65,33 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_overdue_before_the_request_and_the_time_counts_from_it() {
+    async fn timeout_starts_at_request_and_does_not_restart() {
         let token = CancellationToken::new();
         let stop = Stop::new(token.clone(), Duration::from_secs(3600));
         assert_eq!(poll_once(&stop), Poll::Pending);
         assert!(stop.deadline.get().is_none());
         token.cancel();
-        // Dropped and asked again, as in select!: the time does not start again.
+        // Dropping and recreating the future, as select! does, must not restart the timeout.
         assert_eq!(poll_once(&stop), Poll::Pending);
-        let deadline = *stop.deadline.get().expect("the time runs");
+        let deadline = *stop.deadline.get().expect("the deadline is set");
         assert_eq!(poll_once(&stop), Poll::Pending);
         assert_eq!(stop.deadline.get(), Some(&deadline));
     }
 
     #[tokio::test]
-    async fn a_part_can_end_by_itself_and_ends_with_the_whole() {
+    async fn child_stops_independently_or_with_parent() {
         let token = CancellationToken::new();
-        let whole = Stop::new(token.clone(), Duration::ZERO);
-        let part = whole.of_a_part();
-        part.request();
-        assert!(part.is_requested() && !whole.is_requested());
-        let part = whole.of_a_part();
+        let parent = Stop::new(token.clone(), Duration::ZERO);
+        let child = parent.child();
+        child.request();
+        assert!(child.is_requested() && !parent.is_requested());
+        let child = parent.child();
         token.cancel();
-        assert!(part.is_requested());
+        assert!(child.is_requested());
     }
 
     #[tokio::test]
-    async fn without_any_time_it_is_overdue_at_once() {
+    async fn zero_timeout_is_overdue_immediately() {
         let token = CancellationToken::new();
         let stop = Stop::new(token.clone(), Duration::ZERO);
         token.cancel();

@@ -1,16 +1,18 @@
-//! The outbox event router: from a row to a topic, a key, a value and headers, as Debezium's
-//! `io.debezium.transforms.outbox.EventRouter` does. Pure: no I/O, no bytes of its own.
+//! The outbox event router, which maps a row to a topic, key, value and headers.
 //!
-//! A [`Plan`] is made once for each shape of a table, and a row then costs a few look-ups: its
-//! topic comes from a cache, its values stay where they were received.
+//! It follows Debezium's `io.debezium.transforms.outbox.EventRouter` and performs no I/O or
+//! serialisation.
+//!
+//! A [`Plan`] is built once per table definition. Routing a row then takes only a few lookups: the
+//! topic is cached and the values are borrowed from the receive buffer.
 
+mod detection;
 mod options;
 mod placement;
 mod plan;
 mod topic;
 mod topic_map;
 mod transforms;
-mod unnamed;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,18 +21,26 @@ use foldhash::HashMap;
 
 use crate::model::{ErrorClass, MatchError, Relation, Row, TableName, TopicName, Value};
 
+pub use detection::{AutoDetect, CommonColumns};
 pub use options::{MissingColumn, OnUpdate, Options};
 pub use placement::{Place, Placement, PlacementError, parse_placements};
-pub use plan::{ID_HEADER, Placed, Plan, PlanError};
+pub use plan::{ID_HEADER, PlacedColumn, Plan, PlanError};
 pub use topic::{TopicRoute, TopicRouteError, valid_topic};
 pub use topic_map::{TopicMap, TopicMapError};
 pub use transforms::{
-    Action, Chain, ChainError, Condition, HeaderSource, Passing, Predicate, Reached, Seen, Step,
+    Action, Chain, ChainError, Condition, HeaderSource, PreRouteOutcome, Predicate, Step,
+    TransformHeader, TransformRecord,
 };
-pub use unnamed::{CommonColumns, Unnamed};
 
-/// Topics remembered by routed value. Far more than a router has in practice; it bounds memory
-/// when the routed value is one that never comes again.
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    AutoDetect as Unnamed, PlacedColumn as Placed, PreRouteOutcome as Reached,
+    TransformHeader as Seen, TransformRecord as Passing,
+};
+
+/// The maximum number of cached topics. This is far above typical usage and bounds memory when
+/// route values never repeat.
 const MAX_CACHED_TOPICS: usize = 10_000;
 
 /// Routes the rows of outbox tables.
@@ -39,74 +49,74 @@ pub struct Router {
     topics: HashMap<Box<[u8]>, Arc<TopicName>>,
 }
 
-/// A routed event. `'p` is the life of the plan and the row, `'r` that of the receive buffer.
+/// A routed event. `'p` is the lifetime of the plan and the row; `'r` is the lifetime of the
+/// receive buffer.
 #[derive(Debug)]
 pub struct Routed<'p, 'r> {
-    /// Where it goes.
+    /// The destination topic.
     pub topic: Arc<TopicName>,
     /// The key column's value.
     pub key: Value<'r>,
     /// The payload column's value.
     pub value: Value<'r>,
-    /// The value that chose the topic.
+    /// The value that determined the topic.
     pub route: Value<'r>,
     plan: &'p Plan,
     row: &'p Row<'r>,
 }
 
-/// An event that cannot be routed.
+/// An error routing an event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
-    /// The routed value is NULL, where Debezium ends with a NullPointerException.
+    /// The route value is NULL. Debezium fails with a NullPointerException in this case.
     #[error(
-        "the column '{column}' of {table} is NULL, so the event has no topic; declare it NOT NULL"
+        "cannot route event: column '{column}' of {table} is NULL; declare the column NOT NULL"
     )]
     NullRoute {
         /// The outbox table.
         table: TableName,
-        /// The column of `route.by.field`.
+        /// The column specified by `route.by.field`.
         column: String,
     },
-    /// The routed value is not text in UTF-8.
-    #[error(
-        "the column '{column}' of {table} holds text that is not UTF-8, so the event has no topic"
-    )]
+    /// The route value is not valid UTF-8.
+    #[error("cannot route event: column '{column}' of {table} contains invalid UTF-8")]
     NotUtf8 {
         /// The outbox table.
         table: TableName,
-        /// The column of `route.by.field`.
+        /// The column specified by `route.by.field`.
         column: String,
     },
-    /// Kafka would refuse the topic.
+    /// The topic name is not valid in Kafka.
     #[error(
-        "the event would go to the topic \"{shown}\", which Kafka refuses: {rule}; see route.by.field, route.topic.regex and route.topic.replacement"
+        "cannot route event: \"{shown}\" is not a valid Kafka topic name: {rule}; check \
+         route.by.field, route.topic.regex and route.topic.replacement"
     )]
     InvalidTopic {
-        /// The name, escaped and cut short: it comes from data.
+        /// The topic name, escaped and truncated because it is derived from row data.
         shown: String,
-        /// Kafka's rule.
+        /// The naming rule that was violated.
         rule: String,
     },
-    /// The pattern of `route.topic.regex` gave up.
+    /// Matching `route.topic.regex` failed.
     #[error("route.topic.regex: {0}")]
     Regex(MatchError),
-    /// The transforms around the router cannot be applied.
+    /// A transform before or after the router cannot be applied.
     #[error("transforms: {0}")]
     Transforms(ChainError),
-    /// The row has other columns than the relation its plan was made for.
-    #[error("a row of {table} has {found} values where its relation has {expected} columns")]
+    /// The row does not match the relation that the plan was built for.
+    #[error("a row from {table} has {found} values, but the table has {expected} columns")]
     RowShape {
         /// The outbox table.
         table: TableName,
-        /// Columns of the relation.
+        /// The number of columns in the relation.
         expected: usize,
-        /// Values of the row.
+        /// The number of values in the row.
         found: usize,
     },
 }
 
 impl Router {
-    /// A router with these options.
+    /// Creates a router with the given options.
     pub fn new(options: Options) -> Self {
         Self {
             options,
@@ -114,23 +124,23 @@ impl Router {
         }
     }
 
-    /// Its options.
+    /// Returns the router's options.
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// What to do with the rows of `relation`, to be recreated for each Relation message.
+    /// Builds the routing plan for `relation`. Call this again for each Relation message.
     ///
     /// # Errors
-    /// When the table lacks a column the options name, or cannot be routed by its column.
+    /// Returns an error if a configured column is missing or the route column is not a string.
     pub fn plan(&self, relation: &Relation) -> Result<Plan, PlanError> {
-        Plan::new(&self.options.for_table(relation), relation)
+        Plan::new(&self.options.with_detected_columns(relation), relation)
     }
 
-    /// Routes a row of the relation that `plan` was made for.
+    /// Routes a row of the relation that `plan` was built for.
     ///
     /// # Errors
-    /// When the event has no topic, or one that Kafka refuses.
+    /// Returns an error if the event has no topic or the topic name is invalid.
     pub fn route<'p, 'r>(
         &mut self,
         plan: &'p Plan,
@@ -145,7 +155,7 @@ impl Router {
         }
         let route = value_at(row, plan.route_column());
         Ok(Routed {
-            topic: self.topic(plan, route)?,
+            topic: self.topic_for_value(plan, route)?,
             key: value_at(row, plan.key_column()),
             value: value_at(row, plan.payload_column()),
             route,
@@ -154,28 +164,32 @@ impl Router {
         })
     }
 
-    fn topic(&mut self, plan: &Plan, raw: Value<'_>) -> Result<Arc<TopicName>, RouteError> {
-        let Value::Text(raw) = raw else {
+    fn topic_for_value(
+        &mut self,
+        plan: &Plan,
+        route_value: Value<'_>,
+    ) -> Result<Arc<TopicName>, RouteError> {
+        let Value::Text(route_value) = route_value else {
             return Err(RouteError::NullRoute {
                 table: plan.table().clone(),
                 column: plan.route_name().to_owned(),
             });
         };
-        if let Some(topic) = self.topics.get(raw) {
+        if let Some(topic) = self.topics.get(route_value) {
             return Ok(Arc::clone(topic));
         }
-        let text = std::str::from_utf8(raw).map_err(|_| RouteError::NotUtf8 {
+        let text = std::str::from_utf8(route_value).map_err(|_| RouteError::NotUtf8 {
             table: plan.table().clone(),
             column: plan.route_name().to_owned(),
         })?;
-        self.topic_of(text)
+        self.resolve_topic(text)
     }
 
-    /// The topic for a value of `route.by.field`.
+    /// Returns the topic for a value of the `route.by.field` column.
     ///
     /// # Errors
-    /// When it has none, or one that Kafka refuses.
-    pub fn topic_of(&mut self, text: &str) -> Result<Arc<TopicName>, RouteError> {
+    /// Returns an error if the value does not map to a valid topic name.
+    pub fn resolve_topic(&mut self, text: &str) -> Result<Arc<TopicName>, RouteError> {
         if let Some(topic) = self.topics.get(text.as_bytes()) {
             return Ok(Arc::clone(topic));
         }
@@ -190,8 +204,8 @@ impl Router {
 }
 
 impl<'p, 'r> Routed<'p, 'r> {
-    /// Header names and values in the order Debezium sends them: `id`, then the placed columns
-    /// as configured; the same order as [`Plan::headers`].
+    /// Returns the header names and values in Debezium's order: `id`, then the additional fields as
+    /// configured. This is the same order as [`Plan::headers`].
     pub fn headers(&self) -> impl Iterator<Item = (&'p str, Value<'r>)> + use<'p, 'r> {
         let row = self.row;
         let headers = self.plan.headers().iter();
@@ -199,13 +213,13 @@ impl<'p, 'r> Routed<'p, 'r> {
     }
 }
 
-/// The value at `column`. There is one, as the row's length was compared with the plan's; if
-/// not, it counts as not sent, which no converter takes for a value.
+/// Returns the value at `column`. The row length has already been checked against the plan, so the
+/// value exists. The fallback is `Unchanged`, which every converter rejects.
 fn value_at<'r>(row: &Row<'r>, column: usize) -> Value<'r> {
     row.get(column).unwrap_or(Value::Unchanged)
 }
 
-/// Shows how many topics are cached, not the routed values: those are data.
+/// Prints only the number of cached topics, because the route values are user data.
 impl fmt::Debug for Router {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Router")
@@ -216,7 +230,7 @@ impl fmt::Debug for Router {
 }
 
 impl RouteError {
-    /// What the relay does about it (rule R9).
+    /// Returns the error class, which determines how the relay handles the error (rule R9).
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::NullRoute { .. }

@@ -1,64 +1,66 @@
-use super::{Place, Placement, TopicRoute, Unnamed};
+//! Options of the outbox event router.
+
+use super::{AutoDetect, Place, Placement, TopicRoute};
 use crate::model::NameFilter;
 
-/// The event router's options; [`Default`] gives Debezium's defaults
+/// The event router's options. [`Default`] returns Debezium's defaults
 /// (`EventRouterConfigDefinition`).
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Column that becomes the header `id` (`table.field.event.id`).
+    /// Column that becomes the `id` header (`table.field.event.id`).
     pub id_column: String,
     /// Column that becomes the record's key (`table.field.event.key`).
     pub key_column: String,
     /// Column that becomes the record's value (`table.field.event.payload`).
     pub payload_column: String,
-    /// Column that chooses the topic (`route.by.field`).
+    /// Column that determines the topic (`route.by.field`).
     pub route_column: String,
-    /// How its value becomes a topic (`route.topic.regex`, `route.topic.replacement`).
+    /// The mapping from route value to topic (`route.topic.regex`, `route.topic.replacement`).
     pub route: TopicRoute,
-    /// Columns that go elsewhere besides, in order (`table.fields.additional.placement`).
+    /// Additional columns to include in the record, in order (`table.fields.additional.placement`).
     pub placements: Vec<Placement>,
     /// Column that becomes the record's timestamp (`table.field.event.timestamp`).
     pub timestamp_column: Option<String>,
-    /// Column that becomes the version of the envelope's schema
-    /// (`table.field.event.schema.version`); looked at only where something is placed there.
+    /// Column that provides the envelope's schema version (`table.field.event.schema.version`).
+    /// Used only if a column is placed in the envelope.
     pub version_column: Option<String>,
-    /// Whether an event without payload is a tombstone (`route.tombstone.on.empty.payload`).
+    /// Whether an empty payload produces a tombstone (`route.tombstone.on.empty.payload`).
     pub tombstone_on_empty: bool,
-    /// Which columns there are for the router, by `schema.table.column`
-    /// (`column.include.list` …, `Tables.ColumnNameFilterFactory`).
+    /// The filter on `schema.table.column` that selects the columns visible to the router
+    /// (`column.include.list` and related options; see `Tables.ColumnNameFilterFactory`).
     pub columns: NameFilter,
-    /// What to do when a table lacks such a column (`table.field.additional.missing`, before
+    /// The handling of a missing additional column (`table.field.additional.missing`, or before
     /// Debezium 3.6 `table.fields.additional.error.on.missing`).
     pub missing_column: MissingColumn,
-    /// What to do about an UPDATE of an outbox row (`table.op.invalid.behavior`).
+    /// The handling of an UPDATE of an outbox row (`table.op.invalid.behavior`).
     pub on_update: OnUpdate,
-    /// Which of the columns above are only defaults, in whose place each table's are found by common
-    /// names.
-    pub unnamed: Unnamed,
+    /// The column options that were left at their defaults. These columns are detected in each
+    /// table by their common names.
+    pub unnamed: AutoDetect,
 }
 
-/// What to do when a table lacks a column that is placed.
+/// The handling of an additional column that is missing from a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingColumn {
-    /// Refuse the table.
+    /// Reject the table.
     Error,
-    /// Send its events without it.
+    /// Send the events without the column.
     Ignore,
 }
 
-/// What to do about an UPDATE of an outbox row, which is never an event.
+/// The handling of an UPDATE of an outbox row. An update never produces an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnUpdate {
-    /// Log a warning and leave it out.
+    /// Log a warning and skip the update.
     Warn,
-    /// Log an error and leave it out.
+    /// Log an error and skip the update.
     Error,
-    /// Stop.
+    /// Stop with a fatal error.
     Fatal,
 }
 
 impl Options {
-    /// Whether a record's value is an envelope, a struct with the payload in it.
+    /// Returns `true` if the record value is an envelope, a struct that contains the payload.
     pub fn has_envelope(&self) -> bool {
         let mut placements = self.placements.iter();
         placements.any(|placement| placement.place == Place::Envelope)
@@ -80,7 +82,7 @@ impl Default for Options {
             columns: NameFilter::All,
             missing_column: MissingColumn::Error,
             on_update: OnUpdate::Warn,
-            unnamed: Unnamed::default(),
+            unnamed: AutoDetect::default(),
         }
     }
 }

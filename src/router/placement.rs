@@ -1,68 +1,71 @@
-/// A column that goes elsewhere than to topic, key and value (`column:place[:alias]`).
+//! Parsing of `table.fields.additional.placement`.
+
+/// An additional column to include in the record (`column:place[:alias]`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
     pub column: String,
-    /// Where it goes.
+    /// The part of the record that receives the column.
     pub place: Place,
-    /// What it is called there: the alias, or else the column's name.
+    /// The header or field name: the alias if specified, otherwise the column name.
     pub name: String,
 }
 
-/// Where a column is placed (`EventRouterConfigDefinition.AdditionalFieldPlacement`).
+/// The destination of an additional column
+/// (`EventRouterConfigDefinition.AdditionalFieldPlacement`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     Header,
-    /// In the value, which becomes a struct with the payload as its first field.
+    /// A field of the value, which becomes a struct with the payload as its first field.
     Envelope,
-    /// It chooses the partition.
+    /// The partition number of the record.
     Partition,
 }
 
-/// The envelope's field with the payload.
+/// The name of the envelope field that contains the payload.
 pub(super) const PAYLOAD_FIELD: &str = "payload";
 
-/// The list of `table.fields.additional.placement` cannot be used.
+/// An invalid value for `table.fields.additional.placement`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
-    /// Neither a pair nor a trio.
+    /// An item does not have two or three parts.
     #[error(
-        "'{item}' is not column:place or column:place:alias; a comma-separated list of valid String pairs or trios is expected"
+        "'{item}' does not match column:placement or column:placement:alias; a comma-separated list of valid String pairs or trios is expected"
     )]
     Malformed { item: String },
-    /// A word that names no place.
-    #[error(
-        "'{item}' places a column as '{word}'; it can be placed as 'header', 'envelope' or 'partition'"
-    )]
+    /// An item specifies an unknown placement.
+    #[error("'{item}' has an unknown placement '{word}'; use 'header', 'envelope' or 'partition'")]
     UnknownPlace {
         item: String,
-        /// Its second part.
+        /// The unrecognised placement.
         word: String,
     },
-    /// Two fields of the envelope with one name.
-    #[error("'{item}': the envelope has a field '{name}' already; give it another alias")]
+    /// Two envelope fields have the same name.
+    #[error("'{item}': the envelope already has a field '{name}'; use a different alias")]
     FieldTaken {
         item: String,
-        /// The field.
+        /// The duplicate field name.
         name: String,
     },
 }
 
-/// Reads the list of `table.fields.additional.placement`: `column:place` or
-/// `column:place:alias`, separated by commas, blanks around the parts ignored
+/// Parses `table.fields.additional.placement`, a comma-separated list of `column:place` or
+/// `column:place:alias` items. Whitespace around each part is ignored
 /// (`EventRouterConfigDefinition.parseAdditionalFieldsConfig`).
 ///
 /// # Errors
-/// When an item is malformed, the list is blank, or two fields of the envelope have one name.
+/// Returns an error if the list is blank, an item is malformed, or two envelope fields have the
+/// same name.
+#[doc(hidden)] // public for benchmarks and fuzzers
 pub fn parse_placements(text: &str) -> Result<Vec<Placement>, PlacementError> {
     let mut placements: Vec<Placement> = Vec::new();
-    // Java's split drops empty parts at the end.
+    // Java's `split` drops trailing empty strings.
     for item in text.trim_end_matches(',').split(',').map(str::trim) {
         let placement = placement(item)?;
-        let is_field = |other: &&Placement| other.place == Place::Envelope;
-        let mut fields = placements.iter().filter(is_field);
-        let is_taken =
+        let is_envelope_field = |other: &&Placement| other.place == Place::Envelope;
+        let mut fields = placements.iter().filter(is_envelope_field);
+        let is_duplicate =
             placement.name == PAYLOAD_FIELD || fields.any(|other| other.name == placement.name);
-        if placement.place == Place::Envelope && is_taken {
+        if placement.place == Place::Envelope && is_duplicate {
             return Err(PlacementError::FieldTaken {
                 item: item.to_owned(),
                 name: placement.name,
@@ -77,9 +80,9 @@ fn placement(item: &str) -> Result<Placement, PlacementError> {
     let malformed = || PlacementError::Malformed {
         item: item.to_owned(),
     };
-    // An empty alias is none: Java's split drops empty parts at the end.
+    // A trailing colon means no alias, because Java's `split` drops trailing empty strings.
     let mut parts = item.trim_end_matches(':').split(':').map(str::trim);
-    let (Some(column), Some(word), alias, None) =
+    let (Some(column), Some(placement_name), alias, None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
     else {
         return Err(malformed());
@@ -87,14 +90,14 @@ fn placement(item: &str) -> Result<Placement, PlacementError> {
     if column.is_empty() || alias == Some("") {
         return Err(malformed());
     }
-    let place = match word.to_ascii_lowercase().as_str() {
+    let place = match placement_name.to_ascii_lowercase().as_str() {
         "header" => Place::Header,
         "envelope" => Place::Envelope,
         "partition" => Place::Partition,
         _ => {
             return Err(PlacementError::UnknownPlace {
                 item: item.to_owned(),
-                word: word.to_owned(),
+                word: placement_name.to_owned(),
             });
         }
     };
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_alias_names_the_header_and_the_column_does_without_one() {
+    fn header_name_is_alias_or_column_name() {
         assert_eq!(
             pairs("type:header:eventType,tenant:header,x:header:"),
             [
@@ -131,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_and_the_case_of_the_word_do_not_count() {
+    fn whitespace_and_placement_case_are_ignored() {
         assert_eq!(
             pairs(" type : HEADER : eventType , t:Header"),
             [pair("type", "eventType"), pair("t", "t")]
@@ -147,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_items_are_refused_with_debeziums_words() {
+    fn malformed_items_are_rejected_with_debezium_message() {
         for text in ["", "type", "a:header:b:c", "a:header,,b:header", ":header"] {
             let error = parse_placements(text).unwrap_err();
             assert!(
@@ -164,21 +167,21 @@ mod tests {
     }
 
     #[test]
-    fn places_are_told_apart_and_others_refused_by_name() {
+    fn known_placements_are_parsed_and_others_rejected() {
         let places: Vec<Place> = parse_placements("a:header,b:Envelope:x,c:PARTITION")
             .unwrap()
             .iter()
             .map(|placement| placement.place)
             .collect();
         assert_eq!(places, [Place::Header, Place::Envelope, Place::Partition]);
-        for (text, named) in [("type:body", "'body'"), ("type::x", "''")] {
+        for (text, expected) in [("type:body", "'body'"), ("type::x", "''")] {
             let error = parse_placements(text).unwrap_err().to_string();
-            assert!(error.contains(named), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn fields_of_the_envelope_have_names_of_their_own() {
+    fn envelope_field_names_must_be_unique() {
         for text in ["a:envelope,b:envelope:a", "a:envelope:payload"] {
             let error = parse_placements(text).unwrap_err().to_string();
             assert!(error.contains("has a field"), "{error}");

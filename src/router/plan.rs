@@ -1,10 +1,12 @@
+//! Routing plans, which resolve the configured column names to column indexes.
+
 use super::{ChainError, MissingColumn, Options, Place};
 use crate::model::{ErrorClass, MatchError, Relation, TableName, TypeOid};
 
-/// Name of the header that carries the event's id.
+/// Name of the header that carries the event ID.
 pub const ID_HEADER: &str = "id";
 
-/// Where the values of an event stand in the rows of one relation.
+/// The indexes of the event's columns in the rows of one relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
     table: TableName,
@@ -14,74 +16,79 @@ pub struct Plan {
     key: usize,
     payload: usize,
     id: usize,
-    headers: Vec<Placed>,
-    envelope: Vec<Placed>,
+    headers: Vec<PlacedColumn>,
+    envelope: Vec<PlacedColumn>,
     partition: Option<usize>,
     timestamp: Option<usize>,
     version: Option<usize>,
 }
 
-/// A header, or a field of the envelope, and the column its value comes from.
+/// A header or envelope field and its source column.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Placed {
-    /// The header's or the field's name.
+pub struct PlacedColumn {
+    /// The name of the header or field.
     pub name: String,
     /// Index of the column in the relation.
     pub column: usize,
 }
 
-/// The table cannot serve as an outbox with these options.
+/// An error indicating that a table cannot be used as an outbox with the configured options.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// A column that an option names is not there. Names are compared as they are written.
-    #[error("{table} has no column '{column}', which {option} names; it has: {columns}")]
+    /// A configured column does not exist. Names are case-sensitive.
+    #[error(
+        "column '{column}' (specified by {option}) does not exist in {table}; available columns: {columns}"
+    )]
     MissingColumn {
         table: TableName,
-        /// The column looked for.
+        /// The name of the missing column.
         column: String,
-        /// The option's key, without the transform's prefix.
+        /// The name of the option, without the transform prefix.
         option: &'static str,
-        /// The columns there are, separated by commas.
+        /// A comma-separated list of the table's columns.
         columns: String,
     },
-    /// A pattern of the column lists gave up.
+    /// Matching a pattern of the column filter failed.
     #[error("column.include.list or column.exclude.list: {0}")]
     Columns(MatchError),
-    /// The transforms around the router cannot be applied.
+    /// A transform before or after the router cannot be applied.
     #[error("transforms: {0}")]
     Transforms(ChainError),
-    /// The topic cannot be taken from a column of this type.
+    /// The route column is not a string column.
     #[error(
-        "Field '{column}' is not of type STRING: route.by.field needs a text column, and '{column}' of {table} is not one (type oid {type_oid})"
+        "Field '{column}' is not of type STRING: route.by.field requires a text column, but column \
+         '{column}' of {table} has type OID {type_oid}"
     )]
     RouteNotString {
         table: TableName,
         column: String,
-        /// Its type's object identifier.
+        /// The OID of the column's type.
         type_oid: u32,
     },
 }
 
 impl Plan {
-    /// Finds the columns that the options name.
+    /// Resolves the configured columns in `relation`.
     ///
     /// # Errors
-    /// When one is missing, or the table cannot be routed by its column.
+    /// Returns an error if a column is missing or the route column is not a string column.
     pub fn new(options: &Options, relation: &Relation) -> Result<Self, PlanError> {
-        let mut seen = Vec::with_capacity(relation.columns.len());
+        let mut inclusion_flags = Vec::with_capacity(relation.columns.len());
         for column in &relation.columns {
             let name = format!("{}.{}", relation.table, column.name);
-            let is_seen = options.columns.includes(&name);
-            seen.push(is_seen.map_err(PlanError::Columns)?);
+            let is_included = options.columns.includes(&name);
+            inclusion_flags.push(is_included.map_err(PlanError::Columns)?);
         }
         let index = |name: &str| {
-            let mut columns = relation.columns.iter().zip(&seen);
-            columns.position(|(column, is_seen)| *is_seen && column.name == name)
+            let mut columns = relation.columns.iter().zip(&inclusion_flags);
+            columns.position(|(column, is_included)| *is_included && column.name == name)
         };
-        let find = |name: &str, option| index(name).ok_or_else(|| missing(relation, name, option));
+        let find = |name: &str, option| {
+            index(name).ok_or_else(|| missing_column_error(relation, name, option))
+        };
 
         let id = find(&options.id_column, "table.field.event.id")?;
-        let mut headers = vec![Placed {
+        let mut headers = vec![PlacedColumn {
             name: ID_HEADER.to_owned(),
             column: id,
         }];
@@ -91,7 +98,7 @@ impl Plan {
                 Some(column) => column,
                 None if options.missing_column == MissingColumn::Ignore => continue,
                 None => {
-                    return Err(missing(
+                    return Err(missing_column_error(
                         relation,
                         &placement.column,
                         "table.fields.additional.placement",
@@ -100,106 +107,106 @@ impl Plan {
             };
             let name = placement.name.clone();
             match placement.place {
-                Place::Header => headers.push(Placed { name, column }),
-                Place::Envelope => envelope.push(Placed { name, column }),
+                Place::Header => headers.push(PlacedColumn { name, column }),
+                Place::Envelope => envelope.push(PlacedColumn { name, column }),
                 Place::Partition => partition = Some(column),
             }
         }
-        let find_if = |name: &Option<String>, option| {
+        let find_optional = |name: &Option<String>, option| {
             let name = name.as_ref();
             name.map(|name| find(name, option)).transpose()
         };
         let version = match options.has_envelope() {
-            true => find_if(&options.version_column, "table.field.event.schema.version")?,
+            true => find_optional(&options.version_column, "table.field.event.schema.version")?,
             false => None,
         };
         Ok(Self {
             route_name: options.route_column.clone(),
             table: relation.table.clone(),
             columns: relation.columns.len(),
-            route: string_column(relation, find(&options.route_column, "route.by.field")?)?,
+            route: require_string_column(relation, find(&options.route_column, "route.by.field")?)?,
             key: find(&options.key_column, "table.field.event.key")?,
             payload: find(&options.payload_column, "table.field.event.payload")?,
             id,
             headers,
             envelope,
             partition,
-            timestamp: find_if(&options.timestamp_column, "table.field.event.timestamp")?,
+            timestamp: find_optional(&options.timestamp_column, "table.field.event.timestamp")?,
             version,
         })
     }
 
-    /// Whether an event has something of this column.
-    pub fn reads(&self, column: usize) -> bool {
+    /// Returns `true` if the column is used to build events.
+    pub fn uses_column(&self, column: usize) -> bool {
         let placed = self.headers.iter().chain(&self.envelope);
         [self.route, self.key, self.payload, self.id].contains(&column)
             || [self.partition, self.timestamp, self.version].contains(&Some(column))
             || placed.into_iter().any(|placed| placed.column == column)
     }
 
-    /// The table the plan is for.
+    /// Returns the table that the plan applies to.
     pub fn table(&self) -> &TableName {
         &self.table
     }
 
-    /// How many columns its rows have.
+    /// Returns the number of columns in the table.
     pub(super) fn columns(&self) -> usize {
         self.columns
     }
 
-    /// Index of the column that chooses the topic.
+    /// Returns the index of the column that determines the topic.
     pub fn route_column(&self) -> usize {
         self.route
     }
 
-    /// Name of that column.
+    /// Returns the name of the column that determines the topic.
     pub(super) fn route_name(&self) -> &str {
         &self.route_name
     }
 
-    /// Index of the column that becomes the key.
+    /// Returns the index of the key column.
     pub fn key_column(&self) -> usize {
         self.key
     }
 
-    /// Index of the column that becomes the value.
+    /// Returns the index of the payload column.
     pub fn payload_column(&self) -> usize {
         self.payload
     }
 
-    /// Index of the column that holds the event's id.
+    /// Returns the index of the event id column.
     pub fn id_column(&self) -> usize {
         self.id
     }
 
-    /// The headers in order: `id`, then the placed columns.
-    pub fn headers(&self) -> &[Placed] {
+    /// Returns the headers in order: `id`, then the additional columns.
+    pub fn headers(&self) -> &[PlacedColumn] {
         &self.headers
     }
 
-    /// The envelope's fields behind the payload, in order.
-    pub fn envelope(&self) -> &[Placed] {
+    /// Returns the envelope fields that follow the payload, in order.
+    pub fn envelope(&self) -> &[PlacedColumn] {
         &self.envelope
     }
 
-    /// Index of the column that chooses the partition.
+    /// Returns the index of the column that determines the partition.
     pub fn partition_column(&self) -> Option<usize> {
         self.partition
     }
 
-    /// Index of the column that holds the record's timestamp.
+    /// Returns the index of the column that provides the record timestamp.
     pub fn timestamp_column(&self) -> Option<usize> {
         self.timestamp
     }
 
-    /// Index of the column that holds the version of the envelope's schema.
+    /// Returns the index of the column that provides the envelope's schema version.
     pub fn version_column(&self) -> Option<usize> {
         self.version
     }
 }
 
-/// The index of a column, which has to be text.
-fn string_column(relation: &Relation, index: usize) -> Result<usize, PlanError> {
+/// Returns `index` after checking that it refers to a string column.
+fn require_string_column(relation: &Relation, index: usize) -> Result<usize, PlanError> {
     match relation.columns.get(index) {
         Some(column) if !is_string(column.type_oid) => Err(PlanError::RouteNotString {
             table: relation.table.clone(),
@@ -210,8 +217,9 @@ fn string_column(relation: &Relation, index: usize) -> Result<usize, PlanError> 
     }
 }
 
-/// Whether Debezium gives the type the schema STRING and the text form it has in PostgreSQL.
-/// Types made in the database (enums, citext, domains) are taken to be; the stream does not say.
+/// Returns `true` if Debezium maps the type to STRING and keeps its PostgreSQL text format.
+/// User-defined types (enums, citext, domains) are assumed to qualify, because the replication
+/// stream does not describe them.
 fn is_string(type_oid: TypeOid) -> bool {
     type_oid.is_user_defined()
         || matches!(
@@ -225,7 +233,7 @@ fn is_string(type_oid: TypeOid) -> bool {
         )
 }
 
-fn missing(relation: &Relation, column: &str, option: &'static str) -> PlanError {
+fn missing_column_error(relation: &Relation, column: &str, option: &'static str) -> PlanError {
     let names: Vec<&str> = relation
         .columns
         .iter()
@@ -240,7 +248,8 @@ fn missing(relation: &Relation, column: &str, option: &'static str) -> PlanError
 }
 
 impl PlanError {
-    /// What the relay does about it (rule R9): only a person can fix the table or the options.
+    /// Returns the error class (rule R9). It is always fatal, because an operator must fix the
+    /// table or the options.
     pub fn class(&self) -> ErrorClass {
         ErrorClass::Fatal
     }

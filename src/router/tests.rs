@@ -1,7 +1,9 @@
+//! Tests for routing plans and row routing.
+
 use super::*;
 use crate::model::{Column, NameFilter, PatternList, RelationId, TypeOid};
 
-/// The outbox table of Debezium's recordings.
+/// Returns the outbox table used in the Debezium recordings.
 fn outbox() -> Relation {
     relation(&[
         ("id", TypeOid::UUID),
@@ -47,15 +49,15 @@ const ROW: [Value<'static>; 5] = [
     Value::Text(br#"{"amount": 1250.50}"#),
 ];
 
-/// `ROW` with the routed value replaced.
-fn routed_by(value: Value<'_>) -> Row<'_> {
+/// Returns `ROW` with a different route value.
+fn row_with_route(value: Value<'_>) -> Row<'_> {
     let mut values = ROW.to_vec();
     values[1] = value;
     Row::new(values)
 }
 
 #[test]
-fn a_row_becomes_topic_key_value_and_headers() {
+fn row_maps_to_topic_key_value_and_headers() {
     let mut router = Router::new(options("type:header:eventType"));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
@@ -69,7 +71,7 @@ fn a_row_becomes_topic_key_value_and_headers() {
     );
 }
 
-/// Recording `header-same-twice`.
+/// Based on the recording `header-same-twice`.
 #[test]
 fn headers_keep_the_configured_order_and_may_repeat() {
     let mut router = Router::new(options("type:header,type:header:t2,aggregate_id:header:id"));
@@ -89,7 +91,7 @@ fn headers_keep_the_configured_order_and_may_repeat() {
 }
 
 #[test]
-fn nulls_are_passed_on_except_for_the_routed_value() {
+fn nulls_are_allowed_except_in_the_route_column() {
     let mut router = Router::new(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new([Value::Null, ROW[1], Value::Null, Value::Null, Value::Null]);
@@ -97,7 +99,9 @@ fn nulls_are_passed_on_except_for_the_routed_value() {
     assert!([routed.key, routed.value].iter().all(|v| *v == Value::Null));
     assert!(routed.headers().all(|(_, value)| value == Value::Null));
 
-    let error = router.route(&plan, &routed_by(Value::Null)).unwrap_err();
+    let error = router
+        .route(&plan, &row_with_route(Value::Null))
+        .unwrap_err();
     assert_eq!(error.class(), ErrorClass::Poison);
     assert!(
         error
@@ -108,31 +112,31 @@ fn nulls_are_passed_on_except_for_the_routed_value() {
 }
 
 #[test]
-fn topics_are_cached_by_routed_value_and_the_cache_is_bounded() {
+fn topic_cache_is_reused_and_bounded() {
     let mut router = Router::new(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
-    let mut topic_of = |value: &str| {
-        let row = routed_by(Value::Text(value.as_bytes()));
+    let mut resolve = |value: &str| {
+        let row = row_with_route(Value::Text(value.as_bytes()));
         let topic = router.route(&plan, &row).unwrap().topic;
         (topic, router.topics.len())
     };
-    let (first, _) = topic_of("claim");
-    let (again, cached) = topic_of("claim");
-    assert!(Arc::ptr_eq(&first, &again) && cached == 1);
+    let (first, _) = resolve("claim");
+    let (second, cache_size) = resolve("claim");
+    assert!(Arc::ptr_eq(&first, &second) && cache_size == 1);
     for number in 0..MAX_CACHED_TOPICS {
-        let (topic, cached) = topic_of(&format!("agg-{number}"));
+        let (topic, cache_size) = resolve(&format!("agg-{number}"));
         assert_eq!(topic.as_str(), format!("claims.agg-{number}.events"));
-        assert!(cached <= MAX_CACHED_TOPICS);
+        assert!(cache_size <= MAX_CACHED_TOPICS);
     }
-    assert_eq!(topic_of("claim").1, 2, "the full cache was cleared");
+    assert_eq!(resolve("claim").1, 2, "the full cache was cleared");
 }
 
 #[test]
-fn an_event_without_a_usable_topic_is_poison_and_leaves_no_trace() {
+fn invalid_topic_is_poison_and_not_cached() {
     let mut router = Router::new(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let error = router
-        .route(&plan, &routed_by(Value::Text(b"has space")))
+        .route(&plan, &row_with_route(Value::Text(b"has space")))
         .unwrap_err();
     assert_eq!(error.class(), ErrorClass::Poison);
     assert!(
@@ -140,14 +144,14 @@ fn an_event_without_a_usable_topic_is_poison_and_leaves_no_trace() {
         "{error}"
     );
     let error = router
-        .route(&plan, &routed_by(Value::Text(b"\xff")))
+        .route(&plan, &row_with_route(Value::Text(b"\xff")))
         .unwrap_err();
     assert!(matches!(error, RouteError::NotUtf8 { .. }), "{error}");
     assert!(router.topics.is_empty());
 }
 
 #[test]
-fn a_row_of_another_shape_is_fatal() {
+fn column_count_mismatch_is_fatal() {
     let mut router = Router::new(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let error = router.route(&plan, &Row::new([Value::Null])).unwrap_err();
@@ -155,9 +159,9 @@ fn a_row_of_another_shape_is_fatal() {
 }
 
 #[test]
-fn a_missing_column_is_named_with_its_option_and_the_columns_there_are() {
-    type Change = fn(&mut Options);
-    let cases: [(&str, Change); 5] = [
+fn missing_column_error_lists_option_and_available_columns() {
+    type OptionsMutator = fn(&mut Options);
+    let cases: [(&str, OptionsMutator); 5] = [
         ("table.field.event.id", |o| o.id_column = "nope".to_owned()),
         ("table.field.event.key", |o| {
             o.key_column = "nope".to_owned()
@@ -170,22 +174,23 @@ fn a_missing_column_is_named_with_its_option_and_the_columns_there_are() {
             o.placements = parse_placements("nope:header").unwrap();
         }),
     ];
-    for (option, change) in cases {
+    for (option, mutate) in cases {
         let mut options = options("type:header");
-        change(&mut options);
+        mutate(&mut options);
         let error = Router::new(options).plan(&outbox()).unwrap_err();
         assert_eq!(error.class(), ErrorClass::Fatal);
         assert_eq!(
             error.to_string(),
             format!(
-                "public.outbox has no column 'nope', which {option} names; it has: id, aggregate_type, aggregate_id, type, payload"
+                "column 'nope' (specified by {option}) does not exist in public.outbox; available columns: id, \
+                 aggregate_type, aggregate_id, type, payload"
             )
         );
     }
 }
 
 #[test]
-fn a_missing_placed_column_can_be_ignored_and_no_other() {
+fn only_missing_additional_columns_can_be_ignored() {
     let mut options = options("nope:header,type:header");
     options.missing_column = MissingColumn::Ignore;
     let plan = Plan::new(&options, &outbox()).unwrap();
@@ -200,14 +205,14 @@ fn a_missing_placed_column_can_be_ignored_and_no_other() {
 }
 
 #[test]
-fn column_names_are_compared_as_they_are_written() {
+fn column_names_are_case_sensitive() {
     let mut options = options("type:header");
     options.key_column = "AGGREGATE_ID".to_owned();
     assert!(Plan::new(&options, &outbox()).is_err());
 }
 
 #[test]
-fn only_text_can_choose_the_topic() {
+fn route_column_must_be_a_string() {
     let plan_with = |type_oid| {
         let table = relation(&[
             ("id", TypeOid::UUID),
@@ -248,7 +253,7 @@ fn only_text_can_choose_the_topic() {
 }
 
 #[test]
-fn columns_go_to_their_places() {
+fn placements_resolve_to_column_indexes() {
     let mut options = options("type:envelope:eventType,type:header,aggregate_id:partition");
     options.timestamp_column = Some("payload".to_owned());
     options.version_column = Some("id".to_owned());
@@ -268,7 +273,7 @@ fn columns_go_to_their_places() {
         ),
         (Some(2), Some(4), Some(0))
     );
-    // Without an envelope there is no version, and its column need not be there.
+    // Without an envelope, the version column is unused and need not exist.
     options.placements = parse_placements("type:header").unwrap();
     options.version_column = Some("nope".to_owned());
     assert_eq!(
@@ -278,17 +283,17 @@ fn columns_go_to_their_places() {
     options.timestamp_column = Some("nope".to_owned());
     let error = Plan::new(&options, &outbox()).unwrap_err().to_string();
     assert!(
-        error.contains("which table.field.event.timestamp names"),
+        error.contains("(specified by table.field.event.timestamp)"),
         "{error}"
     );
 }
 
 #[test]
-fn a_column_that_is_left_out_is_not_there() {
+fn excluded_column_is_treated_as_missing() {
     let mut options = options("type:header");
     options.columns = NameFilter::Exclude(PatternList::new(r"public\.outbox\.TYPE").unwrap());
     let error = Plan::new(&options, &outbox()).unwrap_err().to_string();
-    assert!(error.contains("no column 'type'"), "{error}");
+    assert!(error.contains("column 'type' (specified by"), "{error}");
     options.columns = NameFilter::Include(PatternList::new(r"public\.outbox\..*").unwrap());
     assert!(Plan::new(&options, &outbox()).is_ok());
 }

@@ -1,74 +1,76 @@
+//! Regex-based mapping from route values to topic names.
+
 use super::RouteError;
 use crate::model::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError, TopicName,
 };
 
-/// Debezium's `route.topic.regex` when none is given.
+/// Debezium's default for `route.topic.regex`.
 const DEFAULT_REGEX: &str = "(?<routedByValue>.*)";
-/// Debezium's `route.topic.replacement` when none is given.
+/// Debezium's default for `route.topic.replacement`.
 const DEFAULT_REPLACEMENT: &str = "outbox.event.${routedByValue}";
-/// How much of a topic's name an error shows, in characters.
-const SHOWN_CHARACTERS: usize = 80;
+/// The maximum number of characters of a topic name to include in an error message.
+const MAX_DISPLAY_CHARS: usize = 80;
 
-/// How a routed value becomes a topic: Kafka's
-/// `org.apache.kafka.connect.transforms.RegexRouter`, which the event router uses.
+/// A mapping from route values to topics. Equivalent to Kafka's
+/// `org.apache.kafka.connect.transforms.RegexRouter`, which Debezium's event router uses.
 #[derive(Debug, Clone)]
 pub struct TopicRoute {
     regex: JavaPattern,
     replacement: JavaReplacement,
-    /// The replacement as it was given, for people.
-    shown: String,
+    /// The replacement as configured, for display.
+    replacement_text: String,
 }
 
 impl std::fmt::Display for TopicRoute {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.shown)
+        f.write_str(&self.replacement_text)
     }
 }
 
-/// The pattern or the replacement cannot be used.
+/// An invalid topic pattern or replacement.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicRouteError {
-    #[error("route.topic.regex cannot be used: {0}")]
+    #[error("invalid route.topic.regex: {0}")]
     Regex(PatternError),
-    /// The replacement, for this pattern.
-    #[error("route.topic.replacement cannot be used: {0}")]
+    /// The replacement is not valid for the pattern.
+    #[error("invalid route.topic.replacement: {0}")]
     Replacement(ReplacementError),
 }
 
 impl TopicRoute {
-    /// A route from `route.topic.regex` and `route.topic.replacement`.
+    /// Creates a route from `route.topic.regex` and `route.topic.replacement`.
     ///
     /// # Errors
-    /// When the pattern or the replacement is malformed, or the replacement names a group that
-    /// the pattern does not have.
+    /// Returns an error if the pattern or the replacement is malformed, or if the replacement
+    /// refers to a group that is not in the pattern.
     pub fn new(regex: &str, replacement: &str) -> Result<Self, TopicRouteError> {
         let regex = JavaPattern::new(regex, Case::Sensitive).map_err(TopicRouteError::Regex)?;
-        let shown = replacement.to_owned();
+        let replacement_text = replacement.to_owned();
         let replacement =
             JavaReplacement::parse(replacement, &regex).map_err(TopicRouteError::Replacement)?;
         Ok(Self {
             regex,
             replacement,
-            shown,
+            replacement_text,
         })
     }
 
-    /// The topic for a routed value. A value that the pattern does not match as a whole is the
-    /// topic itself, without any prefix.
+    /// Returns the topic for a route value. If the pattern does not match the entire value, the
+    /// value itself is the topic, without any prefix.
     ///
     /// # Errors
-    /// When Kafka refuses the topic, or the pattern gives up on the value.
-    pub fn route(&self, raw: &str) -> Result<TopicName, RouteError> {
-        let topic = self.rename(raw).map_err(RouteError::Regex)?;
+    /// Returns an error if matching fails or the topic name is invalid.
+    pub fn route(&self, route_value: &str) -> Result<TopicName, RouteError> {
+        let topic = self.rename(route_value).map_err(RouteError::Regex)?;
         valid_topic(topic)
     }
 
-    /// The replacement where the pattern matches as a whole, and else the name itself; whether
-    /// Kafka takes it is not looked at.
+    /// Returns the replacement if the pattern matches the entire name, or the unchanged name
+    /// otherwise. Does not validate the result.
     ///
     /// # Errors
-    /// When the pattern gives up.
+    /// Returns an error if matching fails.
     pub(super) fn rename(&self, name: &str) -> Result<String, MatchError> {
         let replaced = self.regex.replace_whole(name, &self.replacement)?;
         Ok(replaced.unwrap_or_else(|| name.to_owned()))
@@ -77,62 +79,68 @@ impl TopicRoute {
 
 impl Default for TopicRoute {
     fn default() -> Self {
-        Self::new(DEFAULT_REGEX, DEFAULT_REPLACEMENT).expect("the defaults fit each other")
+        Self::new(DEFAULT_REGEX, DEFAULT_REPLACEMENT)
+            .expect("the default pattern and replacement are valid")
     }
 }
 
-/// The name as a topic.
+/// Validates a topic name.
 ///
 /// # Errors
-/// When Kafka refuses it.
+/// Returns an error if the name violates Kafka's naming rules.
 pub fn valid_topic(name: String) -> Result<TopicName, RouteError> {
     TopicName::new(name.as_str()).map_err(|error| RouteError::InvalidTopic {
-        shown: shorten(&name),
+        shown: escape_and_truncate(&name),
         rule: error.to_string(),
     })
 }
 
-fn shorten(topic: &str) -> String {
-    let mut shown: String = topic
+fn escape_and_truncate(topic: &str) -> String {
+    let mut escaped: String = topic
         .chars()
-        .take(SHOWN_CHARACTERS)
+        .take(MAX_DISPLAY_CHARS)
         .flat_map(char::escape_debug)
         .collect();
-    if topic.chars().nth(SHOWN_CHARACTERS).is_some() {
-        shown.push('…');
+    if topic.chars().nth(MAX_DISPLAY_CHARS).is_some() {
+        escaped.push('…');
     }
-    shown
+    escaped
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn topic(regex: &str, replacement: &str, raw: &str) -> String {
+    fn topic(regex: &str, replacement: &str, route_value: &str) -> String {
         let route = TopicRoute::new(regex, replacement).unwrap();
-        route.route(raw).unwrap().as_str().to_owned()
+        route.route(route_value).unwrap().as_str().to_owned()
     }
 
     #[test]
-    fn the_default_puts_a_prefix_before_the_value() {
+    fn default_route_prefixes_the_value() {
         let route = TopicRoute::default();
         assert_eq!(route.route("Order").unwrap().as_str(), "outbox.event.Order");
         assert_eq!(route.route("").unwrap().as_str(), "outbox.event.");
     }
 
-    /// Debezium's recordings of `route.topic.*`.
+    /// Based on the Debezium recordings for `route.topic.*`.
     #[test]
-    fn topics_are_those_of_debezium() {
-        let named = "(?<routedByValue>.*)";
-        for (regex, replacement, raw, expected) in [
+    fn topic_names_match_debezium() {
+        let named_group = "(?<routedByValue>.*)";
+        for (regex, replacement, route_value, expected) in [
             (
-                named,
+                named_group,
                 "claims.${routedByValue}.events",
                 "claim",
                 "claims.claim.events",
             ),
-            (named, "E.${routedByValue}", "my.agg-x_1", "E.my.agg-x_1"),
-            (named, "all.events", "policy", "all.events"),
+            (
+                named_group,
+                "E.${routedByValue}",
+                "my.agg-x_1",
+                "E.my.agg-x_1",
+            ),
+            (named_group, "all.events", "policy", "all.events"),
             ("(.*)-(.*)", "$2.$1", "a-b", "b.a"),
             ("(.*)-(.*)", "$2.$1", "a-b-c", "c.a-b"),
             ("(.*)-(.*)", "$2.$1", "nodash", "nodash"),
@@ -158,19 +166,19 @@ mod tests {
             ("cla", "x", "claim", "claim"),
         ] {
             assert_eq!(
-                topic(regex, replacement, raw),
+                topic(regex, replacement, route_value),
                 expected,
-                "{regex} {replacement} {raw}"
+                "{regex} {replacement} {route_value}"
             );
         }
     }
 
     #[test]
-    fn a_refused_topic_is_shown_escaped_and_short() {
+    fn invalid_topic_is_escaped_and_truncated_in_error() {
         let route = TopicRoute::default();
         let error = route.route("has space").unwrap_err().to_string();
         assert!(error.contains("\"outbox.event.has space\""), "{error}");
-        // The dot stops at the line break, so the value itself is the topic.
+        // `.` does not match a line break, so the value itself becomes the topic.
         let error = route.route("a\nb").unwrap_err().to_string();
         assert!(error.contains("\"a\\nb\""), "{error}");
         let error = route.route(&"x".repeat(500)).unwrap_err().to_string();
@@ -178,17 +186,19 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_must_name_groups_of_the_pattern() {
+    fn replacement_must_refer_to_existing_groups() {
         let error = TopicRoute::new("(.*)", "x.${routedByValue}")
             .unwrap_err()
             .to_string();
         assert!(
-            error.starts_with("route.topic.replacement cannot be used: the pattern has no group named 'routedByValue'"),
+            error.starts_with(
+                "invalid route.topic.replacement: the pattern has no group named 'routedByValue'"
+            ),
             "{error}"
         );
         let error = TopicRoute::new("(", "x").unwrap_err().to_string();
         assert!(
-            error.starts_with("route.topic.regex cannot be used: a group is not closed"),
+            error.starts_with("invalid route.topic.regex: unclosed group"),
             "{error}"
         );
     }

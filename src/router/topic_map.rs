@@ -1,68 +1,74 @@
+//! Topic overrides that are applied after routing (`outboxd.topic.map`).
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::model::{InvalidName, TopicName};
 
-/// Other topics than those that events are routed to, as the last thing that happens to them
-/// (`outboxd.topic.map`): for brokers that have few topics, or one.
+/// A mapping from routed topics to destination topics, applied after all transforms. Intended for
+/// brokers that offer only one or a few topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicMap {
     exact: HashMap<String, Arc<str>>,
-    others: Option<Arc<str>>,
+    fallback: Option<Arc<str>>,
 }
 
-/// Why a text is no map.
+/// An error parsing a topic map.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TopicMapError {
-    /// A part has no `=`.
-    #[error("{0:?} is no pair of topics with a = between them")]
+    /// An entry has no `=`.
+    #[error("invalid entry {0:?}: expected two topic names separated by '='")]
     NoPair(String),
     /// A topic is mapped twice.
     #[error("{0:?} is mapped twice")]
     Twice(String),
-    /// A name that no topic has.
+    /// A destination is not a valid topic name.
     #[error(transparent)]
     Name(#[from] InvalidName),
 }
 
 impl TopicMap {
-    /// All events go to one topic.
+    /// Creates a map that sends all events to `topic`.
     pub fn to_one(topic: TopicName) -> Self {
         Self {
             exact: HashMap::new(),
-            others: Some(topic.as_str().into()),
+            fallback: Some(topic.as_str().into()),
         }
     }
 
-    /// Reads `routed=topic` pairs with commas between them; `*` stands for all that are not named.
+    /// Parses comma-separated `routed=topic` pairs. `*` matches every topic that is not listed.
     ///
     /// # Errors
-    /// When it is not of that form.
+    /// Returns an error if an entry is malformed or duplicated, or a topic name is invalid.
     pub fn parse(text: &str) -> Result<Self, TopicMapError> {
         let mut map = Self {
             exact: HashMap::new(),
-            others: None,
+            fallback: None,
         };
-        for pair in text.split(',').map(str::trim).filter(|it| !it.is_empty()) {
-            let (routed, topic) = pair
+        for pair in text
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+        {
+            let (routed_topic, topic) = pair
                 .split_once('=')
                 .ok_or_else(|| TopicMapError::NoPair(pair.to_owned()))?;
             let topic: Arc<str> = TopicName::new(topic.trim())?.as_str().into();
-            let before = match routed.trim() {
-                "*" => map.others.replace(topic),
-                routed => map.exact.insert(routed.to_owned(), topic),
+            let previous = match routed_topic.trim() {
+                "*" => map.fallback.replace(topic),
+                routed_topic => map.exact.insert(routed_topic.to_owned(), topic),
             };
-            if before.is_some() {
-                return Err(TopicMapError::Twice(routed.trim().to_owned()));
+            if previous.is_some() {
+                return Err(TopicMapError::Twice(routed_topic.trim().to_owned()));
             }
         }
         Ok(map)
     }
 
-    /// Where an event goes that was routed to this topic; `None` for there.
-    pub(super) fn get(&self, routed: &str) -> Option<&str> {
-        let found = self.exact.get(routed).or(self.others.as_ref());
-        found.map(|topic| &**topic)
+    /// Returns the destination for a routed topic, or `None` if the topic is not mapped.
+    pub(super) fn get(&self, routed_topic: &str) -> Option<&str> {
+        let destination = self.exact.get(routed_topic).or(self.fallback.as_ref());
+        destination.map(|topic| &**topic)
     }
 }
 
@@ -71,26 +77,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_named_goes_where_it_says_and_the_rest_to_the_star() {
+    fn unlisted_topics_fall_back_to_the_wildcard() {
         let map = TopicMap::parse("claim.events=claims, order.events = orders,*=rest").unwrap();
         assert_eq!(map.get("claim.events"), Some("claims"));
         assert_eq!(map.get("order.events"), Some("orders"));
         assert_eq!(map.get("else"), Some("rest"));
-        let some = TopicMap::parse("a=b").unwrap();
-        assert_eq!(some.get("else"), None);
+        let partial = TopicMap::parse("a=b").unwrap();
+        assert_eq!(partial.get("else"), None);
     }
 
     #[test]
-    fn what_is_no_map_is_refused() {
-        for (text, words) in [
-            ("a", "is no pair"),
+    fn invalid_maps_are_rejected() {
+        for (text, expected) in [
+            ("a", "expected two topic names"),
             ("a=b,a=c", "mapped twice"),
             ("*=b,*=c", "mapped twice"),
-            ("a=b c", "a topic's name"),
-            ("a=", "a topic's name"),
+            ("a=b c", "a topic name"),
+            ("a=", "a topic name"),
         ] {
-            let said = TopicMap::parse(text).unwrap_err().to_string();
-            assert!(said.contains(words), "{text}: {said}");
+            let message = TopicMap::parse(text).unwrap_err().to_string();
+            assert!(message.contains(expected), "{text}: {message}");
         }
     }
 }

@@ -1,132 +1,134 @@
+//! Kafka Connect transforms and predicates that run before and after the event router.
+
 use std::sync::Arc;
 
 use super::{TopicMap, TopicRoute};
 use crate::model::{JavaPattern, MatchError};
 
-/// The transforms around the event router, in the order they are applied
-/// (`transforms`, Kafka documentation, "Kafka Connect", "Transformations").
+/// The transforms around the event router, in the order they are applied (`transforms`). See
+/// "Transformations" in the Kafka Connect documentation.
 #[derive(Debug, Clone, Default)]
 pub struct Chain {
     before: Vec<Step>,
-    /// When the router itself applies.
+    /// The condition under which the router itself applies.
     router: Option<Condition>,
     after: Vec<Step>,
 }
 
-/// A transform, and when it applies.
+/// A transform with an optional condition.
 #[derive(Debug, Clone)]
 pub struct Step {
-    /// What it does.
+    /// The transform to apply.
     pub action: Action,
-    /// When; always without one.
+    /// The condition under which the transform applies. `None` means always.
     pub condition: Option<Condition>,
 }
 
-/// What a transform does.
+/// The operation that a transform performs.
 #[derive(Debug, Clone)]
 pub enum Action {
-    /// `org.apache.kafka.connect.transforms.InsertHeader`: adds a header behind the others.
+    /// `org.apache.kafka.connect.transforms.InsertHeader`: appends a header.
     InsertHeader {
-        /// Its name (`header`).
+        /// The header name (`header`).
         name: Arc<str>,
-        /// Its value as written (`value.literal`).
+        /// The header value as configured (`value.literal`).
         literal: Arc<str>,
     },
-    /// `org.apache.kafka.connect.transforms.DropHeaders`: takes all headers of these names away.
+    /// `org.apache.kafka.connect.transforms.DropHeaders`: removes all headers with these names.
     DropHeaders(Arc<[String]>),
-    /// `org.apache.kafka.connect.transforms.RegexRouter`: another topic.
+    /// `org.apache.kafka.connect.transforms.RegexRouter`: renames the topic.
     Reroute(Box<TopicRoute>),
-    /// No transform of Connect's: another topic (`outboxd.topic.map`).
+    /// Maps the topic according to `outboxd.topic.map`. This is not a Kafka Connect transform.
     Map(Arc<TopicMap>),
-    /// `io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent`: a
-    /// logical decoding message becomes an event; a row is left as it is.
+    /// `io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent`: turns a
+    /// logical decoding message into an event. Rows are unchanged.
     DecodeMessage,
-    /// `org.apache.kafka.connect.transforms.Filter`: the record is not sent.
+    /// `org.apache.kafka.connect.transforms.Filter`: drops the record.
     Drop,
-    /// `io.debezium.transforms.ExtractNewRecordState` behind the router: nothing is left of a change to
-    /// take out, but what has no value is not sent.
+    /// `io.debezium.transforms.ExtractNewRecordState` after the router. There is no change event
+    /// left to unwrap, so it only drops records with a null value.
     DropNull,
-    /// The same before the router, which then passes the
-    /// record over.
+    /// `ExtractNewRecordState` before the router, which causes the router to skip the record.
     Unwrap,
-    /// One that outboxd does not know, by its alias: it may not come to an event.
+    /// An unsupported transform, identified by its alias. It must never apply to an event.
     Unknown(Arc<str>),
 }
 
-/// What becomes of a record on its way to the router.
+/// The result of applying the transforms that precede the router.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reached {
-    /// The router takes it.
+pub enum PreRouteOutcome {
+    /// The router processes the record.
     Router,
-    /// It goes on as it is.
+    /// The record bypasses the router unchanged.
     PassedOver,
-    /// It is not sent.
+    /// The record is dropped.
     Dropped,
 }
 
-/// A record that the transforms cannot be applied to.
+/// An error applying the transforms to a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
-    /// A pattern of a transform or a predicate gave up.
+    /// Matching the pattern of a transform or predicate failed.
     #[error(transparent)]
     Match(#[from] MatchError),
-    /// Nobody here knows what one of them does.
+    /// An unsupported transform applies to the record.
     #[error(
-        "the transform {0} is not supported, and its predicate lets it come to outbox events; correct the predicate, or leave {0} out"
+        "transform {0} is not supported, but its predicate matches outbox events; fix the predicate \
+         or remove {0}"
     )]
     Unknown(Arc<str>),
 }
 
-/// A predicate, or its opposite (`predicate`, `negate`).
+/// A predicate that may be negated (`predicate`, `negate`).
 #[derive(Debug, Clone)]
 pub struct Condition {
     pub predicate: Predicate,
-    /// Whether the transform applies where the predicate does not.
+    /// Whether the result of the predicate is inverted.
     pub negated: bool,
 }
 
-/// What a predicate looks at (`org.apache.kafka.connect.transforms.predicates`).
+/// A Kafka Connect predicate (`org.apache.kafka.connect.transforms.predicates`).
 #[derive(Debug, Clone)]
 pub enum Predicate {
-    /// `TopicNameMatches`: the whole topic.
+    /// `TopicNameMatches`: the pattern matches the entire topic name.
     TopicNameMatches(Box<JavaPattern>),
-    /// `HasHeaderKey`: any header of this name.
+    /// `HasHeaderKey`: the record has a header with this name.
     HasHeaderKey(String),
     /// `RecordIsTombstone`: the value is null.
     RecordIsTombstone,
 }
 
-/// What the transforms see of a record, and what they leave of it.
+/// The parts of a record that transforms can read and modify.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Passing<'n> {
+pub struct TransformRecord<'n> {
     pub topic: String,
-    /// Its headers in order.
-    pub headers: Vec<Seen<'n>>,
-    /// Whether its value is null.
+    /// The headers, in order.
+    pub headers: Vec<TransformHeader<'n>>,
+    /// Whether the value is null.
     pub is_tombstone: bool,
-    /// Whether the router takes it for an event: a row always, a message once it is decoded.
+    /// Whether the router treats the record as an event. True for rows and decoded messages.
     pub is_event: bool,
 }
 
-/// A header by its name.
+/// A record header as seen by the transforms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seen<'n> {
+pub struct TransformHeader<'n> {
     pub name: &'n str,
-    /// Where its value comes from.
+    /// The source of the header's value.
     pub source: HeaderSource<'n>,
 }
 
-/// Where a header's value comes from.
+/// The source of a header's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeaderSource<'n> {
-    /// The header that had this index before the transforms.
+    /// The header at this index in the original record.
     Given(usize),
     /// The literal of a transform.
     Literal(&'n str),
 }
 
-impl Passing<'_> {
-    /// What is no row, with this topic before the router, and without headers.
+impl TransformRecord<'_> {
+    /// Creates a record that is not a row, with the given topic and no headers.
     pub fn bare(topic: String) -> Self {
         Self {
             topic,
@@ -138,8 +140,8 @@ impl Passing<'_> {
 }
 
 impl Chain {
-    /// The same, and behind it events go to other topics.
-    pub fn ending_in(&self, map: TopicMap) -> Self {
+    /// Returns a copy of the chain with `map` as its last step.
+    pub fn with_topic_map(&self, map: TopicMap) -> Self {
         let mut chain = self.clone();
         chain.after.push(Step {
             action: Action::Map(Arc::new(map)),
@@ -148,7 +150,7 @@ impl Chain {
         chain
     }
 
-    /// The transforms before the router, the router's own condition, and those behind it.
+    /// Creates a chain from the preceding steps, the router's condition and the following steps.
     pub fn new(before: Vec<Step>, router: Option<Condition>, after: Vec<Step>) -> Self {
         Self {
             before,
@@ -157,54 +159,61 @@ impl Chain {
         }
     }
 
-    /// Whether nothing changes a record but the router, and the decoding of messages before it.
-    pub fn only_routes(&self) -> bool {
-        let mut others = self.before.iter().chain(&self.after);
-        self.router.is_none() && others.all(|step| matches!(step.action, Action::DecodeMessage))
+    /// Returns `true` if the chain contains only an unconditional router and message decoding.
+    pub fn is_router_only(&self) -> bool {
+        let mut steps = self.before.iter().chain(&self.after);
+        self.router.is_none() && steps.all(|step| matches!(step.action, Action::DecodeMessage))
     }
 
-    /// The topic that logical decoding messages have before the router
+    /// Returns the topic of logical decoding messages before routing
     /// (`LogicalDecodingMessageMonitor`).
     pub fn message_topic(topic_prefix: &str) -> String {
         format!("{topic_prefix}.message")
     }
 
-    /// Applies what stands before the router to a change event, whose topic is
-    /// `<topic.prefix>.<schema>.<table>`, or to a message, whose topic is
-    /// `<topic.prefix>.message`; what becomes of it then.
+    /// Applies the transforms that precede the router and returns the outcome.
+    ///
+    /// The record is either a change event with the topic `<topic.prefix>.<schema>.<table>` or a
+    /// message with the topic `<topic.prefix>.message`.
     ///
     /// # Errors
-    /// When a pattern gives up on a topic, or a transform is not known that applies.
-    pub fn reach_router<'c>(&'c self, passing: &mut Passing<'c>) -> Result<Reached, ChainError> {
-        if !apply(&self.before, passing)? {
-            return Ok(Reached::Dropped);
+    /// Returns an error if matching a pattern fails or an unsupported transform applies.
+    pub fn apply_before_router<'c>(
+        &'c self,
+        record: &mut TransformRecord<'c>,
+    ) -> Result<PreRouteOutcome, ChainError> {
+        if !apply(&self.before, record)? {
+            return Ok(PreRouteOutcome::Dropped);
         }
-        Ok(match self.router_takes(passing)? {
-            true => Reached::Router,
-            false => Reached::PassedOver,
+        Ok(match self.router_accepts(record)? {
+            true => PreRouteOutcome::Router,
+            false => PreRouteOutcome::PassedOver,
         })
     }
 
-    /// Whether the router takes a record that comes to it like this.
+    /// Returns `true` if the router applies to the record.
     ///
     /// # Errors
-    /// When a pattern gives up on its topic.
-    pub fn router_takes(&self, passing: &Passing<'_>) -> Result<bool, MatchError> {
+    /// Returns an error if matching the topic against a pattern fails.
+    pub fn router_accepts(&self, record: &TransformRecord<'_>) -> Result<bool, MatchError> {
         match &self.router {
-            Some(condition) if passing.is_event => condition.holds(passing),
-            _ => Ok(passing.is_event),
+            Some(condition) if record.is_event => condition.matches(record),
+            _ => Ok(record.is_event),
         }
     }
 
-    /// Applies what stands behind the router to a routed event; whether it is sent then.
+    /// Applies the transforms that follow the router. Returns `false` if the event is dropped.
     ///
     /// # Errors
-    /// When a pattern gives up on a topic, or a transform is not known that applies.
-    pub fn leave_router<'c>(&'c self, passing: &mut Passing<'c>) -> Result<bool, ChainError> {
-        apply(&self.after, passing)
+    /// Returns an error if matching a pattern fails or an unsupported transform applies.
+    pub fn apply_after_router<'c>(
+        &'c self,
+        record: &mut TransformRecord<'c>,
+    ) -> Result<bool, ChainError> {
+        apply(&self.after, record)
     }
 
-    /// The literals that headers can get.
+    /// Returns the literal values of all `InsertHeader` transforms.
     pub fn literals(&self) -> impl Iterator<Item = &Arc<str>> {
         let steps = self.before.iter().chain(&self.after);
         steps.filter_map(|step| match &step.action {
@@ -221,49 +230,49 @@ impl Chain {
     }
 }
 
-/// Whether the record is still there.
-fn apply<'c>(steps: &'c [Step], passing: &mut Passing<'c>) -> Result<bool, ChainError> {
+/// Applies `steps` in order. Returns `false` if the record is dropped.
+fn apply<'c>(steps: &'c [Step], record: &mut TransformRecord<'c>) -> Result<bool, ChainError> {
     for step in steps {
         if let Some(condition) = &step.condition
-            && !condition.holds(passing)?
+            && !condition.matches(record)?
         {
             continue;
         }
         match &step.action {
-            Action::InsertHeader { name, literal } => passing.headers.push(Seen {
+            Action::InsertHeader { name, literal } => record.headers.push(TransformHeader {
                 name,
                 source: HeaderSource::Literal(literal),
             }),
-            Action::DropHeaders(names) => passing
+            Action::DropHeaders(names) => record
                 .headers
                 .retain(|header| names.iter().all(|name| name != header.name)),
-            Action::Reroute(route) => passing.topic = route.rename(&passing.topic)?,
+            Action::Reroute(route) => record.topic = route.rename(&record.topic)?,
             Action::Map(map) => {
-                if let Some(topic) = map.get(&passing.topic) {
-                    passing.topic = topic.to_owned();
+                if let Some(topic) = map.get(&record.topic) {
+                    record.topic = topic.to_owned();
                 }
             }
-            Action::DecodeMessage => passing.is_event = true,
+            Action::DecodeMessage => record.is_event = true,
             Action::Drop => return Ok(false),
-            Action::DropNull if passing.is_tombstone => return Ok(false),
+            Action::DropNull if record.is_tombstone => return Ok(false),
             Action::DropNull => {}
-            Action::Unwrap => passing.is_event = false,
-            Action::Unknown(which) => return Err(ChainError::Unknown(Arc::clone(which))),
+            Action::Unwrap => record.is_event = false,
+            Action::Unknown(alias) => return Err(ChainError::Unknown(Arc::clone(alias))),
         }
     }
     Ok(true)
 }
 
 impl Condition {
-    fn holds(&self, passing: &Passing<'_>) -> Result<bool, MatchError> {
-        let holds = match &self.predicate {
-            Predicate::TopicNameMatches(pattern) => pattern.matches(&passing.topic)?,
+    fn matches(&self, record: &TransformRecord<'_>) -> Result<bool, MatchError> {
+        let is_match = match &self.predicate {
+            Predicate::TopicNameMatches(pattern) => pattern.matches(&record.topic)?,
             Predicate::HasHeaderKey(name) => {
-                passing.headers.iter().any(|header| header.name == name)
+                record.headers.iter().any(|header| header.name == name)
             }
-            Predicate::RecordIsTombstone => passing.is_tombstone,
+            Predicate::RecordIsTombstone => record.is_tombstone,
         };
-        Ok(holds != self.negated)
+        Ok(is_match != self.negated)
     }
 }
 
@@ -286,15 +295,15 @@ mod tests {
         }
     }
 
-    fn passing(topic: &str) -> Passing<'static> {
-        Passing {
+    fn sample_record(topic: &str) -> TransformRecord<'static> {
+        TransformRecord {
             topic: topic.to_owned(),
             headers: vec![
-                Seen {
+                TransformHeader {
                     name: "id",
                     source: HeaderSource::Given(0),
                 },
-                Seen {
+                TransformHeader {
                     name: "type",
                     source: HeaderSource::Given(1),
                 },
@@ -311,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn transforms_are_applied_in_their_order() {
+    fn transforms_are_applied_in_order() {
         let rename = TopicRoute::new(r"claims\.(.*)", "prod.$1").unwrap();
         let chain = Chain::new(
             Vec::new(),
@@ -320,12 +329,12 @@ mod tests {
                 step(insert("source", "relay"), None),
                 step(Action::DropHeaders(["type".to_owned()].into()), None),
                 step(Action::Reroute(Box::new(rename)), None),
-                // Looks at the topic that the one before it made.
+                // The predicate sees the topic that the previous step produced.
                 step(insert("late", "1"), Some((topic_matches("prod.*"), false))),
             ],
         );
-        let mut record = passing("claims.claim.events");
-        chain.leave_router(&mut record).unwrap();
+        let mut record = sample_record("claims.claim.events");
+        chain.apply_after_router(&mut record).unwrap();
         assert_eq!(record.topic, "prod.claim.events");
         let names: Vec<_> = record.headers.iter().map(|header| header.name).collect();
         assert_eq!(names, ["id", "source", "late"]);
@@ -333,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_can_be_each_predicate_or_its_opposite() {
+    fn every_predicate_can_be_negated() {
         for (predicate, expected) in [
             (topic_matches("x.*"), true),
             (topic_matches("x"), false),
@@ -347,31 +356,39 @@ mod tests {
                     negated,
                 };
                 let chain = Chain::new(Vec::new(), Some(condition), Vec::new());
-                let reached = chain.reach_router(&mut passing("x.y")).unwrap();
-                let is_taken = reached == Reached::Router;
-                assert_eq!(is_taken, expected != negated, "{predicate:?} {negated}");
+                let outcome = chain
+                    .apply_before_router(&mut sample_record("x.y"))
+                    .unwrap();
+                let is_routed = outcome == PreRouteOutcome::Router;
+                assert_eq!(is_routed, expected != negated, "{predicate:?} {negated}");
             }
         }
     }
 
     #[test]
-    fn what_does_not_come_to_an_event_does_not_matter_to_it() {
-        let others = || Some((topic_matches("x.orders"), false));
-        let before = |action| Chain::new(vec![step(action, others())], None, Vec::new());
+    fn transforms_with_non_matching_predicates_are_skipped() {
+        let steps = || Some((topic_matches("x.orders"), false));
+        let before = |action| Chain::new(vec![step(action, steps())], None, Vec::new());
         let unknown = || Action::Unknown("other".into());
-        for (action, of_others) in [
-            (Action::Drop, Ok(Reached::Dropped)),
-            (Action::Unwrap, Ok(Reached::PassedOver)),
+        for (action, expected) in [
+            (Action::Drop, Ok(PreRouteOutcome::Dropped)),
+            (Action::Unwrap, Ok(PreRouteOutcome::PassedOver)),
             (unknown(), Err(ChainError::Unknown("other".into()))),
         ] {
             let chain = before(action);
-            let reached = |topic| chain.reach_router(&mut passing(topic));
-            assert_eq!(reached("x.outbox"), Ok(Reached::Router));
-            assert_eq!(reached("x.orders"), of_others);
+            let outcome = |topic| chain.apply_before_router(&mut sample_record(topic));
+            assert_eq!(outcome("x.outbox"), Ok(PreRouteOutcome::Router));
+            assert_eq!(outcome("x.orders"), expected);
         }
-        let behind = |action| Chain::new(Vec::new(), None, vec![step(action, others())]);
-        let dropping = behind(Action::Drop);
-        assert_eq!(dropping.leave_router(&mut passing("x.orders")), Ok(false));
-        assert_eq!(dropping.leave_router(&mut passing("events")), Ok(true));
+        let after = |action| Chain::new(Vec::new(), None, vec![step(action, steps())]);
+        let drop_chain = after(Action::Drop);
+        assert_eq!(
+            drop_chain.apply_after_router(&mut sample_record("x.orders")),
+            Ok(false)
+        );
+        assert_eq!(
+            drop_chain.apply_after_router(&mut sample_record("events")),
+            Ok(true)
+        );
     }
 }

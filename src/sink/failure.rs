@@ -1,71 +1,73 @@
+//! Delivery failures that terminate a producer.
+
 use crate::model::ErrorClass;
 
-/// Why a producer is finished: a record was refused for good, or the client itself gave up.
+/// A failure that terminates a producer: a permanently rejected record or a fatal client error.
 ///
-/// The class is never [`ErrorClass::Retry`]: whatever failed, what was queued behind it must
-/// not be sent by the same producer (rule R3). What only has to be waited for is rewound with
-/// a long [`Pause`].
+/// The class is never [`ErrorClass::Retry`], because the same producer must not send the records
+/// queued after the failure (rule R3). A transient failure causes a rewind with a long
+/// [`RetryDelay`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {reason}{advice}")]
+#[error("{summary}: {reason}{hint}")]
 pub struct DeliveryFailure {
-    pub(super) what: String,
+    pub(super) summary: String,
     pub(super) reason: String,
-    pub(super) advice: &'static str,
+    pub(super) hint: &'static str,
     pub(super) class: ErrorClass,
-    pub(super) is_of_the_event: bool,
-    pub(super) pause: Pause,
-    pub(super) rank: Rank,
-    pub(super) too_large_for: Option<String>,
+    pub(super) is_event_specific: bool,
+    pub(super) pause: RetryDelay,
+    pub(super) rank: FailureRank,
+    pub(super) size_limited_topic: Option<String>,
 }
 
-/// How long to wait before the next producer tries again.
+/// The backoff before the next producer retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pause {
-    /// As after a cut connection.
+pub enum RetryDelay {
+    /// A short backoff, as after a dropped connection.
     Short,
-    /// It will take the cluster, or a person, a while to fix; seconds at least.
+    /// A backoff of at least a few seconds, for errors that the cluster or an operator must fix.
     Long,
 }
 
-/// How much a failure explains; of several, the one that explains most is told.
+/// How informative a failure is. If several failures occur, the highest-ranked one is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
-    /// That something else failed first.
+pub(super) enum FailureRank {
+    /// A side effect of an earlier failure.
     Consequence,
-    /// That the client gave up; often because of a record, whose own report says more.
+    /// A fatal client error. It is often caused by a record, whose own report is more specific.
     Producer,
-    /// What is wrong with a record or its topic.
+    /// An error specific to a record or its topic.
     Cause,
 }
 
 impl DeliveryFailure {
-    /// Whether it is its size that is refused.
+    /// Returns `true` if the record was rejected because of its size.
     pub fn is_too_large(&self) -> bool {
-        self.too_large_for.is_some()
+        self.size_limited_topic.is_some()
     }
 
-    /// The topic that takes no batch as large as the record's was.
-    pub(super) fn too_large_for(&self) -> Option<&str> {
-        self.too_large_for.as_deref()
+    /// Returns the topic whose size limit the record's batch exceeded.
+    pub(super) fn size_limited_topic(&self) -> Option<&str> {
+        self.size_limited_topic.as_deref()
     }
 
-    /// What to do about it (rule R9).
+    /// Returns the error class, which determines how the relay handles the failure (rule R9).
     pub fn class(&self) -> ErrorClass {
         self.class
     }
 
-    /// Whether the event itself is refused, which only a dead letter can pass. Anything else can come
-    /// right around it, as a topic that somebody makes; the event waits for that.
-    pub fn is_of_the_event(&self) -> bool {
-        self.is_of_the_event
+    /// Returns `true` if the event itself is rejected and can only be skipped by dead-lettering it.
+    /// Other failures, such as a missing topic, can be fixed externally while the event waits.
+    pub fn is_event_specific(&self) -> bool {
+        self.is_event_specific
     }
 
-    /// How long to wait before trying again.
-    pub fn pause(&self) -> Pause {
+    /// Returns the backoff to apply before retrying.
+    pub fn pause(&self) -> RetryDelay {
         self.pause
     }
 
-    pub(super) fn rank(&self) -> Rank {
+    pub(super) fn rank(&self) -> FailureRank {
         self.rank
     }
 }

@@ -1,7 +1,6 @@
-//! Where records go.
+//! Sinks that deliver records to Kafka, Service Bus or standard output.
 //!
-//! The seam: a sink takes records in order and reports deliveries, each by the sequence number
-//! its record was given.
+//! A sink accepts records in order and reports each delivery by the record's sequence number.
 
 mod failure;
 mod kafka;
@@ -13,15 +12,16 @@ mod stdout;
 
 use std::sync::Arc;
 
-pub use failure::{DeliveryFailure, Pause};
+pub use failure::{DeliveryFailure, RetryDelay};
 pub use kafka::{
-    BrokerFacts, BrokerTrouble, BrokerTroubleKind, Fit, SeenRecord, TopicCreation, TopicExtent,
-    TopicGroup, TopicSettings, Window, client_library_version, fit, inspect as inspect_kafka,
-    last_values, partition_of, read_topic,
+    BrokerError, BrokerErrorKind, ClusterInfo, ConsumedRecord, SettingValidity, TimeWindow,
+    TopicCreation, TopicExtent, TopicGroup, TopicSettings, client_library_version,
+    inspect as inspect_kafka, last_values, partition_of, read_topic, validate_setting,
 };
-pub use options::{KafkaOptions, Placement, SinkOptions};
+pub(crate) use kafka::{Offsets, Span, read_span};
+pub use options::{FixedPartition, KafkaOptions, SinkOptions};
 pub use probe::Probe;
-pub use reports::{Report, Reports};
+pub use reports::{DeliveryReport, Reports};
 pub use servicebus::{
     EntitySettings, EntityState, ServiceBusCredential, ServiceBusOptions,
     inspect as inspect_service_bus,
@@ -30,48 +30,55 @@ pub use servicebus::{
 use crate::model::{ErrorClass, OutgoingRecord, Sequence};
 use crate::token::TokenError;
 
-/// The sink in force.
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    BrokerError as BrokerTrouble, BrokerErrorKind as BrokerTroubleKind, ClusterInfo as BrokerFacts,
+    ConsumedRecord as SeenRecord, DeliveryReport as Report, FixedPartition as Placement,
+    RetryDelay as Pause, SettingValidity as Fit, TimeWindow as Window, validate_setting as fit,
+};
+
+/// An open sink.
 pub enum Sink {
-    /// Kafka, or anything that speaks its protocol.
+    /// Kafka or a Kafka-compatible broker.
     Kafka(kafka::KafkaSink),
     /// Azure Service Bus.
     ServiceBus(servicebus::ServiceBusSink),
-    /// Readable lines on standard output.
+    /// Human-readable lines on standard output.
     Stdout(stdout::StdoutSink),
-    /// Nothing; everything is acknowledged at once.
+    /// A sink that discards records and acknowledges them immediately.
     Null(Arc<Reports>),
 }
 
-/// Why a record was not taken.
+/// An error opening a sink or enqueueing a record.
 #[derive(Debug, thiserror::Error)]
 pub enum SinkError {
-    /// Not taken now, for want of room or because a record before it failed; what to do next is
-    /// known once deliveries were reported. The record was not lost.
+    /// The record was not accepted because the queue is full or an earlier record failed. The
+    /// record is not lost, and the next delivery reports determine how to proceed.
     #[error("the producer's queue is full")]
     Full,
     /// The sink cannot be opened with these settings.
-    #[error(
-        "the Kafka client cannot be set up: {0}; correct the settings that begin with producer."
-    )]
+    #[error("cannot create the Kafka client: {0}; check the producer.* settings")]
     Settings(String),
-    /// The system gives us no thread to send from.
-    #[error("no thread can be started that sends: {0}")]
+    /// The sender thread could not be spawned.
+    #[error("cannot start the sender thread: {0}")]
     Thread(std::io::Error),
-    /// There is no access token for the brokers.
+    /// No access token is available for the brokers.
     #[error("outboxd.kafka.login: {0}")]
     Token(TokenError),
-    /// The broker or its client refused the record.
+    /// The broker or the client rejected the record.
     #[error(transparent)]
     Refused(#[from] DeliveryFailure),
-    /// Nobody took the record for so long.
-    #[error("it was not acknowledged within {0:?}")]
+    /// The record was not acknowledged within the timeout.
+    #[error("the record was not acknowledged within {0:?}")]
     Unanswered(std::time::Duration),
-    /// Standard output cannot be written to.
+    /// Writing to standard output failed.
     #[error("cannot write to standard output: {0}")]
     Output(std::io::Error),
 }
 
-// Their words are part of the error's own, so they are no cause that is told behind it.
+// These conversions do not use `#[from]`: the message already includes the inner error, so
+// reporting it as the source would print it twice.
 
 impl From<TokenError> for SinkError {
     fn from(error: TokenError) -> Self {
@@ -86,7 +93,7 @@ impl From<std::io::Error> for SinkError {
 }
 
 impl SinkError {
-    /// What to do about it (rule R9).
+    /// Returns the error class, which determines how the relay handles the error (rule R9).
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Full | Self::Thread(_) | Self::Unanswered(_) => ErrorClass::Retry,
@@ -96,20 +103,21 @@ impl SinkError {
         }
     }
 
-    /// How long to wait before trying again.
-    pub fn pause(&self) -> Pause {
+    /// Returns the backoff to apply before retrying.
+    pub fn pause(&self) -> RetryDelay {
         match self {
             Self::Refused(failure) => failure.pause(),
-            _ => Pause::Short,
+            _ => RetryDelay::Short,
         }
     }
 }
 
 impl Sink {
-    /// Opens the sink. Delivery reports go to `reports`.
+    /// Opens the sink. Delivery reports are added to `reports`.
     ///
     /// # Errors
-    /// When the settings cannot be used. A broker that is away is no error: it is waited for.
+    /// Returns an error if the settings are invalid. An unavailable broker is not an error, because
+    /// the sink keeps trying to connect.
     pub fn open(options: &SinkOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
         Ok(match options {
             SinkOptions::Kafka(options) => Self::Kafka(kafka::KafkaSink::open(options, reports)?),
@@ -121,11 +129,11 @@ impl Sink {
         })
     }
 
-    /// Hands a record over, in order. Never blocks.
+    /// Enqueues a record, preserving order. Never blocks.
     ///
     /// # Errors
-    /// [`SinkError::Full`] when it has to be handed over again later; any other error means
-    /// that nothing after this record may be handed over to this sink any more (rule R3).
+    /// Returns [`SinkError::Full`] if the record must be retried later. After any other error, no
+    /// further records may be enqueued on this sink (rule R3).
     pub fn enqueue(
         &mut self,
         sequence: Sequence,
@@ -136,31 +144,31 @@ impl Sink {
             Self::ServiceBus(sink) => sink.enqueue(sequence, record),
             Self::Stdout(sink) => sink.enqueue(sequence, record),
             Self::Null(reports) => {
-                reports.put(Report::delivered(sequence));
+                reports.put(DeliveryReport::delivered(sequence));
                 Ok(())
             }
         }
     }
 
-    /// Lets the sink's client report what there is to report. Never blocks. To be called again
-    /// and again, since it says nothing by itself.
-    pub fn serve(&mut self) {
+    /// Polls the client for delivery reports and errors. Never blocks. Must be called regularly,
+    /// because the Kafka client reports nothing unless it is polled.
+    pub fn poll(&mut self) {
         match self {
-            Self::Kafka(sink) => sink.serve(),
+            Self::Kafka(sink) => sink.poll(),
             Self::ServiceBus(_) | Self::Stdout(_) | Self::Null(_) => {}
         }
     }
 
-    /// Why this sink is finished, if it is and once that is known (rule R3).
-    pub fn verdict(&self) -> Option<DeliveryFailure> {
+    /// Returns the failure that terminated this sink, once it is known (rule R3).
+    pub fn terminal_failure(&self) -> Option<DeliveryFailure> {
         match self {
-            Self::Kafka(sink) => sink.verdict(),
-            Self::ServiceBus(sink) => sink.verdict(),
+            Self::Kafka(sink) => sink.terminal_failure(),
+            Self::ServiceBus(sink) => sink.terminal_failure(),
             Self::Stdout(_) | Self::Null(_) => None,
         }
     }
 
-    /// What asks whether the brokers answer; `None` where there are none.
+    /// Returns a broker health check, or `None` if the sink has no brokers.
     pub fn probe(&self) -> Option<Probe> {
         match self {
             Self::Kafka(sink) => Some(Probe::Kafka(sink.probe())),
@@ -169,7 +177,7 @@ impl Sink {
         }
     }
 
-    /// Closes the sink, throwing away what it has not delivered. May block for a while.
+    /// Closes the sink and discards undelivered records. May block.
     pub fn close(self) {
         drop(self);
     }

@@ -1,56 +1,58 @@
+//! Sink configuration.
+
 use std::sync::Arc;
 
 use super::{DeliveryFailure, ServiceBusOptions, SinkError, TopicCreation, kafka};
 use crate::model::Renewal;
 use crate::token::Tokens;
 
-/// Where records go (`outboxd.sink.type`).
+/// The sink type and its options (`outboxd.sink.type`).
 #[derive(Debug, Clone)]
 pub enum SinkOptions {
-    /// To Kafka, or anything that speaks its protocol.
+    /// Kafka or a Kafka-compatible broker.
     Kafka(KafkaOptions),
-    /// To queues and topics of Azure Service Bus.
+    /// Azure Service Bus queues and topics.
     ServiceBus(ServiceBusOptions),
-    /// As readable lines to standard output, for trying things out.
+    /// Human-readable lines on standard output, for experimentation.
     Stdout,
-    /// Nowhere, acknowledged at once, for measuring everything before the sink.
+    /// A sink that acknowledges and discards records, for benchmarking the rest of the pipeline.
     Null,
 }
 
-/// What the Kafka client is given besides the settings the delivery rules fix.
+/// The Kafka client options, excluding the settings that the delivery rules require.
 #[derive(Clone)]
 pub struct KafkaOptions {
-    /// `bootstrap.servers`, comma-separated `host:port`.
+    /// A comma-separated list of `host:port` addresses (`bootstrap.servers`).
     pub bootstrap_servers: String,
-    /// Further properties under librdkafka's names, passed on as they are. May hold secrets.
+    /// Additional librdkafka properties, passed through unchanged. May contain secrets.
     pub properties: Vec<(String, String)>,
-    /// How missing topics are made; `None` leaves them to the broker.
+    /// The rules for creating missing topics. `None` leaves topic creation to the broker.
     pub creation: Option<Arc<TopicCreation>>,
-    /// Where access tokens come from, for brokers that take them instead of a password
+    /// The source of access tokens, for brokers that use token authentication
     /// (`sasl.mechanism=OAUTHBEARER`).
     pub tokens: Option<Tokens>,
-    /// Where all records go that do not choose their partition themselves, instead of by their
-    /// keys.
-    pub placement: Option<Placement>,
-    /// What reads all that a login needs again, from the files it stands in.
+    /// A fixed partition that replaces key-based partitioning for records that do not specify a
+    /// partition.
+    pub placement: Option<FixedPartition>,
+    /// A callback that reloads the credentials from their files.
     pub renewal: Option<Renewal<KafkaOptions>>,
 }
 
-/// One partition for all records of a topic.
+/// A single partition for all records of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Placement {
-    /// The one with this number.
+pub enum FixedPartition {
+    /// The partition with this number.
     Partition(i32),
-    /// The one that this key comes to.
+    /// The partition that this key hashes to.
     Key(String),
 }
 
 impl SinkOptions {
-    /// Waits for what has to be there before the sink can be opened: an access token, where the
-    /// Kafka client uses one.
+    /// Waits until the sink can be opened, which requires an access token if the Kafka client uses
+    /// one.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Returns an error if no token can be obtained.
     pub async fn ready(&self) -> Result<(), SinkError> {
         if let Self::Kafka(options) = self
             && let Some(tokens) = &options.tokens
@@ -60,7 +62,7 @@ impl SinkOptions {
         Ok(())
     }
 
-    /// Where access tokens come from, if they are used.
+    /// Returns the source of access tokens, if any.
     pub fn tokens(&self) -> Option<&Tokens> {
         match self {
             Self::Kafka(options) => options.tokens.as_ref(),
@@ -69,30 +71,34 @@ impl SinkOptions {
         }
     }
 
-    /// Learns from a refusal: where a batch was too large for its topic, batches are kept below
-    /// what the topic takes from the next opening on. The topic and that size in bytes, if that
-    /// changes anything. Asks the brokers, for a few seconds at most.
-    pub async fn fit_batches(&mut self, failure: &DeliveryFailure) -> Option<(String, usize)> {
+    /// Reduces the batch size for future sinks if `failure` reports a batch that exceeded its
+    /// topic's limit. Returns the topic and its limit in bytes if the batch size changed.
+    ///
+    /// Queries the brokers, which takes at most a few seconds.
+    pub async fn reduce_batch_size(
+        &mut self,
+        failure: &DeliveryFailure,
+    ) -> Option<(String, usize)> {
         match self {
-            Self::Kafka(options) => kafka::fit_batches(options, failure).await,
+            Self::Kafka(options) => kafka::reduce_batch_size(options, failure).await,
             Self::ServiceBus(_) | Self::Stdout | Self::Null => None,
         }
     }
 }
 
-/// Where records go, in words.
+/// Describes the destination for log messages.
 impl std::fmt::Display for SinkOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Kafka(kafka) => write!(f, "Kafka at {}", kafka.bootstrap_servers),
-            Self::ServiceBus(bus) => write!(f, "Service Bus at {}", bus.host),
+            Self::ServiceBus(service_bus) => write!(f, "Service Bus at {}", service_bus.host),
             Self::Stdout => f.write_str("standard output"),
-            Self::Null => f.write_str("nowhere (outboxd.sink.type=null)"),
+            Self::Null => f.write_str("the null sink (outboxd.sink.type=null)"),
         }
     }
 }
 
-/// Shows property names only: values can be secrets.
+/// Prints only the property names, because the values may be secrets.
 impl std::fmt::Debug for KafkaOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let names: Vec<&str> = self

@@ -1,39 +1,46 @@
+//! Broker health checks for all sink types.
+
 use std::time::{Duration, Instant};
 
 use super::kafka::KafkaProbe;
 use super::servicebus::ServiceBusProbe;
 
-/// Asks whether the brokers answer, while a sink is in use elsewhere. Does not keep it alive.
+/// A broker health check that runs alongside a sink. It does not keep the sink alive.
 #[derive(Clone)]
 pub enum Probe {
-    /// Asks Kafka.
+    /// A Kafka health check.
     Kafka(KafkaProbe),
-    /// Asks Service Bus.
+    /// A Service Bus health check.
     ServiceBus(ServiceBusProbe),
 }
 
 impl Probe {
-    /// Whether a broker answers. Blocks for `timeout` at most.
+    /// Checks that a broker is reachable. Blocks for at most `timeout`.
     ///
     /// # Errors
-    /// Why none did, in words.
-    pub fn reachable(&self, timeout: Duration) -> Result<(), String> {
+    /// Returns a message that explains why no broker responded.
+    pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
         match self {
-            Self::Kafka(probe) => probe.reachable(timeout),
-            Self::ServiceBus(probe) => probe.reachable(timeout),
+            Self::Kafka(probe) => probe.check_reachable(timeout),
+            Self::ServiceBus(probe) => probe.check_reachable(timeout),
         }
     }
 
-    /// Why a record for this topic, handed over at `since`, is not acknowledged although brokers
-    /// answer, as far as they tell. Takes a few times `timeout` at most.
-    pub async fn held_up(&self, topic: &str, since: Instant, timeout: Duration) -> Option<String> {
+    /// Diagnoses why a record enqueued for `topic` at `since` is unacknowledged although the
+    /// brokers are reachable. Takes at most a small multiple of `timeout`.
+    pub async fn diagnose_delay(
+        &self,
+        topic: &str,
+        since: Instant,
+        timeout: Duration,
+    ) -> Option<String> {
         match self {
-            Self::Kafka(probe) => probe.held_up(topic, since, timeout).await,
-            Self::ServiceBus(probe) => probe.held_up(topic),
+            Self::Kafka(probe) => probe.diagnose_delay(topic, since, timeout).await,
+            Self::ServiceBus(probe) => probe.diagnose_delay(topic),
         }
     }
 
-    /// Whether the next question costs the brokers much.
+    /// Returns `true` if the next check is expensive for the brokers.
     pub fn is_costly(&self) -> bool {
         match self {
             Self::Kafka(probe) => probe.is_costly(),
@@ -41,19 +48,19 @@ impl Probe {
         }
     }
 
-    /// Whether a client that starts again finds the brokers, where one in use can lose them for
-    /// ever. Blocks for `timeout` and a little at most.
-    pub fn reachable_anew(&self, timeout: Duration) -> bool {
+    /// Checks whether a new client can reach the brokers, because an existing client can lose track
+    /// of them permanently. May block for slightly longer than `timeout`.
+    pub fn is_reachable_with_new_client(&self, timeout: Duration) -> bool {
         match self {
-            Self::Kafka(probe) => probe.reachable_anew(timeout),
+            Self::Kafka(probe) => probe.is_reachable_with_new_client(timeout),
             Self::ServiceBus(_) => false,
         }
     }
 
-    /// The brokers are there, and the sink does not find them: another has to take its place.
-    pub fn give_up(&self) {
+    /// Fails the sink so that it is replaced. Used when only a new client can reach the brokers.
+    pub fn abandon_producer(&self) {
         match self {
-            Self::Kafka(probe) => probe.give_up(),
+            Self::Kafka(probe) => probe.abandon_producer(),
             Self::ServiceBus(_) => {}
         }
     }

@@ -1,3 +1,5 @@
+//! Delivery reports and producer status, shared between a sink and the relay.
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -5,20 +7,20 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::failure::{DeliveryFailure, Rank};
+use super::failure::{DeliveryFailure, FailureRank};
 use crate::model::{ClientStatistics, Sequence};
 
-/// What became of one record.
+/// The delivery result of one record.
 #[derive(Debug)]
-pub struct Report {
-    /// The number the record was handed over with.
+pub struct DeliveryReport {
+    /// The sequence number that the record was enqueued with.
     pub sequence: Sequence,
-    /// Acknowledged by all in-sync replicas, or why it never will be.
+    /// `Ok` if all in-sync replicas acknowledged the record, otherwise the permanent failure.
     pub outcome: Result<(), DeliveryFailure>,
 }
 
-impl Report {
-    /// The record is safe with the broker.
+impl DeliveryReport {
+    /// Creates a report for an acknowledged record.
     pub fn delivered(sequence: Sequence) -> Self {
         Self {
             sequence,
@@ -27,200 +29,202 @@ impl Report {
     }
 }
 
-/// What the broker client has to say to the relay: delivery reports, that the
-/// producer is finished, and that the brokers cannot be reached.
+/// The channel from a broker client to the relay for delivery reports, terminal failures and
+/// connection errors.
 ///
-/// Each producer has one of its own, so that reports of an abandoned producer reach nobody.
-/// Holds at most one report a record in flight.
+/// Each producer has its own instance, so reports from an abandoned producer are never read. It
+/// holds at most one report per in-flight record.
 #[derive(Debug, Default)]
 pub struct Reports {
-    /// Whether there is a verdict; asked before each record, so without the lock.
-    finished: AtomicBool,
-    /// Whether the client reported an error that may be its last.
-    suspected: AtomicBool,
-    /// Whether a record was delivered since this was last asked.
-    delivered: AtomicBool,
-    said: Mutex<Said>,
-    woken: Notify,
-    /// Whether there are statistics; asked often, so without the lock.
-    counted: AtomicBool,
+    /// Whether the producer has failed. Atomic because it is checked before every record.
+    has_failed: AtomicBool,
+    /// Whether the client reported an error that may be fatal.
+    needs_fatal_error_check: AtomicBool,
+    /// Whether a record was delivered since the last check.
+    has_delivered: AtomicBool,
+    state: Mutex<ReportState>,
+    notify: Notify,
+    /// Whether new statistics are available. Atomic because it is checked frequently.
+    has_statistics: AtomicBool,
     statistics: Mutex<Option<ClientStatistics>>,
 }
 
 #[derive(Debug, Default)]
-struct Said {
-    waiting: Vec<Report>,
-    verdict: Option<Verdict>,
-    trouble: Option<String>,
+struct ReportState {
+    pending: Vec<DeliveryReport>,
+    failure: Option<TerminalFailure>,
+    connection_error: Option<String>,
     cluster_id: Option<String>,
 }
 
-/// Why the producer is finished, as far as is known.
+/// The most specific cause of the producer's failure reported so far.
 #[derive(Debug)]
-struct Verdict {
+struct TerminalFailure {
     failure: DeliveryFailure,
-    /// Until then the report that says the cause may come.
-    settled_at: Instant,
+    /// The time until which to wait for a report of the root cause.
+    root_cause_deadline: Instant,
 }
 
-/// A record's own report comes within milliseconds of what it brings about, since the client
-/// makes both in one go.
-const CAUSE_COMES_WITHIN: Duration = Duration::from_millis(500);
+/// The time to wait for the root cause of a failure. A record's own report arrives within
+/// milliseconds of the errors it causes, because the client generates them together.
+const ROOT_CAUSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Reports {
     /// Adds a report.
-    pub fn put(&self, report: Report) {
-        let mut said = self.said();
+    pub fn put(&self, report: DeliveryReport) {
+        let mut state = self.state();
         match &report.outcome {
             Ok(()) => {
-                said.trouble = None;
-                self.delivered.store(true, Ordering::Relaxed);
+                state.connection_error = None;
+                self.has_delivered.store(true, Ordering::Relaxed);
             }
-            Err(failure) => self.condemn(&mut said, failure.clone()),
+            Err(failure) => self.record_failure(&mut state, failure.clone()),
         }
-        said.waiting.push(report);
+        state.pending.push(report);
     }
 
-    /// The client reported an error, so it has to be asked whether it gave up. Wakes the relay.
-    pub fn suspect(&self) {
-        self.suspected.store(true, Ordering::Release);
-        self.woken.notify_one();
+    /// Flags that the client reported an error that may be fatal, and wakes the relay.
+    pub fn request_fatal_error_check(&self) {
+        self.needs_fatal_error_check.store(true, Ordering::Release);
+        self.notify.notify_one();
     }
 
-    /// Whether the client is to be asked; once for each suspicion.
-    pub fn take_suspicion(&self) -> bool {
-        self.suspected.swap(false, Ordering::AcqRel)
+    /// Returns and clears the flag set by [`Self::request_fatal_error_check`].
+    pub fn take_fatal_error_check(&self) -> bool {
+        self.needs_fatal_error_check.swap(false, Ordering::AcqRel)
     }
 
-    /// Whether a record was delivered since this was last asked.
+    /// Returns `true` if a record was delivered since the previous call.
     pub fn take_delivered(&self) -> bool {
-        self.delivered.swap(false, Ordering::Relaxed)
+        self.has_delivered.swap(false, Ordering::Relaxed)
     }
 
-    /// What the client says of itself; it says so every few seconds.
+    /// Stores the statistics that the client emits every few seconds.
     pub fn set_statistics(&self, mut statistics: ClientStatistics) {
-        statistics.cluster_id = self.said().cluster_id.clone();
-        let mut kept = self
+        statistics.cluster_id = self.state().cluster_id.clone();
+        let mut slot = self
             .statistics
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        *kept = Some(statistics);
-        self.counted.store(true, Ordering::Release);
+        *slot = Some(statistics);
+        self.has_statistics.store(true, Ordering::Release);
     }
 
-    /// What the client said of itself since this was last asked.
+    /// Returns the latest statistics if they were updated since the previous call.
     pub fn take_statistics(&self) -> Option<ClientStatistics> {
-        if !self.counted.swap(false, Ordering::AcqRel) {
+        if !self.has_statistics.swap(false, Ordering::AcqRel) {
             return None;
         }
-        let mut kept = self
+        let mut slot = self
             .statistics
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        kept.take()
+        slot.take()
     }
 
-    /// The producer gave up, whether or not it holds records.
-    pub fn lost(&self, failure: DeliveryFailure) {
-        self.condemn(&mut self.said(), failure);
+    /// Records a fatal producer error, whether or not any records are pending.
+    pub fn fail_producer(&self, failure: DeliveryFailure) {
+        self.record_failure(&mut self.state(), failure);
     }
 
-    /// Whether the producer is finished: a record failed for good or the client gave up, so
-    /// that nothing more may be handed over (rule R3).
+    /// Returns `true` if a record failed permanently or the client had a fatal error. No further
+    /// records may be enqueued (rule R3).
     pub fn is_finished(&self) -> bool {
-        self.finished.load(Ordering::Acquire)
+        self.has_failed.load(Ordering::Acquire)
     }
 
-    /// Why the producer is finished. What may be no more than the consequence of another failure
-    /// is told only after that had time to arrive.
-    pub fn verdict(&self) -> Option<DeliveryFailure> {
+    /// Returns the failure that terminated the producer. A failure that may be a side effect is
+    /// withheld until the root cause has had time to arrive.
+    pub fn terminal_failure(&self) -> Option<DeliveryFailure> {
         if !self.is_finished() {
             return None;
         }
-        let said = self.said();
-        let verdict = said.verdict.as_ref()?;
-        (verdict.settled_at <= Instant::now()).then(|| verdict.failure.clone())
+        let state = self.state();
+        let terminal = state.failure.as_ref()?;
+        (terminal.root_cause_deadline <= Instant::now()).then(|| terminal.failure.clone())
     }
 
-    /// The brokers cannot be reached or refuse us; the client keeps trying.
-    pub fn set_trouble(&self, what: String) {
-        self.said().trouble = Some(what);
+    /// Records a connection or authentication error that the client is retrying.
+    pub fn set_connection_error(&self, message: String) {
+        self.state().connection_error = Some(message);
     }
 
-    /// The brokers answer.
-    pub fn clear_trouble(&self) {
-        self.said().trouble = None;
+    /// Clears the connection error after a broker has responded.
+    pub fn clear_connection_error(&self) {
+        self.state().connection_error = None;
     }
 
-    /// The brokers are those of this cluster.
+    /// Stores the cluster ID.
     pub fn set_cluster(&self, id: String) {
-        self.said().cluster_id = Some(id);
+        self.state().cluster_id = Some(id);
     }
 
-    /// Whether it is known which cluster the brokers are of.
-    pub fn knows_cluster(&self) -> bool {
-        self.said().cluster_id.is_some()
+    /// Returns `true` if the cluster ID is known.
+    pub fn has_cluster_id(&self) -> bool {
+        self.state().cluster_id.is_some()
     }
 
-    /// What keeps the client from the brokers, until a record is delivered or a broker answers
-    /// a probe.
-    pub fn trouble(&self) -> Option<String> {
-        self.said().trouble.clone()
+    /// Returns the current connection error. A delivery or a successful probe clears it.
+    pub fn connection_error(&self) -> Option<String> {
+        self.state().connection_error.clone()
     }
 
-    /// Wakes the relay: something that it waits for is known.
+    /// Wakes the relay because a result that it is waiting for is available.
     pub fn wake(&self) {
-        self.woken.notify_one();
+        self.notify.notify_one();
     }
 
-    /// Moves all waiting reports into `into`, which must be empty and keeps its capacity.
-    pub fn take(&self, into: &mut Vec<Report>) {
-        std::mem::swap(&mut self.said().waiting, into);
+    /// Moves all pending reports into the given empty vector, whose allocation is reused.
+    pub fn take(&self, buffer: &mut Vec<DeliveryReport>) {
+        std::mem::swap(&mut self.state().pending, buffer);
     }
 
-    /// How many reports wait to be taken.
-    pub fn waiting(&self) -> usize {
-        self.said().waiting.len()
+    /// Returns the number of pending reports.
+    pub fn pending_count(&self) -> usize {
+        self.state().pending.len()
     }
 
-    /// Waits until a report is there, a verdict is settled or the relay is woken. Cancel-safe: a
-    /// wake-up is not lost.
+    /// Waits until a report is available, a terminal failure's cause is known, or the relay
+    /// is woken. This method is cancel safe: no wake-up is lost.
     ///
-    /// A client that says nothing by itself has to be served meanwhile ([`super::Sink::serve`]).
-    pub async fn arrived(&self) {
-        let settled_at = {
-            let said = self.said();
-            if !said.waiting.is_empty() {
+    /// A client that requires polling must be polled concurrently ([`super::Sink::poll`]).
+    pub async fn notified(&self) {
+        let root_cause_deadline = {
+            let state = self.state();
+            if !state.pending.is_empty() {
                 return;
             }
-            said.verdict.as_ref().map(|verdict| verdict.settled_at)
+            state
+                .failure
+                .as_ref()
+                .map(|terminal| terminal.root_cause_deadline)
         };
-        match settled_at {
-            None => self.woken.notified().await,
-            // Whether it was woken or the time is over: there is something to look at.
-            Some(at) => drop(timeout_at(at, self.woken.notified()).await),
+        match root_cause_deadline {
+            None => self.notify.notified().await,
+            // The caller must check the state after both a wake-up and a timeout.
+            Some(deadline) => drop(timeout_at(deadline, self.notify.notified()).await),
         }
     }
 
-    fn said(&self) -> MutexGuard<'_, Said> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, ReportState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What explains most stands; of several such, the first.
-    fn condemn(&self, said: &mut Said, failure: DeliveryFailure) {
-        // Before anything else: what is behind a failed record must not be sent (rule R3).
-        self.finished.store(true, Ordering::Release);
-        let known = said.verdict.as_ref();
-        if known.is_some_and(|known| known.failure.rank() >= failure.rank()) {
+    /// Records a terminal failure. The first failure of the highest rank is kept.
+    fn record_failure(&self, state: &mut ReportState, failure: DeliveryFailure) {
+        // Set this first: records after a failed record must not be sent (rule R3).
+        self.has_failed.store(true, Ordering::Release);
+        let current = state.failure.as_ref();
+        if current.is_some_and(|current| current.failure.rank() >= failure.rank()) {
             return;
         }
-        let mut settled_at = Instant::now();
-        if failure.rank() < Rank::Cause {
-            settled_at += CAUSE_COMES_WITHIN;
+        let mut root_cause_deadline = Instant::now();
+        if failure.rank() < FailureRank::Cause {
+            root_cause_deadline += ROOT_CAUSE_TIMEOUT;
         }
-        said.verdict = Some(Verdict {
+        state.failure = Some(TerminalFailure {
             failure,
-            settled_at,
+            root_cause_deadline,
         });
     }
 }
@@ -230,38 +234,38 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_report_put_before_the_wait_ends_it() {
+    async fn report_added_before_waiting_is_not_missed() {
         let reports = Reports::default();
-        reports.put(Report::delivered(Sequence(7)));
-        reports.arrived().await;
-        let mut taken = Vec::new();
-        reports.take(&mut taken);
+        reports.put(DeliveryReport::delivered(Sequence(7)));
+        reports.notified().await;
+        let mut batch = Vec::new();
+        reports.take(&mut batch);
         assert_eq!(
-            taken.iter().map(|r| r.sequence).collect::<Vec<_>>(),
+            batch.iter().map(|r| r.sequence).collect::<Vec<_>>(),
             [Sequence(7)]
         );
         assert!(!reports.is_finished());
     }
 
     #[tokio::test]
-    async fn every_batch_ends_a_wait() {
+    async fn every_batch_wakes_the_waiter() {
         let reports = Reports::default();
-        let mut taken = Vec::new();
+        let mut batch = Vec::new();
         for number in 0..3 {
-            reports.put(Report::delivered(Sequence(number)));
-            reports.arrived().await;
-            taken.clear();
-            reports.take(&mut taken);
-            assert_eq!(taken.len(), 1);
+            reports.put(DeliveryReport::delivered(Sequence(number)));
+            reports.notified().await;
+            batch.clear();
+            reports.take(&mut batch);
+            assert_eq!(batch.len(), 1);
         }
     }
 
     #[test]
-    fn a_delivery_ends_the_trouble() {
+    fn delivery_clears_the_connection_error() {
         let reports = Reports::default();
-        reports.set_trouble("1/1 brokers are down".to_owned());
-        assert!(reports.trouble().is_some());
-        reports.put(Report::delivered(Sequence(1)));
-        assert_eq!(reports.trouble(), None);
+        reports.set_connection_error("1/1 brokers are down".to_owned());
+        assert!(reports.connection_error().is_some());
+        reports.put(DeliveryReport::delivered(Sequence(1)));
+        assert_eq!(reports.connection_error(), None);
     }
 }

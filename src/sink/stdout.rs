@@ -1,10 +1,12 @@
+//! A sink that prints records to standard output.
+
 use std::io::Write;
 use std::sync::Arc;
 
-use super::{Report, Reports, SinkError};
+use super::{DeliveryReport, Reports, SinkError};
 use crate::model::{OutgoingRecord, Sequence};
 
-/// Prints each record as one readable line and acknowledges it once it is written.
+/// A sink that prints each record as one line and acknowledges it once it is written.
 pub struct StdoutSink {
     reports: Arc<Reports>,
     line: Vec<u8>,
@@ -28,13 +30,13 @@ impl StdoutSink {
         let mut stdout = std::io::stdout().lock();
         stdout.write_all(&self.line)?;
         stdout.flush()?;
-        self.reports.put(Report::delivered(sequence));
+        self.reports.put(DeliveryReport::delivered(sequence));
         Ok(())
     }
 }
 
-/// `topic  key=…  headers=[name:value, …]  value=…`, with line breaks and other control
-/// characters escaped so that a record stays one line.
+/// Formats a record as `topic  key=…  headers=[name:value, …]  value=…`. Control characters are
+/// escaped so that the record stays on one line.
 fn write_record(record: &OutgoingRecord<'_>, line: &mut Vec<u8>) {
     line.extend_from_slice(record.topic.as_bytes());
     line.extend_from_slice(b"  key=");
@@ -73,7 +75,7 @@ mod tests {
     use crate::model::Header;
 
     #[test]
-    fn a_record_is_one_readable_line() {
+    fn record_is_printed_on_one_line() {
         let record = OutgoingRecord {
             topic: "claims.claim.events",
             partition: None,

@@ -1,8 +1,24 @@
-//! Where rows come from: `postgres`, and others beside it.
+//! The databases that events are read from.
 //!
-//! The seam: a source yields rows with positions and takes back confirmations.
+//! No database module imports another. Shared code is in `table` and `poll`.
 
 pub mod cosmos;
+mod error;
+mod heartbeat;
+#[cfg(any(test, feature = "failpoints"))]
+#[doc(hidden)]
+pub mod memory;
+mod origin;
 mod peer;
+// Public only for the contract tests.
+#[doc(hidden)]
+pub mod poll;
 pub mod postgres;
 pub mod sqlserver;
+#[doc(hidden)]
+pub mod table;
+mod waiting;
+
+#[doc(hidden)]
+pub use self::{error::DatabaseError, heartbeat::HeartbeatTarget, origin::SourceOrigin};
+pub(crate) use waiting::report_during;

@@ -1,29 +1,34 @@
+//! Detection of dead TCP peers.
+
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// A peer that acknowledges nothing for this long is gone: what we sent last, or a probe.
-const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(15);
-/// Time between two probes, and of silence before the first.
+/// The time after which a peer that has not acknowledged data or a probe is considered dead.
+const USER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The interval between keepalive probes, and the idle time before the first.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
-/// Probes without an answer until the peer is gone; with the above, within 15 s.
-const PROBES: u32 = 2;
+/// The number of unanswered probes after which the peer is considered dead (15 s in total).
+const MAX_PROBES: u32 = 2;
 
-/// Lets the kernel end a connection whose other end is gone without a word: idle ones by
-/// probes (`database.tcpKeepAlive`), ones with unacknowledged data by a time limit (Linux:
-/// `TCP_USER_TIMEOUT`, tcp(7)).
-pub(super) fn notice_a_dead_peer(socket: &TcpStream, keepalive: bool) -> std::io::Result<()> {
+/// Configures the kernel to close a connection whose peer has silently disappeared. Idle
+/// connections use keepalive probes (`database.tcpKeepAlive`), and connections with unacknowledged
+/// data use a timeout (Linux: `TCP_USER_TIMEOUT`, tcp(7)).
+pub(super) fn enable_dead_peer_detection(
+    socket: &TcpStream,
+    keepalive: bool,
+) -> std::io::Result<()> {
     let socket = SockRef::from(socket);
     if keepalive {
         let probes = TcpKeepalive::new()
             .with_time(PROBE_INTERVAL)
             .with_interval(PROBE_INTERVAL)
-            .with_retries(PROBES);
+            .with_retries(MAX_PROBES);
         socket.set_tcp_keepalive(&probes)?;
     }
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT))?;
+    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
     Ok(())
 }
 
@@ -32,22 +37,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_kernel_is_told_when_a_peer_counts_as_gone() {
+    async fn sets_keepalive_and_user_timeout_on_socket() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         for keepalive in [true, false] {
             let socket = TcpStream::connect(address).await.unwrap();
-            notice_a_dead_peer(&socket, keepalive).unwrap();
+            enable_dead_peer_detection(&socket, keepalive).unwrap();
             let socket = SockRef::from(&socket);
             assert_eq!(socket.keepalive().unwrap(), keepalive);
-            assert_eq!(
-                socket.tcp_user_timeout().unwrap(),
-                Some(UNACKNOWLEDGED_LIMIT)
-            );
+            assert_eq!(socket.tcp_user_timeout().unwrap(), Some(USER_TIMEOUT));
             if keepalive {
                 assert_eq!(socket.tcp_keepalive_time().unwrap(), PROBE_INTERVAL);
                 assert_eq!(socket.tcp_keepalive_interval().unwrap(), PROBE_INTERVAL);
-                assert_eq!(socket.tcp_keepalive_retries().unwrap(), PROBES);
+                assert_eq!(socket.tcp_keepalive_retries().unwrap(), MAX_PROBES);
             }
         }
     }

@@ -1,6 +1,8 @@
-//! What AWS takes instead of a password: a request that we have signed, which nobody sends
-//! (Amazon RDS documentation, "IAM database authentication"; Amazon MSK documentation, "IAM access
-//! control").
+//! AWS IAM authentication tokens for Amazon RDS and Amazon MSK.
+//!
+//! A token is a presigned request that is never sent; it is used as the password instead. See "IAM
+//! database authentication" in the RDS documentation and "IAM access control" in the MSK
+//! documentation.
 
 mod credentials;
 
@@ -18,41 +20,43 @@ use secrecy::SecretString;
 use super::{Token, TokenError};
 pub use credentials::{Authorization, AwsCredentials};
 
-/// How long a signed request is taken for; AWS takes no longer one.
-const LASTS: Duration = Duration::from_secs(900);
+/// The lifetime of a presigned request. This is the maximum that AWS accepts.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(900);
 
-/// A login with the credentials of where we run.
+/// A token provider that uses the AWS credentials from the environment.
 pub struct Aws {
-    /// Such as `eu-central-1`.
+    /// The AWS region, such as `eu-central-1`.
     pub region: String,
-    /// What the login is for.
+    /// The service to authenticate to.
     pub service: AwsService,
-    /// Who we are.
+    /// The source of the signing credentials.
     pub credentials: AwsCredentials,
 }
 
-/// What a login is for.
+/// An AWS service that supports IAM authentication.
 pub enum AwsService {
-    /// A database of Amazon RDS or Aurora.
+    /// An Amazon RDS or Aurora database.
     Database {
-        /// Its endpoint, which is what is signed; an alias in front of it is not taken.
+        /// The database endpoint. It is part of the signature, so a DNS alias is not accepted.
         host: String,
+        /// The database port.
         port: u16,
-        /// The role, which has been granted `rds_iam`.
+        /// The database role, which must have been granted `rds_iam`.
         user: String,
     },
-    /// A cluster of Amazon MSK.
+    /// An Amazon MSK cluster.
     Kafka,
 }
 
 impl Aws {
     pub(super) fn fetch(&self) -> Result<Token, TokenError> {
         let credentials = self.credentials.fetch(&self.region)?;
-        self.token(credentials, SystemTime::now())
+        self.build_token(credentials, SystemTime::now())
     }
 
-    fn token(&self, credentials: Credentials, now: SystemTime) -> Result<Token, TokenError> {
-        let expires = (now + LASTS).min(credentials.expiry().unwrap_or(now + LASTS));
+    fn build_token(&self, credentials: Credentials, now: SystemTime) -> Result<Token, TokenError> {
+        let expires_at =
+            (now + TOKEN_LIFETIME).min(credentials.expiry().unwrap_or(now + TOKEN_LIFETIME));
         let (host, path, service, parameters) = match &self.service {
             AwsService::Database { host, port, user } => {
                 let parameters = [("Action", "connect"), ("DBUser", user.as_str())];
@@ -68,37 +72,37 @@ impl Aws {
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.extend_pairs(&parameters);
         let url = format!("https://{host}{path}?{}", query.finish());
-        let signed = self.signed(&url, service, credentials, now)?;
+        let signed_url = self.presign(&url, service, credentials, now)?;
         let secret = match &self.service {
-            // Without the scheme, as a password that looks like an address.
-            AwsService::Database { .. } => signed.trim_start_matches("https://").to_owned(),
+            // The password is the URL without its scheme.
+            AwsService::Database { .. } => signed_url.trim_start_matches("https://").to_owned(),
             AwsService::Kafka => {
                 let agent = concat!("outboxd/", env!("CARGO_PKG_VERSION"));
-                URL_SAFE_NO_PAD.encode(format!("{signed}&User-Agent={agent}"))
+                URL_SAFE_NO_PAD.encode(format!("{signed_url}&User-Agent={agent}"))
             }
         };
         Ok(Token {
             secret: SecretString::from(secret),
-            expires,
+            expires: expires_at,
             is_dated: true,
             principal: "outboxd".to_owned(),
         })
     }
 
-    /// The address with a signature in its query (AWS documentation, "Signature Version 4").
-    fn signed(
+    /// Appends a signature to the URL's query string (AWS documentation, "Signature Version 4").
+    fn presign(
         &self,
         url: &str,
         service: &str,
         credentials: Credentials,
         now: SystemTime,
     ) -> Result<String, TokenError> {
-        let wrong = |error: String| TokenError::Malformed {
+        let signing_error = |error: String| TokenError::Malformed {
             place: "AWS Signature Version 4".to_owned(),
             why: error,
         };
         let mut settings = SigningSettings::default();
-        settings.expires_in = Some(LASTS);
+        settings.expires_in = Some(TOKEN_LIFETIME);
         settings.signature_location = SignatureLocation::QueryParams;
         let identity = credentials.into();
         let parameters = v4::SigningParams::builder()
@@ -108,13 +112,13 @@ impl Aws {
             .time(now)
             .settings(settings)
             .build()
-            .map_err(|error| wrong(error.to_string()))?
+            .map_err(|error| signing_error(error.to_string()))?
             .into();
         let request =
             SignableRequest::new("GET", url, std::iter::empty(), SignableBody::Bytes(&[]))
-                .map_err(|error| wrong(error.to_string()))?;
+                .map_err(|error| signing_error(error.to_string()))?;
         let (instructions, _) = sign(request, &parameters)
-            .map_err(|error| wrong(error.to_string()))?
+            .map_err(|error| signing_error(error.to_string()))?
             .into_parts();
         let mut query = form_urlencoded::Serializer::new(String::new());
         for (name, value) in instructions.params() {
@@ -123,8 +127,8 @@ impl Aws {
         Ok(format!("{url}&{}", query.finish()))
     }
 
-    pub(super) fn place(&self) -> String {
-        format!("AWS ({})", self.credentials.place())
+    pub(super) fn source_name(&self) -> String {
+        format!("AWS ({})", self.credentials.source_name())
     }
 }
 
@@ -151,20 +155,20 @@ mod tests {
         let credentials = aws.credentials.fetch(&aws.region).unwrap();
         // 2026-12-10T00:00:00Z
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_796_860_800);
-        aws.token(credentials, now).unwrap()
+        aws.build_token(credentials, now).unwrap()
     }
 
     /// The signature was checked against botocore's `generate_db_auth_token`.
     #[test]
-    fn a_database_login_is_an_address_with_a_signature() {
+    fn database_token_is_a_presigned_url() {
         let token = token(AwsService::Database {
             host: "db.example.eu-central-1.rds.amazonaws.com".to_owned(),
             port: 5432,
             user: "relay".to_owned(),
         });
-        let said = token.secret.expose_secret();
-        let begin = "db.example.eu-central-1.rds.amazonaws.com:5432/?Action=connect&DBUser=relay&";
-        assert!(said.starts_with(begin), "{said}");
+        let secret = token.secret.expose_secret();
+        let prefix = "db.example.eu-central-1.rds.amazonaws.com:5432/?Action=connect&DBUser=relay&";
+        assert!(secret.starts_with(prefix), "{secret}");
         for part in [
             "X-Amz-Algorithm=AWS4-HMAC-SHA256",
             "X-Amz-Credential=AKIDEXAMPLE%2F20261210%2Feu-central-1%2Frds-db%2Faws4_request",
@@ -173,24 +177,24 @@ mod tests {
             "X-Amz-SignedHeaders=host",
             "X-Amz-Security-Token=session%2Ftoken%2B%3D",
         ] {
-            assert!(said.contains(part), "{part} is missing in {said}");
+            assert!(secret.contains(part), "{part} is missing from {secret}");
         }
-        assert!(said.contains(DATABASE_SIGNATURE), "{said}");
+        assert!(secret.contains(DATABASE_SIGNATURE), "{secret}");
     }
 
     const DATABASE_SIGNATURE: &str =
         "X-Amz-Signature=77e0d733bef487a97b91d35ca600163ca37ccde4349e29504490d99fc86a8fa0";
 
     #[test]
-    fn a_kafka_login_is_the_same_encoded() {
+    fn kafka_token_is_a_base64_encoded_presigned_url() {
         let token = token(AwsService::Kafka);
         let decoded = URL_SAFE_NO_PAD
             .decode(token.secret.expose_secret())
             .unwrap();
-        let said = String::from_utf8(decoded).unwrap();
-        let begin =
+        let secret = String::from_utf8(decoded).unwrap();
+        let prefix =
             "https://kafka.eu-central-1.amazonaws.com/?Action=kafka-cluster%3AConnect&X-Amz-";
-        assert!(said.starts_with(begin), "{said}");
-        assert!(said.contains("&User-Agent=outboxd/"), "{said}");
+        assert!(secret.starts_with(prefix), "{secret}");
+        assert!(secret.contains("&User-Agent=outboxd/"), "{secret}");
     }
 }

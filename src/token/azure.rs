@@ -1,69 +1,71 @@
-//! Tokens of Microsoft Entra (Azure documentation, "Microsoft identity platform and the OAuth 2.0
-//! client credentials flow"; "How to use managed identities").
+//! Obtains Microsoft Entra access tokens.
+//!
+//! See "Microsoft identity platform and the OAuth 2.0 client credentials flow" and "How to use
+//! managed identities" in the Azure documentation.
 
 use std::path::PathBuf;
 
 use secrecy::{ExposeSecret, SecretString};
 
-use super::{Token, TokenError, answer, http};
+use super::{Token, TokenError, http, response};
 
-/// Whose token, and for what.
+/// A Microsoft Entra token provider.
 pub struct Azure {
-    /// What it is for, such as `https://NAMESPACE.servicebus.windows.net/.default`.
+    /// The token scope, such as `https://NAMESPACE.servicebus.windows.net/.default`.
     pub scope: String,
-    /// Who asks.
+    /// The identity to authenticate as.
     pub identity: AzureIdentity,
 }
 
-/// Who asks for a token, and where.
+/// An Azure identity and the endpoint that issues its tokens.
 pub enum AzureIdentity {
-    /// An application with a secret.
+    /// An application with a client secret.
     Secret {
-        /// `https://login.microsoftonline.com` (`AZURE_AUTHORITY_HOST`).
+        /// The authority, such as `https://login.microsoftonline.com` (`AZURE_AUTHORITY_HOST`).
         authority: String,
-        /// Its tenant (`AZURE_TENANT_ID`).
+        /// The tenant ID (`AZURE_TENANT_ID`).
         tenant: String,
-        /// Its id (`AZURE_CLIENT_ID`).
+        /// The client ID (`AZURE_CLIENT_ID`).
         client_id: String,
-        /// Its secret (`AZURE_CLIENT_SECRET`).
+        /// The client secret (`AZURE_CLIENT_SECRET`).
         secret: SecretString,
     },
-    /// A workload of Kubernetes, which shows a token of its cluster.
+    /// A Kubernetes workload identity, which authenticates with a token issued by the cluster.
     Federated {
-        /// As of a secret.
+        /// The authority (`AZURE_AUTHORITY_HOST`).
         authority: String,
-        /// As of a secret.
+        /// The tenant ID (`AZURE_TENANT_ID`).
         tenant: String,
-        /// As of a secret.
+        /// The client ID (`AZURE_CLIENT_ID`).
         client_id: String,
-        /// Where the cluster keeps that token up to date (`AZURE_FEDERATED_TOKEN_FILE`).
+        /// The token file, which the cluster keeps up to date (`AZURE_FEDERATED_TOKEN_FILE`).
         file: PathBuf,
     },
-    /// A managed identity of Container Apps, App Service or Functions.
+    /// A managed identity in Container Apps, App Service or Functions.
     AppService {
-        /// `IDENTITY_ENDPOINT`
+        /// The token endpoint (`IDENTITY_ENDPOINT`).
         endpoint: String,
-        /// `IDENTITY_HEADER`
+        /// The secret header value (`IDENTITY_HEADER`).
         header: SecretString,
-        /// Which one, where there are several.
+        /// The client ID, which selects an identity if several are assigned.
         client_id: Option<String>,
     },
-    /// A managed identity of a virtual machine.
+    /// A virtual machine's managed identity.
     Machine {
-        /// `http://169.254.169.254`
+        /// The metadata endpoint, normally `http://169.254.169.254`.
         endpoint: String,
-        /// Which one, where there are several.
+        /// The client ID, which selects an identity if several are assigned.
         client_id: Option<String>,
     },
 }
 
-const OF_A_TOKEN: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+const JWT_ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
 impl Azure {
     pub(super) fn fetch(&self) -> Result<Token, TokenError> {
-        let place = self.place();
-        let missing = |what| TokenError::Missing { what };
-        let answered = match &self.identity {
+        let token_url = self.token_endpoint();
+        let missing_error = |what| TokenError::Missing { what };
+        let response = match &self.identity {
             AzureIdentity::Secret {
                 client_id, secret, ..
             } => {
@@ -73,50 +75,60 @@ impl Azure {
                     ("client_secret", secret.expose_secret()),
                     ("scope", &self.scope),
                 ];
-                http::post_form(&http::agent(), &place, &place, None, &form)?
+                http::post_form(&http::agent(), &token_url, &token_url, None, &form)?
             }
             AzureIdentity::Federated {
                 client_id, file, ..
             } => {
-                // Renewed every hour or so, by somebody else.
+                // The file is rotated externally about once an hour.
                 let assertion = std::fs::read_to_string(file).map_err(|error| {
                     let file = file.display();
-                    missing(format!("the file {file} cannot be read ({})", error.kind()))
+                    missing_error(format!("could not read file {file} ({})", error.kind()))
                 })?;
                 let form = [
                     ("grant_type", "client_credentials"),
                     ("client_id", client_id),
-                    ("client_assertion_type", OF_A_TOKEN),
+                    ("client_assertion_type", JWT_ASSERTION_TYPE),
                     ("client_assertion", assertion.trim()),
                     ("scope", &self.scope),
                 ];
-                http::post_form(&http::agent(), &place, &place, None, &form)?
+                http::post_form(&http::agent(), &token_url, &token_url, None, &form)?
             }
             AzureIdentity::AppService {
                 endpoint,
                 header,
                 client_id,
             } => {
-                let url = self.managed(endpoint, "2019-08-01", client_id.as_deref());
+                let url = self.managed_identity_url(endpoint, "2019-08-01", client_id.as_deref());
                 let headers = [("X-IDENTITY-HEADER", header.expose_secret())];
-                http::get(&http::local_agent(), &place, &url, &headers)?
+                http::get(&http::local_agent(), &token_url, &url, &headers)?
             }
             AzureIdentity::Machine { client_id, .. } => {
-                let url = self.managed(&place, "2018-02-01", client_id.as_deref());
-                http::get(&http::local_agent(), &place, &url, &[("Metadata", "true")])?
+                let url = self.managed_identity_url(&token_url, "2018-02-01", client_id.as_deref());
+                http::get(
+                    &http::local_agent(),
+                    &token_url,
+                    &url,
+                    &[("Metadata", "true")],
+                )?
             }
         };
-        let passing: &[u16] = match &self.identity {
+        let transient_statuses: &[u16] = match &self.identity {
             AzureIdentity::Secret { .. } | AzureIdentity::Federated { .. } => &[],
-            // It is updated now and then, and an identity that was just given is not known at once
-            // ("How to use managed identities", "Retry guidance").
+            // The service is updated periodically, and a newly assigned identity takes time to
+            // propagate ("How to use managed identities", "Retry guidance").
             AzureIdentity::AppService { .. } | AzureIdentity::Machine { .. } => &[404, 410],
         };
-        answer::of_server(&place, &answered, passing)
+        response::parse_response(&token_url, &response, transient_statuses)
     }
 
-    /// A managed identity is asked for a resource, not for a scope.
-    fn managed(&self, endpoint: &str, version: &str, client_id: Option<&str>) -> String {
+    /// Builds the managed identity URL, which takes a resource instead of a scope.
+    fn managed_identity_url(
+        &self,
+        endpoint: &str,
+        version: &str,
+        client_id: Option<&str>,
+    ) -> String {
         let resource = self.scope.strip_suffix("/.default");
         let mut query = form_urlencoded::Serializer::new(String::new());
         query
@@ -128,7 +140,7 @@ impl Azure {
         format!("{endpoint}?{}", query.finish())
     }
 
-    pub(super) fn place(&self) -> String {
+    pub(super) fn token_endpoint(&self) -> String {
         match &self.identity {
             AzureIdentity::Secret {
                 authority, tenant, ..

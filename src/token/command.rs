@@ -1,101 +1,105 @@
+//! Obtains a token by running an external command.
+
 use std::fmt;
 use std::io::Read;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use super::{Token, TokenError, answer};
+use super::{Token, TokenError, response};
 
-/// A program that prints a token, and its arguments.
+/// An external command that prints a token.
 pub struct TokenCommand {
+    /// The executable to run.
     pub program: String,
-    /// Its arguments; no shell reads them.
+    /// The arguments, which are not interpreted by a shell.
     pub arguments: Vec<String>,
-    /// How long a token is used that does not say when it expires.
+    /// The lifetime assumed for a token that has no expiry time.
     pub lifetime: Duration,
 }
 
-/// How long it may take.
-const PATIENCE: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(20);
-const LARGEST_OUTPUT: u64 = 256 * 1024;
+/// Maximum run time of the command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_OUTPUT_BYTES: u64 = 256 * 1024;
 
 impl TokenCommand {
-    /// Reads a program and its arguments with blanks between them.
+    /// Parses a whitespace-separated command line. Returns `None` if it is empty.
     pub fn parse(text: &str, lifetime: Duration) -> Option<Self> {
-        let mut words = text.split_whitespace().map(str::to_owned);
+        let mut parts = text.split_whitespace().map(str::to_owned);
         Some(Self {
-            program: words.next()?,
-            arguments: words.collect(),
+            program: parts.next()?,
+            arguments: parts.collect(),
             lifetime,
         })
     }
 
     pub(super) fn fetch(&self) -> Result<Token, TokenError> {
-        self.fetch_within(PATIENCE)
+        self.fetch_with_timeout(COMMAND_TIMEOUT)
     }
 
-    fn fetch_within(&self, patience: Duration) -> Result<Token, TokenError> {
-        let unreachable = |why: String| TokenError::Unreachable {
+    fn fetch_with_timeout(&self, timeout: Duration) -> Result<Token, TokenError> {
+        let unreachable = |reason: String| TokenError::Unreachable {
             place: self.to_string(),
-            why,
+            why: reason,
         };
         let mut child = Command::new(&self.program)
             .args(&self.arguments)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            // What it says there is for whoever reads our log; the token is on the other.
+            // The token is on stdout. Diagnostics on stderr go to outboxd's log.
             .stderr(Stdio::inherit())
             .spawn()
             .map_err(|error| unreachable(error.to_string()))?;
         let mut output = child.stdout.take();
-        // Read beside the wait, since a pipe holds only so much.
-        let (sender, reading) = mpsc::channel();
+        // Read concurrently, so that the child does not block on a full pipe.
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             let mut text = String::new();
-            let read = output
+            let result = output
                 .as_mut()
-                .map(|output| output.take(LARGEST_OUTPUT).read_to_string(&mut text));
-            // Nobody waits any more where it took too long.
-            let _ = sender.send(read.transpose().map(|_| text));
+                .map(|output| output.take(MAX_OUTPUT_BYTES).read_to_string(&mut text));
+            // The receiver has been dropped if the command timed out.
+            let _ = sender.send(result.transpose().map(|_| text));
         });
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let status = loop {
             match child.try_wait() {
                 Ok(Some(status)) => break status,
-                Ok(None) if Instant::now() < deadline => std::thread::sleep(LOOK),
+                Ok(None) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 Ok(None) => {
-                    // It may have ended just now.
+                    // Ignore errors, because the child may have just exited.
                     let _ = child.kill();
                     let _ = child.wait();
-                    return Err(unreachable(format!("it did not end within {patience:?}")));
+                    return Err(unreachable(format!("timed out after {timeout:?}")));
                 }
                 Err(error) => return Err(unreachable(error.to_string())),
             }
         };
         if !status.success() {
-            return Err(unreachable(format!("it ended with {status}")));
+            return Err(unreachable(format!("the process failed ({status})")));
         }
-        let malformed = |why: String| TokenError::Malformed {
+        let malformed = |reason: String| TokenError::Malformed {
             place: self.to_string(),
-            why,
+            why: reason,
         };
-        // What it started can hold its output open for ever.
-        let left = deadline.saturating_duration_since(Instant::now());
-        let text = match reading.recv_timeout(left) {
+        // A process spawned by the command can keep stdout open indefinitely.
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let text = match receiver.recv_timeout(remaining) {
             Ok(Ok(text)) => text,
             Ok(Err(error)) => return Err(malformed(error.to_string())),
             Err(_) => {
                 return Err(unreachable(format!(
-                    "its output did not end within {patience:?}: a program that it started still has it"
+                    "stdout was not closed within {timeout:?}; a process started by the command still has it open"
                 )));
             }
         };
-        answer::of_text(&text, self.lifetime).ok_or_else(|| malformed("it is empty".to_owned()))
+        response::parse_text(&text, self.lifetime)
+            .ok_or_else(|| malformed("the output is empty or contains no token".to_owned()))
     }
 }
 
-/// Without the arguments: one of them may be a secret.
+/// Omits the arguments, which may contain a secret.
 impl fmt::Display for TokenCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the command {}", self.program)
@@ -110,31 +114,31 @@ mod tests {
 
     fn run(text: &str) -> Result<Token, TokenError> {
         let command = TokenCommand::parse(text, Duration::from_secs(60));
-        command.expect("a program").fetch()
+        command.expect("command line is not empty").fetch()
     }
 
     #[test]
-    fn what_it_prints_is_the_token_and_a_failure_is_told_without_its_arguments() {
+    fn stdout_is_the_token_and_errors_omit_arguments() {
         assert_eq!(run("echo s3cret").unwrap().secret.expose_secret(), "s3cret");
-        let said = run("false s3cret").unwrap_err().to_string();
+        let error = run("false s3cret").unwrap_err().to_string();
         assert!(
-            said.contains("the command false") && !said.contains("s3cret"),
-            "{said}"
+            error.contains("the command false") && !error.contains("s3cret"),
+            "{error}"
         );
         assert!(run("true").unwrap_err().to_string().contains("empty"));
-        let said = run("/nowhere/program").unwrap_err().to_string();
-        assert!(said.contains("No such file"), "{said}");
+        let error = run("/nowhere/program").unwrap_err().to_string();
+        assert!(error.contains("No such file"), "{error}");
     }
 
     #[test]
-    fn what_it_leaves_behind_is_not_waited_for() {
+    fn times_out_when_background_process_keeps_stdout_open() {
         let command = TokenCommand {
             program: "sh".to_owned(),
             arguments: vec!["-c".to_owned(), "sleep 60 & echo token".to_owned()],
             lifetime: Duration::from_secs(60),
         };
-        let said = command.fetch_within(Duration::from_secs(1));
-        let said = said.unwrap_err().to_string();
-        assert!(said.contains("still has it"), "{said}");
+        let error = command.fetch_with_timeout(Duration::from_secs(1));
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("still has it open"), "{error}");
     }
 }

@@ -1,41 +1,45 @@
+//! Token errors and their classification.
+
 use crate::model::ErrorClass;
 
-/// Why there is no token. Says where it was asked for, and never holds a secret.
+/// A failure to obtain a token. Identifies the token source and never contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Nobody answers.
-    #[error("no token from {place}: {why}")]
+    /// The token source is unavailable.
+    #[error("cannot obtain a token from {place}: {why}")]
     Unreachable {
-        /// Where it was asked for.
+        /// The token source.
         place: String,
+        /// The reason for the failure.
         why: String,
     },
-    #[error("{place} refuses a token: {said} (HTTP status {status})")]
+    /// The token source returned an error response.
+    #[error("{place} rejected the token request: {said} (HTTP status {status})")]
     Refused {
-        /// Where it was asked for.
+        /// The token source.
         place: String,
-        /// The status of its answer.
+        /// The HTTP status of the response.
         status: u16,
-        /// Whether that passes by itself.
+        /// Whether the error is transient.
         passes: bool,
-        /// What it said, as far as that is known to hold no secret.
+        /// The parts of the server's message that are known to contain no secret.
         said: String,
     },
-    /// The answer holds no token.
-    #[error("the answer of {place} is no token: {why}")]
+    /// The response does not contain a valid token.
+    #[error("invalid token response from {place}: {why}")]
     Malformed {
-        /// Where it was asked for.
+        /// The token source.
         place: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         why: String,
     },
-    /// Something that is needed to ask for one is not there.
-    #[error("no token: {what}")]
+    /// A prerequisite for obtaining a token is missing.
+    #[error("cannot obtain a token: {what}")]
     Missing { what: String },
 }
 
 impl TokenError {
-    /// What to do about it: what was refused for good waits for a person.
+    /// Returns the error's class. Only a permanent rejection is fatal.
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Refused { passes: false, .. } => ErrorClass::Fatal,

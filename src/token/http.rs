@@ -1,3 +1,5 @@
+//! Blocking HTTP requests to token endpoints.
+
 use std::time::Duration;
 
 use ureq::Agent;
@@ -5,40 +7,39 @@ use ureq::Agent;
 use super::TokenError;
 use crate::tls;
 
-/// How long an answer may take altogether.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Tokens are some KB.
-const LARGEST_ANSWER: u64 = 256 * 1024;
+/// Timeout for a complete request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Response size limit. Tokens are only a few kilobytes.
+const MAX_RESPONSE_BYTES: u64 = 256 * 1024;
 
-/// What a server answered.
-pub(super) struct Answer {
+/// An HTTP response from a token endpoint.
+pub(super) struct TokenResponse {
     pub(super) status: u16,
     pub(super) body: String,
 }
 
-impl Answer {
+impl TokenResponse {
     pub(super) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
-    /// Whether the same question can have another answer soon, whoever was asked: the server is
-    /// busy, or something between it and us is.
-    pub(super) fn is_passing(&self) -> bool {
+    /// Returns whether the status is transient for any provider, meaning that the server or an
+    /// intermediary is busy.
+    pub(super) fn is_transient(&self) -> bool {
         !matches!(self.status, 400..=407 | 409..=424 | 426..=428)
     }
 }
 
-/// Asks for tokens.
+/// Creates an agent for token requests.
 pub(super) fn agent() -> Agent {
-    agent_for(PATIENCE, 1)
+    build_agent(REQUEST_TIMEOUT, 1)
 }
 
-/// Asks over the ways that the environment names (`HTTPS_PROXY`, `NO_PROXY`), trusting whom this
-/// system trusts (`SSL_CERT_FILE`). An answer may take so long; so many connections are kept for the next
-/// questions.
-pub(crate) fn agent_for(patience: Duration, connections: usize) -> Agent {
+/// Creates an agent with the given timeout and idle connection limit. It honours the proxy settings
+/// (`HTTPS_PROXY`, `NO_PROXY`) and trusts the system's CAs (`SSL_CERT_FILE`).
+pub(crate) fn build_agent(timeout: Duration, connections: usize) -> Agent {
     Agent::config_builder()
-        .timeout_global(Some(patience))
+        .timeout_global(Some(timeout))
         .max_idle_connections(connections)
         .max_idle_connections_per_host(connections)
         .http_status_as_error(false)
@@ -48,10 +49,10 @@ pub(crate) fn agent_for(patience: Duration, connections: usize) -> Agent {
         .into()
 }
 
-/// Asks an address of this machine or its host, which no proxy knows.
+/// Creates an agent that bypasses the proxy, for endpoints on this machine or its host.
 pub(super) fn local_agent() -> Agent {
     Agent::config_builder()
-        .timeout_global(Some(PATIENCE))
+        .timeout_global(Some(REQUEST_TIMEOUT))
         .http_status_as_error(false)
         .max_redirects(0)
         .proxy(None)
@@ -60,61 +61,61 @@ pub(super) fn local_agent() -> Agent {
         .into()
 }
 
-/// A GET with these headers.
+/// Sends a GET request with the given headers.
 pub(super) fn get(
     agent: &Agent,
-    place: &str,
+    source: &str,
     url: &str,
     headers: &[(&str, &str)],
-) -> Result<Answer, TokenError> {
+) -> Result<TokenResponse, TokenError> {
     let mut request = agent.get(url);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    read(place, request.call())
+    read(source, request.call())
 }
 
-/// A PUT without a body.
+/// Sends a PUT request with an empty body.
 pub(super) fn put(
     agent: &Agent,
-    place: &str,
+    source: &str,
     url: &str,
     headers: &[(&str, &str)],
-) -> Result<Answer, TokenError> {
+) -> Result<TokenResponse, TokenError> {
     let mut request = agent.put(url);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    read(place, request.send_empty())
+    read(source, request.send_empty())
 }
 
-/// A POST of a form.
+/// Sends a POST request with a form body.
 pub(super) fn post_form(
     agent: &Agent,
-    place: &str,
+    source: &str,
     url: &str,
     authorization: Option<&str>,
     form: &[(&str, &str)],
-) -> Result<Answer, TokenError> {
+) -> Result<TokenResponse, TokenError> {
     let mut request = agent.post(url).header("Accept", "application/json");
     if let Some(authorization) = authorization {
         request = request.header("Authorization", authorization);
     }
-    read(place, request.send_form(form.iter().copied()))
+    read(source, request.send_form(form.iter().copied()))
 }
 
 fn read(
-    place: &str,
-    answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
-) -> Result<Answer, TokenError> {
+    source: &str,
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> Result<TokenResponse, TokenError> {
     let unreachable = |error: ureq::Error| TokenError::Unreachable {
-        place: place.to_owned(),
+        place: source.to_owned(),
         why: error.to_string(),
     };
-    let mut answer = answer.map_err(unreachable)?;
-    let status = answer.status().as_u16();
-    let body = answer.body_mut().with_config().limit(LARGEST_ANSWER);
-    Ok(Answer {
+    let mut response = response.map_err(unreachable)?;
+    let status = response.status().as_u16();
+    let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
+    Ok(TokenResponse {
         status,
         body: body.read_to_string().map_err(unreachable)?,
     })

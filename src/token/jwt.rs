@@ -1,3 +1,5 @@
+//! Reads JSON Web Token claims and creates unsecured tokens.
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
@@ -6,25 +8,25 @@ use serde_json::{Value, json};
 
 use super::Token;
 
-/// How long an unsecured token lasts: librdkafka's default.
-const UNSECURED_LASTS: Duration = Duration::from_secs(3600);
+/// The lifetime of an unsecured token, which matches librdkafka's default.
+const UNSECURED_TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// What a token says of itself. Nothing of it is checked: that is for whoever is shown it.
+/// The claims of a token. They are not verified here; that is the recipient's responsibility.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) expires: Option<SystemTime>,
     pub(super) subject: Option<String>,
 }
 
-/// Reads a JSON Web Token (RFC 7519); of anything else nothing is known.
+/// Parses the claims of a JSON Web Token (RFC 7519). Returns empty claims for any other input.
 pub(super) fn claims(token: &str) -> Claims {
-    let read = || -> Option<Value> {
+    let decode_payload = || -> Option<Value> {
         let mut parts = token.split('.');
         let (_, payload, _) = (parts.next()?, parts.next()?, parts.next()?);
         let payload = URL_SAFE_NO_PAD.decode(payload.trim_end_matches('=')).ok()?;
         serde_json::from_slice(&payload).ok()
     };
-    let Some(payload) = read() else {
+    let Some(payload) = decode_payload() else {
         return Claims::default();
     };
     let expires = payload.get("exp").and_then(Value::as_f64);
@@ -36,10 +38,10 @@ pub(super) fn claims(token: &str) -> Claims {
     }
 }
 
-/// A token without a signature (RFC 7519, 6), as Kafka's own test login takes it.
-pub(super) fn unsecured(principal: &str) -> Token {
+/// Creates an unsigned token (RFC 7519, section 6), as accepted by Kafka's test login handler.
+pub(super) fn unsecured_token(principal: &str) -> Token {
     let now = SystemTime::now();
-    let expires = now + UNSECURED_LASTS;
+    let expires = now + UNSECURED_TOKEN_LIFETIME;
     let seconds = |time: SystemTime| {
         time.duration_since(UNIX_EPOCH)
             .unwrap_or_default()
@@ -63,16 +65,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_of_our_own_is_read_again() {
-        let token = unsecured("relay");
+    fn unsecured_token_claims_round_trip() {
+        let token = unsecured_token("relay");
         let claims = claims(token.secret.expose_secret());
         assert_eq!(claims.subject.as_deref(), Some("relay"));
-        let left = claims.expires.unwrap().duration_since(SystemTime::now());
-        assert!(left.unwrap() > Duration::from_secs(3590));
+        let remaining = claims.expires.unwrap().duration_since(SystemTime::now());
+        assert!(remaining.unwrap() > Duration::from_secs(3590));
     }
 
     #[test]
-    fn of_what_is_no_token_nothing_is_known() {
+    fn invalid_token_has_no_claims() {
         for text in ["", "abc", "a.b", "a.!.c", "a.e30.c", "...."] {
             assert_eq!(claims(text), Claims::default(), "{text}");
         }

@@ -1,9 +1,8 @@
-//! Access tokens, for brokers and databases that take no lasting password: obtained where the
-//! platform gives them, and renewed in the background long before they expire.
+//! Access tokens for brokers and databases that do not accept a static password.
 //!
-//! [`Tokens`] is what others use; a [`Provider`] obtains one token, in a thread that may block.
+//! Tokens are obtained from the platform and refreshed in the background well before they expire.
+//! [`Tokens`] is the entry point. A [`Provider`] fetches a single token on a thread that may block.
 
-mod answer;
 mod aws;
 mod azure;
 mod command;
@@ -12,89 +11,97 @@ mod http;
 mod jwt;
 mod oauth;
 mod refresh;
+mod response;
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use secrecy::{ExposeSecret, SecretString};
 
+#[allow(deprecated)]
+pub use crate::compat::token::ReadSecret;
 pub use aws::{Authorization, Aws, AwsCredentials, AwsService};
 pub use azure::{Azure, AzureIdentity};
 pub use command::TokenCommand;
 pub use error::TokenError;
-pub(crate) use http::agent_for;
+pub(crate) use http::build_agent;
 pub use oauth::ClientCredentials;
 pub use refresh::Tokens;
 
-/// What is shown instead of a password.
+/// An access token, used in place of a password.
 #[derive(Clone)]
 pub struct Token {
-    /// The token itself.
+    /// The token value.
     pub secret: SecretString,
-    /// From then on it is not taken any more.
+    /// The expiry time.
     pub expires: SystemTime,
-    /// Whether that was said by whoever gave it; else it is only when another is to be looked for.
+    /// Whether the issuer specified the expiry time. If not, it is only a refresh deadline.
     pub is_dated: bool,
-    /// Whom it names, as far as it says so; OAUTHBEARER asks for a name.
+    /// The token's subject, if it has one. OAUTHBEARER requires a principal name.
     pub principal: String,
 }
 
 impl Token {
-    /// One that says itself when it expires and whom it names, if it is a JWT. `ends` are the
-    /// moments at which it expires by the words it came with: those of a cache can still say how
-    /// long it lasted when it was new, so the earliest counts. One that is over is left out where
-    /// another is not, since our clock can be wrong. Without any it counts as valid for `otherwise`.
-    fn of(secret: &str, ends: &[SystemTime], otherwise: Duration) -> Self {
+    /// Creates a token, reading the expiry and subject from its claims if it is a JWT.
+    ///
+    /// `expiry_times` lists the expiry times that were reported with the token. The earliest is
+    /// used, because a cache may report the token's original lifetime. Past times are ignored if
+    /// any time is in the future, because the local clock may be wrong. `default_lifetime` applies
+    /// if no expiry time is known.
+    fn new(secret: &str, expiry_times: &[SystemTime], default_lifetime: Duration) -> Self {
         let claims = jwt::claims(secret);
         let now = SystemTime::now();
-        let ends = || ends.iter().copied().chain(claims.expires);
-        let expires = ends().filter(|end| *end > now).min().or(ends().max());
+        let expiry_times = || expiry_times.iter().copied().chain(claims.expires);
+        let expires = expiry_times()
+            .filter(|expiry| *expiry > now)
+            .min()
+            .or(expiry_times().max());
         Self {
             secret: secret.into(),
-            expires: expires.unwrap_or(now + otherwise),
+            expires: expires.unwrap_or(now + default_lifetime),
             is_dated: expires.is_some(),
             principal: claims.subject.unwrap_or_else(|| "outboxd".to_owned()),
         }
     }
 
-    /// Whether both are the same token.
-    pub fn is(&self, other: &Self) -> bool {
+    /// Returns whether both tokens have the same value.
+    pub fn is_same_as(&self, other: &Self) -> bool {
         self.secret.expose_secret() == other.secret.expose_secret()
     }
 }
 
-/// Shows nothing of it.
+/// Omits the token value.
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Token")
     }
 }
 
-/// Where tokens come from.
+/// A source of tokens.
 pub enum Provider {
-    /// Microsoft Entra: an application's secret, a workload's or a machine's identity.
+    /// Microsoft Entra, with a client secret, workload identity or managed identity.
     Azure(Azure),
-    /// AWS: a request signed by us, with the credentials of where we run.
+    /// AWS IAM, with a request presigned using the environment's credentials.
     Aws(Aws),
-    /// Any OAuth 2 server, with a client's id and secret (RFC 6749, 4.4).
+    /// Any OAuth 2.0 server, with the client credentials grant (RFC 6749, section 4.4).
     ClientCredentials(ClientCredentials),
-    /// What a program prints.
+    /// The output of an external command.
     Command(TokenCommand),
-    /// What somebody else keeps up to date in a file.
+    /// A file that is kept up to date externally.
     File(PathBuf),
-    /// One without a signature, which a broker takes that is set up for tests only
-    /// (`enable.sasl.oauthbearer.unsecure.jwt`). Names this principal.
+    /// An unsigned token for the given principal, accepted only by brokers configured for testing
+    /// (`enable.sasl.oauthbearer.unsecure.jwt`).
     Unsecured(String),
 }
 
 impl Provider {
-    /// How long a token of a file or a program is used that does not say when it expires.
-    const UNSAID: Duration = Duration::from_secs(60);
+    /// The lifetime assumed for a token from a file or command that has no expiry time.
+    const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 
-    /// Obtains a token. Blocks, for some seconds at most.
+    /// Fetches a token. May block for several seconds.
     ///
     /// # Errors
-    /// Why there is none; never with a secret in it.
+    /// Fails if no token can be obtained. The error never contains a secret.
     fn fetch(&self) -> Result<Token, TokenError> {
         match self {
             Self::Azure(azure) => azure.fetch(),
@@ -103,25 +110,23 @@ impl Provider {
             Self::Command(command) => command.fetch(),
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).map_err(|error| TokenError::Missing {
-                    what: format!(
-                        "the file {} cannot be read ({})",
-                        path.display(),
-                        error.kind()
-                    ),
+                    what: format!("could not read file {} ({})", path.display(), error.kind()),
                 })?;
-                answer::of_text(&text, Self::UNSAID).ok_or_else(|| TokenError::Missing {
-                    what: format!("there is no token in the file {}", path.display()),
+                response::parse_text(&text, Self::DEFAULT_LIFETIME).ok_or_else(|| {
+                    TokenError::Missing {
+                        what: format!("no token found in file {}", path.display()),
+                    }
                 })
             }
-            Self::Unsecured(principal) => Ok(jwt::unsecured(principal)),
+            Self::Unsecured(principal) => Ok(jwt::unsecured_token(principal)),
         }
     }
 
-    /// Where that is, in words.
-    fn place(&self) -> String {
+    /// Returns a description of the token source for use in messages.
+    fn source_name(&self) -> String {
         match self {
-            Self::Azure(azure) => azure.place(),
-            Self::Aws(aws) => aws.place(),
+            Self::Azure(azure) => azure.token_endpoint(),
+            Self::Aws(aws) => aws.source_name(),
             Self::ClientCredentials(client) => client.endpoint.clone(),
             Self::Command(command) => command.to_string(),
             Self::File(path) => path.display().to_string(),

@@ -1,237 +1,246 @@
+//! Caches a token and refreshes it in the background.
+
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 
 use super::{Provider, Token, TokenError};
-use crate::model::{Renewal, hurried};
+use crate::model::{Renewal, scale_interval};
 
-/// Tokens from one place, of which there is always one that is valid, once there was one: a new
-/// one is fetched after two thirds of the life of the one in use, and while that fails the old one
-/// stays in use. Cheap to clone; all clones share the token.
+/// A cached token that is refreshed automatically.
 ///
-/// Fetching blocks, so a thread of its own does it. It starts with the first question, and ends
-/// when nobody has a clone any more.
+/// A new token is fetched after about two thirds of the current token's lifetime. If that fails,
+/// the current token remains in use. Cloning is cheap, and all clones share the token.
+///
+/// Fetching blocks, so it runs on a dedicated thread that starts on first use and exits when the
+/// last clone is dropped.
 #[derive(Clone)]
-pub struct Tokens(Arc<Shared>);
+pub struct Tokens(Arc<TokensInner>);
 
-struct Shared {
+struct TokensInner {
     provider: Provider,
-    /// What reads again where tokens come from, before each is fetched.
+    /// Reloads the provider's settings before each fetch.
     renewal: Option<Renewal<Provider>>,
-    held: watch::Sender<Held>,
+    state: watch::Sender<TokenState>,
     thread: OnceLock<mpsc::Sender<()>>,
 }
 
 #[derive(Default)]
-struct Held {
+struct TokenState {
     token: Option<Arc<Token>>,
-    /// Whether somebody did not take it.
-    is_refused: bool,
-    /// How often one was fetched, or not.
-    tries: u64,
+    /// Whether a server has rejected the token.
+    is_rejected: bool,
+    /// The number of fetch attempts, successful or not.
+    attempts: u64,
     error: Option<TokenError>,
 }
 
-/// The first pause after a failure; then twice as long each time.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// The delay after the first failure. It doubles with each further failure.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 impl Tokens {
-    /// Asks nobody yet. What `provider` is told can be changed meanwhile, where `renewal` reads it
-    /// again.
+    /// Creates the cache without fetching a token. If `renewal` is set, the provider's settings are
+    /// reloaded before each fetch, so they can change at runtime.
     pub fn new(provider: Provider, renewal: Option<Renewal<Provider>>) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(TokensInner {
             provider,
             renewal,
-            held: watch::Sender::default(),
+            state: watch::Sender::default(),
             thread: OnceLock::new(),
         }))
     }
 
-    /// The token in use; where there is none, or it has expired or was refused, one is fetched and
-    /// waited for.
+    /// Returns the current token. Fetches a new one first if it is missing, expired or rejected.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Fails if no token can be obtained.
     pub async fn get(&self) -> Result<Arc<Token>, TokenError> {
-        let mut held = self.0.held.subscribe();
-        let tries = {
-            let now = held.borrow();
-            if let Some(token) = now.valid().filter(|_| !now.is_refused) {
+        let mut state = self.0.state.subscribe();
+        let attempts = {
+            let current = state.borrow();
+            if let Some(token) = current.valid_token().filter(|_| !current.is_rejected) {
                 return Ok(token);
             }
-            now.tries
+            current.attempts
         };
         self.fetch_now();
-        // The sender is ours, so there is always one.
-        let fetched = held.wait_for(|held| held.tries != tries).await;
-        match fetched {
-            Ok(held) => match &held.error {
-                Some(error) if held.is_refused => Err(error.clone()),
-                _ => held.outcome(),
+        // The channel cannot close, because `self` owns the sender.
+        let result = state.wait_for(|state| state.attempts != attempts).await;
+        match result {
+            Ok(state) => match &state.error {
+                Some(error) if state.is_rejected => Err(error.clone()),
+                _ => state.outcome(),
             },
-            Err(_) => self.now(),
+            Err(_) => self.try_get(),
         }
     }
 
-    /// The token in use, without waiting: for callers that must not.
+    /// Returns the current token without waiting, for callers that must not block.
     ///
     /// # Errors
-    /// Why there is none; then one is being fetched.
-    pub fn now(&self) -> Result<Arc<Token>, TokenError> {
-        let outcome = self.0.held.borrow().outcome();
+    /// Fails if there is no valid token, and starts fetching one.
+    pub fn try_get(&self) -> Result<Arc<Token>, TokenError> {
+        let outcome = self.0.state.borrow().outcome();
         if outcome.is_err() {
             self.fetch_now();
         }
         outcome
     }
 
-    /// The token in use was not taken: another has to be fetched.
-    pub fn was_refused(&self) {
-        self.0.held.send_modify(|held| held.is_refused = true);
+    /// Marks the current token as rejected, so that a new one is fetched.
+    pub fn mark_rejected(&self) {
+        self.0.state.send_modify(|state| state.is_rejected = true);
     }
 
-    /// This token was not taken. If it is still the one in use, another is fetched, which takes its
-    /// place; until then it stays, since perhaps only one of several brokers refuses it.
-    pub fn replace(&self, refused: &Token) {
-        let is_in_use = self.0.held.send_if_modified(|held| {
-            let is_in_use = held.token.as_ref().is_some_and(|token| token.is(refused));
-            is_in_use && !std::mem::replace(&mut held.is_refused, true)
+    /// Fetches a replacement if the rejected token is still the current one. The rejected token
+    /// stays in use until the replacement arrives, because other brokers may still accept it.
+    pub fn replace(&self, rejected_token: &Token) {
+        let is_in_use = self.0.state.send_if_modified(|state| {
+            let is_in_use = state
+                .token
+                .as_ref()
+                .is_some_and(|token| token.is_same_as(rejected_token));
+            is_in_use && !std::mem::replace(&mut state.is_rejected, true)
         });
         if is_in_use {
             self.fetch_now();
         }
     }
 
-    /// When the token in use expires, if there is one and that is known.
+    /// Returns the expiry time of the current token, if known.
     pub fn expires(&self) -> Option<SystemTime> {
-        let held = self.0.held.borrow();
-        let token = held.token.as_ref().filter(|token| token.is_dated);
+        let state = self.0.state.borrow();
+        let token = state.token.as_ref().filter(|token| token.is_dated);
         token.map(|token| token.expires)
     }
 
-    /// Where tokens come from, in words.
-    pub fn place(&self) -> String {
-        self.0.provider.place()
+    /// Returns a description of the token source for use in messages.
+    pub fn source_name(&self) -> String {
+        self.0.provider.source_name()
     }
 
     fn fetch_now(&self) {
-        let shared = &self.0;
-        let thread = shared.thread.get_or_init(|| {
-            let (ask, asked) = mpsc::channel();
-            let weak = Arc::downgrade(shared);
-            let started = std::thread::Builder::new()
+        let inner = &self.0;
+        let thread = inner.thread.get_or_init(|| {
+            let (sender, requests) = mpsc::channel();
+            let weak = Arc::downgrade(inner);
+            let spawn_result = std::thread::Builder::new()
                 .name("token".to_owned())
-                .spawn(move || keep_fresh(&weak, &asked));
-            if let Err(error) = started {
-                tracing::error!("No thread can be started that fetches tokens: {error}.");
+                .spawn(move || refresh_loop(&weak, &requests));
+            if let Err(error) = spawn_result {
+                tracing::error!("Failed to start the token refresh thread: {error}.");
             }
-            ask
+            sender
         });
         if thread.send(()).is_err() {
-            // Without the thread nobody would ever answer.
-            shared.held.send_modify(|held| held.tries += 1);
+            // The thread is not running, so wake the waiters here.
+            inner.state.send_modify(|state| state.attempts += 1);
         }
     }
 }
 
-/// Shows nothing of it.
+/// Omits the token value.
 impl std::fmt::Debug for Tokens {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Tokens from {}", self.place())
+        write!(f, "Tokens from {}", self.source_name())
     }
 }
 
-impl Held {
-    fn valid(&self) -> Option<Arc<Token>> {
+impl TokenState {
+    fn valid_token(&self) -> Option<Arc<Token>> {
         let token = self.token.as_ref()?;
         (SystemTime::now() < token.expires).then(|| Arc::clone(token))
     }
 
     fn outcome(&self) -> Result<Arc<Token>, TokenError> {
-        self.valid().ok_or_else(|| {
+        self.valid_token().ok_or_else(|| {
             self.error.clone().unwrap_or_else(|| TokenError::Missing {
-                what: "none was fetched yet".to_owned(),
+                what: "the first fetch has not completed yet".to_owned(),
             })
         })
     }
 }
 
-impl Shared {
+impl TokensInner {
     fn fetch(&self) -> Result<Token, TokenError> {
         let Some(renewal) = &self.renewal else {
             return self.provider.fetch();
         };
         let provider = renewal.read(&self.provider);
         provider
-            .map_err(|what| TokenError::Missing { what })?
+            .map_err(|reason| TokenError::Missing { what: reason })?
             .fetch()
     }
 }
 
-/// Fetches a token when one is asked for, and from then on before each one expires.
-fn keep_fresh(shared: &Weak<Shared>, asked: &mpsc::Receiver<()>) {
-    let mut pause = None;
+/// Fetches a token on the first request, and then refreshes it before each expiry.
+fn refresh_loop(inner: &Weak<TokensInner>, requests: &mpsc::Receiver<()>) {
+    let mut delay = None;
     let mut failures = 0;
     loop {
-        let waited = match pause {
-            None => asked
+        let result = match delay {
+            None => requests
                 .recv()
                 .map_err(|_| mpsc::RecvTimeoutError::Disconnected),
-            Some(pause) => asked.recv_timeout(pause),
+            Some(delay) => requests.recv_timeout(delay),
         };
-        if waited == Err(mpsc::RecvTimeoutError::Disconnected) {
+        if result == Err(mpsc::RecvTimeoutError::Disconnected) {
             return;
         }
-        // All that have asked meanwhile get the same answer.
-        while asked.try_recv().is_ok() {}
-        let Some(shared) = shared.upgrade() else {
+        // Serve all queued requests with a single fetch.
+        while requests.try_recv().is_ok() {}
+        let Some(inner) = inner.upgrade() else {
             return;
         };
-        match shared.fetch() {
+        match inner.fetch() {
             Ok(token) => {
                 if failures > 0 {
-                    tracing::info!("There is a token again from {}.", shared.provider.place());
+                    tracing::info!(
+                        "Obtained a token from {} after earlier failures.",
+                        inner.provider.source_name()
+                    );
                 }
                 failures = 0;
-                pause = Some(until_renewal(&token));
+                delay = Some(refresh_delay(&token));
                 let token = Arc::new(token);
-                shared.held.send_modify(|held| {
-                    held.token = Some(token);
-                    held.is_refused = false;
-                    held.error = None;
-                    held.tries += 1;
+                inner.state.send_modify(|state| {
+                    state.token = Some(token);
+                    state.is_rejected = false;
+                    state.error = None;
+                    state.attempts += 1;
                 });
             }
             Err(error) => {
                 if failures == 0 {
-                    tracing::warn!("{error}. It is tried again and again.");
+                    tracing::warn!("{error}. Retrying with backoff.");
                 }
-                pause = Some(retry_pause(failures));
+                delay = Some(retry_backoff(failures));
                 failures += 1;
-                shared.held.send_modify(|held| {
-                    held.error = Some(error);
-                    held.tries += 1;
+                inner.state.send_modify(|state| {
+                    state.error = Some(error);
+                    state.attempts += 1;
                 });
             }
         }
     }
 }
 
-/// The pause after a failed fetch that followed this many other failures.
-fn retry_pause(failures: u32) -> Duration {
-    hurried(LONGEST_PAUSE.min(FIRST_PAUSE * 2_u32.pow(failures.min(5))))
+/// Returns the backoff after a failed fetch, given the number of earlier consecutive failures.
+fn retry_backoff(failures: u32) -> Duration {
+    scale_interval(MAX_BACKOFF.min(INITIAL_BACKOFF * 2_u32.pow(failures.min(5))))
 }
 
-/// After 60 to 75 of a hundred parts of its life, so that many processes do not ask at once. The
-/// Kafka client asks for another after 80 (librdkafka, `rd_kafka_oauthbearer_set_token`), and has
-/// to find it.
-fn until_renewal(token: &Token) -> Duration {
-    let left = token.expires.duration_since(SystemTime::now());
-    left.unwrap_or_default()
+/// Returns the refresh delay: 60% to 75% of the token's lifetime, with jitter so that processes do
+/// not all refresh together. The new token must be ready when the Kafka client requests it at 80%
+/// (librdkafka, `rd_kafka_oauthbearer_set_token`).
+fn refresh_delay(token: &Token) -> Duration {
+    let remaining = token.expires.duration_since(SystemTime::now());
+    remaining
+        .unwrap_or_default()
         .mul_f64(0.6 + fastrand::f64() * 0.15)
-        .max(FIRST_PAUSE)
+        .max(INITIAL_BACKOFF)
 }
 
 #[cfg(test)]
@@ -248,46 +257,45 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_is_fetched_when_it_is_needed_and_kept() {
+    async fn token_is_fetched_on_demand_and_cached() {
         let (file, tokens) = file("first\n");
-        assert!(tokens.now().is_err(), "whoever cannot wait has none yet");
+        assert!(
+            tokens.try_get().is_err(),
+            "no token should be available before the first fetch"
+        );
         let token = tokens.get().await.unwrap();
         assert_eq!(token.secret.expose_secret(), "first");
         std::fs::write(file.path(), "second").unwrap();
-        assert_eq!(tokens.now().unwrap().secret.expose_secret(), "first");
-        tokens.was_refused();
+        assert_eq!(tokens.try_get().unwrap().secret.expose_secret(), "first");
+        tokens.mark_rejected();
         let token = tokens.get().await.unwrap();
         assert_eq!(token.secret.expose_secret(), "second");
     }
 
     #[tokio::test]
-    async fn why_there_is_none_is_told_and_it_is_tried_again() {
+    async fn failed_fetch_is_reported_and_retried() {
         let (file, tokens) = file("");
-        let said = tokens.get().await.unwrap_err().to_string();
-        assert!(said.contains("there is no token in the file"), "{said}");
+        let message = tokens.get().await.unwrap_err().to_string();
+        assert!(message.contains("no token found in file"), "{message}");
         std::fs::write(file.path(), "now").unwrap();
         let token = tokens.get().await.unwrap();
         assert_eq!(token.secret.expose_secret(), "now");
     }
 
     #[test]
-    fn retry_pause_doubles_from_one_second_to_thirty() {
-        let pauses = [0, 1, 2, 3, 4, 5, 1000].map(retry_pause);
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30].map(Duration::from_secs));
+    fn backoff_doubles_from_one_second_to_thirty() {
+        let delays = [0, 1, 2, 3, 4, 5, 1000].map(retry_backoff);
+        assert_eq!(delays, [1, 2, 4, 8, 16, 30, 30].map(Duration::from_secs));
     }
 
     #[test]
-    fn a_token_is_renewed_well_before_its_end_and_not_by_all_at_once() {
+    fn token_is_refreshed_before_expiry_with_jitter() {
         let hour = Duration::from_secs(3600);
-        let token = Token::of("x", &[SystemTime::now() + hour], hour);
-        let pauses: Vec<Duration> = (0..100).map(|_| until_renewal(&token)).collect();
-        let (least, most) = (pauses.iter().min(), pauses.iter().max());
-        assert!(least.is_some_and(|least| *least > hour.mul_f64(0.59)));
-        assert!(most.is_some_and(|most| *most < hour.mul_f64(0.76)));
-        assert!(
-            least
-                .zip(most)
-                .is_some_and(|(least, most)| *most > *least * 11 / 10)
-        );
+        let token = Token::new("x", &[SystemTime::now() + hour], hour);
+        let delays: Vec<Duration> = (0..100).map(|_| refresh_delay(&token)).collect();
+        let (min, max) = (delays.iter().min(), delays.iter().max());
+        assert!(min.is_some_and(|min| *min > hour.mul_f64(0.59)));
+        assert!(max.is_some_and(|max| *max < hour.mul_f64(0.76)));
+        assert!(min.zip(max).is_some_and(|(min, max)| *max > *min * 11 / 10));
     }
 }

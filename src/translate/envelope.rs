@@ -1,3 +1,5 @@
+//! Wraps a payload and additional fields in an envelope struct.
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -5,14 +7,16 @@ use super::problem::EventProblem;
 use crate::convert::{Column, Data, Field, Kind, Schema};
 use crate::model::{Row, Value};
 
-/// Names remembered; beyond that all are forgotten, as those of one that starts anew.
-const MOST_NAMES: usize = 10_000;
+/// Maximum number of cached names. The cache is cleared when it is full, as if after a restart.
+const MAX_CACHED_NAMES: usize = 10_000;
 const PAYLOAD_FIELD: &str = "payload";
 
-/// The schema names of envelopes. Debezium makes an envelope's schema once for each schema of
-/// payloads, or for each version where there are versions, and keeps it: so the routed value of
-/// the first event stays in the name (`EventRouterDelegate.defineRecordKeySchema`). Its field
-/// list stays too there, which fails on a table that changed; only the name is kept here.
+/// A cache of envelope schema names.
+///
+/// Debezium builds an envelope schema once per payload schema, or once per version if versions are
+/// used, so the name retains the route value of the first event
+/// (`EventRouterDelegate.defineRecordKeySchema`). Debezium also caches the field list, which fails
+/// after the table changes; outboxd caches only the name.
 #[derive(Debug, Default)]
 pub(crate) struct EnvelopeNames {
     names: HashMap<NameKey, Arc<str>>,
@@ -21,12 +25,12 @@ pub(crate) struct EnvelopeNames {
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum NameKey {
     Version(i64),
-    /// A schema's debug output, which hides no part of a schema but a default's content.
+    /// The schema's `Debug` output, which includes everything except default values.
     Payload(String),
 }
 
 impl EnvelopeNames {
-    pub(crate) fn name(
+    pub(crate) fn get_or_insert(
         &mut self,
         version: Option<i64>,
         payload: &Schema,
@@ -36,20 +40,20 @@ impl EnvelopeNames {
             Some(version) => NameKey::Version(version),
             None => NameKey::Payload(format!("{payload:?}")),
         };
-        if self.names.len() >= MOST_NAMES {
+        if self.names.len() >= MAX_CACHED_NAMES {
             self.names.clear();
         }
-        let known = self.names.entry(key);
-        Arc::clone(known.or_insert_with(|| name().into()))
+        let entry = self.names.entry(key);
+        Arc::clone(entry.or_insert_with(|| name().into()))
     }
 }
 
-/// A value with further fields beside the payload.
+/// A record value that contains additional fields alongside the payload.
 pub(crate) struct Envelope {
     /// `<topic.prefix>.<schema>.<table>`.
     source: String,
     fields: Vec<EnvelopeField>,
-    /// The column with the schema's version.
+    /// The schema version column.
     version: Option<(usize, Column)>,
 }
 
@@ -72,7 +76,7 @@ impl Envelope {
         }
     }
 
-    /// The struct around a payload.
+    /// Wraps a payload in the envelope struct.
     pub(crate) fn wrap(
         &self,
         row: &Row<'_>,
@@ -87,7 +91,7 @@ impl Envelope {
             },
             None => None,
         };
-        let name = names.name(version, &schema, || {
+        let name = names.get_or_insert(version, &schema, || {
             let route = match route {
                 Value::Text(text) => String::from_utf8_lossy(text),
                 _ => "".into(),
@@ -99,19 +103,19 @@ impl Envelope {
             let data = read(row, field.index, &field.column)?;
             members.push((Arc::clone(&field.name), field.column.schema().clone(), data));
         }
-        Ok(enveloped(name, version, (schema, data), members))
+        Ok(build_envelope(name, version, (schema, data), members))
     }
 }
 
-/// A field beside the payload: its name, schema and value.
-pub(crate) type Member = (Arc<str>, Schema, Data);
+/// The name, schema and value of an additional envelope field.
+pub(crate) type EnvelopeMember = (Arc<str>, Schema, Data);
 
-/// A struct of the payload and the other fields.
-pub(crate) fn enveloped(
+/// Builds a struct from the payload and the additional fields.
+pub(crate) fn build_envelope(
     name: Arc<str>,
     version: Option<i64>,
     (payload, data): (Schema, Data),
-    members: Vec<Member>,
+    members: Vec<EnvelopeMember>,
 ) -> (Schema, Data) {
     let mut fields = vec![Field {
         name: PAYLOAD_FIELD.into(),
@@ -128,7 +132,7 @@ pub(crate) fn enveloped(
     (schema, Data::Struct(values))
 }
 
-/// A column's value in a row.
+/// Reads a column's value from a row.
 pub(crate) fn read(row: &Row<'_>, index: usize, column: &Column) -> Result<Data, EventProblem> {
     match row.get(index) {
         Some(Value::Text(text)) => Ok(column.read(text)?),

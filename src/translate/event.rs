@@ -1,38 +1,40 @@
+//! Event types and accessors for an event's ID, destinations and raw values.
+
 use std::sync::Arc;
 
 use super::message::EventMessage;
 use super::outbox_table::OutboxTable;
 use super::problem::TranslateError;
 use super::record::EventRow;
-use super::{Table, Translator};
+use super::{EventTranslator, StreamTable};
 use crate::model::{Outbox, RelationId, TopicName, Value};
 use crate::router::ID_HEADER;
 
-/// What can be an event.
+/// A row or logical decoding message that may be an event.
 #[expect(
     clippy::large_enum_variant,
-    reason = "there is one at a time; a box would be an allocation for each row"
+    reason = "only one exists at a time, and boxing would allocate for each row"
 )]
 pub(crate) enum Event<'a> {
     Row(EventRow<'a>),
     Message(EventMessage<'a>),
 }
 
-/// Where an event can go.
-pub(crate) struct Destination {
+/// A possible destination for an event.
+pub(crate) struct EventDestination {
     pub(crate) topic: Arc<TopicName>,
-    /// Whether its record still has the header with the event's id.
+    /// Whether the record still has the event ID header after the transforms.
     pub(crate) has_id: bool,
 }
 
-/// What is said of an event.
-impl Translator {
-    /// Its id, for a message, and what it was written to; `None` where it is none of ours.
-    pub(crate) fn event(&self, event: &Event<'_>) -> Option<(String, Outbox)> {
+/// Event accessors.
+impl EventTranslator {
+    /// Returns an event's display ID and outbox, or `None` if it is not from a configured outbox.
+    pub(crate) fn identify(&self, event: &Event<'_>) -> Option<(String, Outbox)> {
         let (id, outbox) = match event {
             Event::Row(row) => {
-                let table = self.outbox_of(row)?;
-                let id = id_of(table, row).map(|id| String::from_utf8_lossy(id).into_owned());
+                let table = self.outbox_table(row)?;
+                let id = event_id(table, row).map(|id| String::from_utf8_lossy(id).into_owned());
                 (id, Outbox::Table(table.name.clone()))
             }
             Event::Message(message) => {
@@ -43,52 +45,61 @@ impl Translator {
         Some((id.unwrap_or_else(|| "without id".to_owned()), outbox))
     }
 
-    /// The same for an event that is one of ours.
+    /// Returns the display ID and outbox of an event that must be from a configured outbox.
     ///
     /// # Errors
-    /// When it is none.
-    pub(crate) fn named(&self, event: &Event<'_>) -> Result<(String, Outbox), TranslateError> {
-        self.event(event).ok_or_else(|| match event {
+    /// Fails if the event is not from a configured outbox.
+    pub(crate) fn try_identify(
+        &self,
+        event: &Event<'_>,
+    ) -> Result<(String, Outbox), TranslateError> {
+        self.identify(event).ok_or_else(|| match event {
             Event::Row(row) => TranslateError::Undescribed(row.relation),
             Event::Message(message) => TranslateError::UnreadPrefix(message.prefix.to_owned()),
         })
     }
 
-    /// The id of a row of an outbox, as the database has it.
+    /// Returns the raw ID of an outbox row.
     pub(crate) fn row_id<'r>(&self, event: &Event<'r>) -> Option<&'r [u8]> {
         match event {
-            Event::Row(row) => id_of(self.outbox_of(row)?, row),
+            Event::Row(row) => event_id(self.outbox_table(row)?, row),
             Event::Message(_) => None,
         }
     }
 
-    /// Where events of this table can go that have this value in the column of `route.by.field`, with a
-    /// payload or without one.
-    pub(crate) fn destinations(&mut self, table: RelationId, route: &str) -> Vec<Destination> {
-        let (Some(Table::Outbox(table)), Ok(topic)) =
-            (self.tables.get_mut(&table), self.router.topic_of(route))
-        else {
+    /// Returns the possible destinations, including those of tombstones, for this table's events
+    /// whose `route.by.field` column equals `route`.
+    pub(crate) fn destinations(&mut self, table: RelationId, route: &str) -> Vec<EventDestination> {
+        let (Some(StreamTable::Outbox(table)), Ok(topic)) = (
+            self.tables.get_mut(&table),
+            self.router.resolve_topic(route),
+        ) else {
             return Vec::new();
         };
         let Some(transforms) = &mut table.transforms else {
             let has_id = true;
-            return vec![Destination { topic, has_id }];
+            return vec![EventDestination { topic, has_id }];
         };
-        let both = [false, true].map(|is_tombstone| {
-            let transformed = transforms.transformed(&topic, is_tombstone, false).ok()?;
-            let mut headers = transformed.headers.iter();
-            (!transformed.is_dropped).then(|| Destination {
-                topic: Arc::clone(&transformed.topic),
+        let destinations = [false, true].map(|is_tombstone| {
+            let result = transforms
+                .get_or_compute(&topic, is_tombstone, false)
+                .ok()?;
+            let mut headers = result.headers.iter();
+            (!result.is_dropped).then(|| EventDestination {
+                topic: Arc::clone(&result.topic),
                 has_id: headers.any(|header| header.name == ID_HEADER),
             })
         });
-        both.into_iter().flatten().collect()
+        destinations.into_iter().flatten().collect()
     }
 
-    /// Key and payload as the database has them.
-    pub(crate) fn raw<'r>(&self, event: &Event<'r>) -> (Option<&'r [u8]>, Option<&'r [u8]>) {
+    /// Returns the raw key and payload, before conversion.
+    pub(crate) fn raw_key_and_payload<'r>(
+        &self,
+        event: &Event<'r>,
+    ) -> (Option<&'r [u8]>, Option<&'r [u8]>) {
         match event {
-            Event::Row(row) => match self.outbox_of(row) {
+            Event::Row(row) => match self.outbox_table(row) {
                 Some(table) => (
                     text(row, table.plan.key_column()),
                     text(row, table.plan.payload_column()),
@@ -99,16 +110,16 @@ impl Translator {
         }
     }
 
-    fn outbox_of(&self, row: &EventRow<'_>) -> Option<&OutboxTable> {
+    fn outbox_table(&self, row: &EventRow<'_>) -> Option<&OutboxTable> {
         match self.tables.get(&row.relation) {
-            Some(Table::Outbox(table)) => Some(table),
+            Some(StreamTable::Outbox(table)) => Some(table),
             _ => None,
         }
     }
 }
 
-/// The event's id, which is no payload and no secret.
-fn id_of<'r>(table: &OutboxTable, event: &EventRow<'r>) -> Option<&'r [u8]> {
+/// Returns the event ID. It contains no payload data or secrets, so it is safe to log.
+fn event_id<'r>(table: &OutboxTable, event: &EventRow<'r>) -> Option<&'r [u8]> {
     text(event, table.plan.id_column())
 }
 

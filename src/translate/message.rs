@@ -1,70 +1,74 @@
+//! Translates logical decoding messages into records.
+
 use std::sync::Arc;
 
-use super::envelope::{Member, enveloped};
-use super::outbox_table::valid_partition;
-use super::payload::{Memory, is_blank, tell_unexpanded, write};
+use super::envelope::{EnvelopeMember, build_envelope};
+use super::outbox_table::validate_partition;
+use super::payload::{TranslationState, is_blank, warn_expansion_failed, write};
 use super::problem::{EventProblem, MessageProblem};
-use super::record::{Encoded, Headers};
-use super::transformed::{Transformed, transform};
-use crate::convert::{self, Converter, Data, Expansion, Field, Kind, Piece, Schema, WhyNot};
+use super::record::{EncodedRecord, Headers};
+use super::transform::{TransformResult, transform};
+use crate::convert::{
+    self, Converter, Data, Expansion, ExpansionError, Field, Kind, Piece, Schema,
+};
 use crate::model::{MatchError, NameFilter, Outbox, TopicName};
-use crate::router::{self, Chain, MissingColumn, Passing, Place, Router};
+use crate::router::{self, Chain, MissingColumn, Place, Router, TransformRecord};
 
-/// A logical decoding message, whose content is an event as a JSON object.
+/// A logical decoding message whose content is an event encoded as a JSON object.
 pub(crate) struct EventMessage<'a> {
-    /// Whom it is for.
+    /// The message prefix, which identifies the intended consumer.
     pub(crate) prefix: &'a str,
     pub(crate) content: &'a [u8],
 }
 
-/// An outbox without a table: the messages that `pg_logical_emit_message` writes, decoded by
+/// An outbox without a table. Its messages are written by `pg_logical_emit_message` and decoded by
 /// `DecodeLogicalDecodingMessageContent` before they are routed.
 pub(crate) struct MessageOutbox {
     pub(crate) filter: NameFilter,
-    /// How content becomes the event's fields.
-    pub(crate) decoding: Expansion,
-    /// How a payload that is text becomes a structure.
+    /// Decodes the message content into the event's fields.
+    pub(crate) decoder: Expansion,
+    /// Expands a string payload into a struct.
     pub(crate) expansion: Option<Expansion>,
     pub(crate) router: router::Options,
     pub(crate) converters: convert::Options,
     pub(crate) chain: Arc<Chain>,
-    /// The topic before the router.
-    pub(crate) source: String,
+    /// The topic before routing.
+    pub(crate) source_topic: String,
 }
 
-/// A member of the event, which is a field of a struct for Connect.
-type Valued<'f> = (&'f Schema, &'f Data);
+/// The schema and value of an event field, equivalent to a Kafka Connect struct field.
+type TypedValue<'f> = (&'f Schema, &'f Data);
 
 impl MessageOutbox {
-    /// Whether messages with this prefix are events.
-    pub(crate) fn takes(&self, prefix: &str) -> Result<bool, MatchError> {
+    /// Returns whether messages with this prefix are events.
+    pub(crate) fn accepts_prefix(&self, prefix: &str) -> Result<bool, MatchError> {
         self.filter.includes(prefix)
     }
 
-    /// The event's id for an error, where it has one.
+    /// Returns the event ID for use in error messages, if the event has one.
     pub(crate) fn event_id(&self, message: &EventMessage<'_>) -> Option<String> {
-        let event = self.event(message).ok()?;
+        let event = self.decode(message).ok()?;
         let (schema, data) = event.get(&self.router.id_column)?;
         let mut id = Vec::new();
-        let is_there = Converter::String.write(Some(schema), data, &mut id).ok()?;
-        is_there.then(|| String::from_utf8_lossy(&id).into_owned())
+        let is_present = Converter::String.write(Some(schema), data, &mut id).ok()?;
+        is_present.then(|| String::from_utf8_lossy(&id).into_owned())
     }
 
-    /// The parts of a message's record; what has to be written is appended to `arena`.
+    /// Encodes the parts of a message's record, appending any converted bytes to `arena`.
     ///
     /// # Errors
-    /// Why the event cannot be sent as it is.
+    /// Fails if the event is invalid and cannot be sent.
     pub(crate) fn encode<'a>(
         &'a self,
         message: &EventMessage<'_>,
         router: &mut Router,
-        memory: &mut Memory,
+        state: &mut TranslationState,
         arena: &mut Vec<u8>,
-    ) -> Result<Encoded<'a>, EventProblem> {
+    ) -> Result<EncodedRecord<'a>, EventProblem> {
         let options = &self.router;
-        let event = self.event(message)?;
-        let payload = event.needed(&options.payload_column, "table.field.event.payload")?;
-        let route = match event.needed(&options.route_column, "route.by.field")? {
+        let event = self.decode(message)?;
+        let payload = event.require(&options.payload_column, "table.field.event.payload")?;
+        let route = match event.require(&options.route_column, "route.by.field")? {
             (_, Data::Text(route)) => route,
             _ => {
                 let field = options.route_column.clone();
@@ -72,17 +76,17 @@ impl MessageOutbox {
             }
         };
         if let Some(field) = &options.timestamp_column {
-            event.needed(field, "table.field.event.timestamp")?;
+            event.require(field, "table.field.event.timestamp")?;
             let field = field.clone();
             return Err(MessageProblem::NotATimestamp { field }.into());
         }
-        let key = event.needed(&options.key_column, "table.field.event.key")?;
-        let id = event.needed(&options.id_column, "table.field.event.id")?;
+        let key = event.require(&options.key_column, "table.field.event.key")?;
+        let id = event.require(&options.id_column, "table.field.event.id")?;
 
-        let (headers, partition, members) = self.placed(&event, id, arena)?;
+        let (headers, partition, members) = self.apply_placements(&event, id, arena)?;
         let key = write(&self.converters.key, key, arena)?;
-        let topic = router.topic_of(route)?;
-        let payload = self.payload(message, payload, memory);
+        let topic = router.resolve_topic(route)?;
+        let payload = self.payload(message, payload, state);
         let has_envelope = options.has_envelope();
         let is_tombstone = match &payload {
             None => true,
@@ -92,49 +96,51 @@ impl MessageOutbox {
             None => Piece::Null,
             Some(payload) if has_envelope => {
                 let version = self.version(&event)?;
-                let name = memory.names.name(version, &payload.0, || route.clone());
-                let (schema, data) = enveloped(name, version, payload, members);
+                let name = state
+                    .names
+                    .get_or_insert(version, &payload.0, || route.clone());
+                let (schema, data) = build_envelope(name, version, payload, members);
                 write(&self.converters.value, (&schema, &data), arena)?
             }
             Some((schema, data)) => write(&self.converters.value, (&schema, &data), arena)?,
         };
-        let added = headers.iter().map(|(name, _)| *name);
-        let transformed = self.transformed(&topic, added, is_tombstone)?;
-        Ok(Encoded {
-            topic: transformed
-                .as_ref()
-                .map_or(topic, |transformed| Arc::clone(&transformed.topic)),
+        let added_headers = headers.iter().map(|(name, _)| *name);
+        let transform_result = self.apply_transforms(&topic, added_headers, is_tombstone)?;
+        Ok(EncodedRecord {
+            topic: transform_result.as_ref().map_or(topic, |transform_result| {
+                Arc::clone(&transform_result.topic)
+            }),
             partition,
             timestamp: None,
             key,
             value,
             headers,
             has_context: false,
-            transformed,
+            transform_result,
         })
     }
 
-    fn event(&self, message: &EventMessage<'_>) -> Result<Event, MessageProblem> {
-        match self.decoding.decode(message.content) {
+    fn decode(&self, message: &EventMessage<'_>) -> Result<DecodedEvent, MessageProblem> {
+        match self.decoder.decode(message.content) {
             Ok((
                 Schema {
                     kind: Kind::Struct(fields),
                     ..
                 },
                 Data::Struct(values),
-            )) => Ok(Event { fields, values }),
-            Ok(_) => Err(MessageProblem::NoEvent(WhyNot::NoStructure)),
-            Err(why) => Err(MessageProblem::NoEvent(why)),
+            )) => Ok(DecodedEvent { fields, values }),
+            Ok(_) => Err(MessageProblem::NoEvent(ExpansionError::NoStructure)),
+            Err(reason) => Err(MessageProblem::NoEvent(reason)),
         }
     }
 
-    /// What the header `id` and the placed fields become.
-    fn placed<'a>(
+    /// Returns the headers (including `id`), partition and envelope fields set by field placements.
+    fn apply_placements<'a>(
         &'a self,
-        event: &Event,
-        id: Valued<'_>,
+        event: &DecodedEvent,
+        id: TypedValue<'_>,
         arena: &mut Vec<u8>,
-    ) -> Result<(Headers<'a>, Option<i32>, Vec<Member>), EventProblem> {
+    ) -> Result<(Headers<'a>, Option<i32>, Vec<EnvelopeMember>), EventProblem> {
         const OPTION: &str = "table.fields.additional.placement";
         let converter = &self.converters.header;
         let mut headers = Headers::new();
@@ -142,18 +148,18 @@ impl MessageOutbox {
         let (mut partition, mut members) = (None, Vec::new());
         for placement in &self.router.placements {
             let name = placement.name.as_str();
-            let (schema, data) = match event.needed(&placement.column, OPTION) {
-                Ok(valued) => valued,
+            let (schema, data) = match event.require(&placement.column, OPTION) {
+                Ok(value) => value,
                 Err(_) if self.router.missing_column == MissingColumn::Ignore => continue,
-                Err(missing) => return Err(missing.into()),
+                Err(error) => return Err(error.into()),
             };
             match placement.place {
                 Place::Header => headers.push((name, write(converter, (schema, data), arena)?)),
                 Place::Envelope => members.push((name.into(), schema.clone(), data.clone())),
                 Place::Partition => {
                     partition = event
-                        .integer(&placement.column, "the placement partition")?
-                        .map(valid_partition)
+                        .integer(&placement.column, "the partition placement")?
+                        .map(validate_partition)
                         .transpose()?;
                 }
             }
@@ -161,12 +167,12 @@ impl MessageOutbox {
         Ok((headers, partition, members))
     }
 
-    /// The payload, expanded where it is to be and can be; `None` for a tombstone.
+    /// Returns the payload, expanded if configured and possible, or `None` for a tombstone.
     fn payload(
         &self,
         message: &EventMessage<'_>,
-        (schema, data): Valued<'_>,
-        memory: &mut Memory,
+        (schema, data): TypedValue<'_>,
+        state: &mut TranslationState,
     ) -> Option<(Schema, Data)> {
         let text = match data {
             Data::Text(text) => Some(text.as_str()),
@@ -178,14 +184,18 @@ impl MessageOutbox {
         }
         if let (Some(expansion), Some(text)) = (&self.expansion, text) {
             match expansion.expand(text) {
-                Ok(expanded) => return Some(expanded),
-                Err(why) => tell_unexpanded(|| message.outbox(), &why, &mut memory.unexpanded),
+                Ok(expanded_payload) => return Some(expanded_payload),
+                Err(reason) => warn_expansion_failed(
+                    || message.outbox(),
+                    &reason,
+                    &mut state.expansion_warnings,
+                ),
             }
         }
         Some((schema.clone(), data.clone()))
     }
 
-    fn version(&self, event: &Event) -> Result<Option<i64>, MessageProblem> {
+    fn version(&self, event: &DecodedEvent) -> Result<Option<i64>, MessageProblem> {
         const OPTION: &str = "table.field.event.schema.version";
         match &self.router.version_column {
             Some(field) => event.integer(field, OPTION),
@@ -193,24 +203,24 @@ impl MessageOutbox {
         }
     }
 
-    /// What the transforms around the router make of it; `None` where there are none.
-    fn transformed<'a>(
+    /// Applies the transforms before and after the router. Returns `None` if there are none.
+    fn apply_transforms<'a>(
         &'a self,
         topic: &TopicName,
-        added: impl Iterator<Item = &'a str>,
+        added_headers: impl Iterator<Item = &'a str>,
         is_tombstone: bool,
-    ) -> Result<Option<Arc<Transformed>>, EventProblem> {
-        if self.chain.only_routes() {
+    ) -> Result<Option<Arc<TransformResult>>, EventProblem> {
+        if self.chain.is_router_only() {
             return Ok(None);
         }
-        let before = Passing::bare(self.source.clone());
-        let transformed = transform(&self.chain, before, added, topic, is_tombstone)?;
-        Ok(Some(Arc::new(transformed)))
+        let record = TransformRecord::bare(self.source_topic.clone());
+        let result = transform(&self.chain, record, added_headers, topic, is_tombstone)?;
+        Ok(Some(Arc::new(result)))
     }
 }
 
 impl EventMessage<'_> {
-    /// What it was written to.
+    /// Returns the outbox that the message was written to.
     pub(crate) fn outbox(&self) -> Outbox {
         Outbox::Messages {
             prefix: self.prefix.to_owned(),
@@ -218,29 +228,29 @@ impl EventMessage<'_> {
     }
 }
 
-/// An event's fields with their values.
-struct Event {
+/// The decoded fields and values of an event.
+struct DecodedEvent {
     fields: Arc<[Field]>,
     values: Vec<Data>,
 }
 
-impl Event {
-    fn get(&self, name: &str) -> Option<Valued<'_>> {
+impl DecodedEvent {
+    fn get(&self, name: &str) -> Option<TypedValue<'_>> {
         let mut fields = self.fields.iter().zip(&self.values);
         let (field, value) = fields.find(|(field, _)| *field.name == *name)?;
         Some((&field.schema, value))
     }
 
-    fn needed(&self, name: &str, option: &'static str) -> Result<Valued<'_>, MessageProblem> {
+    fn require(&self, name: &str, option: &'static str) -> Result<TypedValue<'_>, MessageProblem> {
         self.get(name).ok_or_else(|| MessageProblem::MissingField {
             field: name.to_owned(),
             option,
         })
     }
 
-    /// A field with an integer of 32 bits, or null.
+    /// Returns the value of a nullable 32-bit integer field.
     fn integer(&self, name: &str, option: &'static str) -> Result<Option<i64>, MessageProblem> {
-        match self.needed(name, option)? {
+        match self.require(name, option)? {
             (
                 Schema {
                     kind: Kind::Int32, ..

@@ -1,6 +1,7 @@
-//! From an event, a row of an outbox or a message, to the record that is sent: the router says what
-//! goes where, the converters say in which bytes. It knows neither where the event was read nor who
-//! sends the record.
+//! Translates events (outbox rows and logical decoding messages) into records.
+//!
+//! The router determines the topic and field placement, and the converters serialise the values.
+//! This module is independent of both the source and the sink.
 
 mod envelope;
 mod event;
@@ -10,9 +11,9 @@ mod payload;
 mod position;
 mod problem;
 mod record;
-mod transformed;
+mod transform;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -24,58 +25,61 @@ use crate::model::{
 };
 use crate::router::{self, Chain, Plan, Router};
 use message::MessageOutbox;
-use outbox_table::{Maker, OutboxTable};
-use payload::Memory;
+use outbox_table::{OutboxTable, OutboxTableBuilder};
+use payload::TranslationState;
 use position::PositionHeaders;
 use record::{encode, transformed_headers};
-use transformed::Transformed;
+use transform::TransformResult;
 
 pub(crate) use event::Event;
 pub(crate) use message::EventMessage;
 pub(crate) use position::Position;
 pub use problem::{
-    EventProblem, MessageProblem, NoRecord, TableError, TableProblem, TranslateError,
+    EventProblem, MessageProblem, RecordError, TableError, TableProblem, TranslateError,
 };
-pub(crate) use record::{EventRow, Translated};
+pub(crate) use record::{EventRow, TranslatedRecord};
 
-/// An arena grown for one large value is given back.
-const KEEP_BYTES: usize = 1024 * 1024;
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::RecordError as NoRecord;
 
-/// Turns outbox rows into records: the router says what goes where, the converters say in
-/// which bytes.
-pub(crate) struct Translator {
+/// The arena is freed if a large value has grown it beyond this size.
+const MAX_RETAINED_ARENA_BYTES: usize = 1024 * 1024;
+
+/// Translates events into records by using the router and the converters.
+pub(crate) struct EventTranslator {
     router: Router,
     converters: convert::Options,
     expansion: Option<Expansion>,
     chain: Arc<Chain>,
     topic_prefix: String,
     selection: TableSelection,
-    /// Headers that every record begins with.
-    context_headers: Vec<OwnHeader>,
-    /// What transforms put into headers, by the literal.
+    /// Headers that are prepended to every record.
+    context_headers: Vec<EncodedHeader>,
+    /// The encoded header values that transforms insert, keyed by literal.
     literals: HashMap<String, Option<Vec<u8>>>,
-    tables: foldhash::HashMap<RelationId, Table>,
-    /// The outbox without a table, where it is read.
+    tables: foldhash::HashMap<RelationId, StreamTable>,
+    /// The message outbox, if logical decoding messages are enabled.
     messages: Option<MessageOutbox>,
-    /// The outbox tables there are, by the names they have now.
-    outboxes: HashMap<RelationId, TableName>,
+    /// The tables that are or were outboxes.
+    outboxes: HashSet<RelationId>,
     null_headers: bool,
     null_values: bool,
-    memory: Memory,
+    state: TranslationState,
     arena: Vec<u8>,
-    /// What the transforms made of the last record.
-    transformed: Option<Arc<Transformed>>,
-    /// Where each event stands, where that is wanted.
+    /// The transform result for the most recent record.
+    last_transform: Option<Arc<TransformResult>>,
+    /// The position headers, if enabled.
     position: Option<PositionHeaders>,
-    /// Where all records go instead of where they would.
-    elsewhere: Option<Arc<TopicName>>,
+    /// A topic that overrides the destination of all records.
+    topic_override: Option<Arc<TopicName>>,
 }
 
-/// A header's name, and its value or a null.
-type OwnHeader = (String, Option<Vec<u8>>);
+/// A header name and its nullable value.
+type EncodedHeader = (String, Option<Vec<u8>>);
 
-/// What records are made by.
-pub(crate) struct Rules<'c> {
+/// The configuration of a [`EventTranslator`].
+pub(crate) struct TranslatorConfig<'c> {
     pub(crate) router: router::Options,
     pub(crate) converters: convert::Options,
     pub(crate) expansion: Option<Expansion>,
@@ -83,105 +87,107 @@ pub(crate) struct Rules<'c> {
     pub(crate) topic_prefix: String,
     pub(crate) selection: TableSelection,
     pub(crate) messages: Option<NameFilter>,
-    /// How the messages' content becomes an event's fields.
-    pub(crate) decoding: Expansion,
-    /// Whether headers without a value are sent.
+    /// Decodes a message's content into an event's fields.
+    pub(crate) decoder: Expansion,
+    /// Whether headers with a null value are sent.
     pub(crate) null_headers: bool,
-    /// Whether events without a value are.
+    /// Whether events with a null value are sent.
     pub(crate) null_values: bool,
-    /// Whether events say where they stand.
+    /// Whether position headers are added.
     pub(crate) position_headers: bool,
-    /// Written by the header converter like any other header.
+    /// Context headers, which the header converter encodes like any other header.
     pub(crate) context_headers: &'c [(&'c str, String)],
 }
 
-/// What is known of a table of the stream.
-enum Table {
+/// The classification of a table in the stream.
+enum StreamTable {
     Outbox(Box<OutboxTable>),
-    /// Published too, but no outbox of ours.
+    /// A published table that is not one of this connector's outboxes.
     Foreign,
-    /// An outbox that has, or had, a name which the filters do not know: with the name they do.
-    Renamed {
-        now: TableName,
+    /// A table that may be a known outbox under a new name that the table lists do not match.
+    PossiblyRenamed {
+        current: TableName,
         known: TableName,
     },
 }
 
-impl Translator {
+impl EventTranslator {
+    /// Creates a translator.
+    ///
     /// # Errors
-    /// When the header converter cannot write the context headers, or a transform's literal.
-    pub(crate) fn new(rules: Rules<'_>) -> Result<Self, convert::ConvertError> {
-        let converter = &rules.converters.header;
-        let mut context_headers = Vec::with_capacity(rules.context_headers.len());
-        for (name, text) in rules.context_headers {
+    /// Fails if the header converter cannot encode a context header or a transform's literal.
+    pub(crate) fn new(config: TranslatorConfig<'_>) -> Result<Self, convert::ConvertError> {
+        let converter = &config.converters.header;
+        let mut context_headers = Vec::with_capacity(config.context_headers.len());
+        for (name, text) in config.context_headers {
             let value = converter.bytes(&Schema::text(), &text.as_str().into())?;
             context_headers.push(((*name).to_owned(), value));
         }
         let mut literals = HashMap::new();
-        for literal in rules.chain.literals() {
+        for literal in config.chain.literals() {
             let (schema, data) = convert::literal(literal);
             literals.insert(literal.to_string(), converter.bytes(&schema, &data)?);
         }
-        let messages = rules.messages.map(|filter| MessageOutbox {
+        let messages = config.messages.map(|filter| MessageOutbox {
             filter,
-            decoding: rules.decoding,
-            expansion: rules.expansion,
-            router: rules.router.clone(),
-            converters: rules.converters.clone(),
-            chain: Arc::clone(&rules.chain),
-            source: Chain::message_topic(&rules.topic_prefix),
+            decoder: config.decoder,
+            expansion: config.expansion,
+            router: config.router.clone(),
+            converters: config.converters.clone(),
+            chain: Arc::clone(&config.chain),
+            source_topic: Chain::message_topic(&config.topic_prefix),
         });
         Ok(Self {
-            router: Router::new(rules.router),
-            converters: rules.converters,
-            expansion: rules.expansion,
-            chain: rules.chain,
-            topic_prefix: rules.topic_prefix,
-            selection: rules.selection,
+            router: Router::new(config.router),
+            converters: config.converters,
+            expansion: config.expansion,
+            chain: config.chain,
+            topic_prefix: config.topic_prefix,
+            selection: config.selection,
             context_headers,
             literals,
             tables: foldhash::HashMap::default(),
             messages,
-            outboxes: HashMap::new(),
-            null_headers: rules.null_headers,
-            null_values: rules.null_values,
-            memory: Memory::default(),
+            outboxes: HashSet::new(),
+            null_headers: config.null_headers,
+            null_values: config.null_values,
+            state: TranslationState::default(),
             arena: Vec::new(),
-            transformed: None,
-            position: rules.position_headers.then(PositionHeaders::default),
-            elsewhere: None,
+            last_transform: None,
+            position: config.position_headers.then(PositionHeaders::default),
+            topic_override: None,
         })
     }
 
-    /// Sends all records to this topic, if there is one.
-    pub(crate) fn redirect(&mut self, to: Option<TopicName>) {
-        self.elsewhere = to.map(Arc::new);
+    /// Redirects all records to the given topic. `None` removes the redirect.
+    pub(crate) fn redirect(&mut self, topic: Option<TopicName>) {
+        self.topic_override = topic.map(Arc::new);
     }
 
-    /// Whether this table's rows are events that have to be counted, because events say where they
-    /// stand.
-    pub(crate) fn counts_rows_of(&self, relation: RelationId) -> bool {
-        self.position.is_some() && matches!(self.tables.get(&relation), Some(Table::Outbox(_)))
+    /// Returns whether this table's rows must be counted to compute position headers.
+    pub(crate) fn should_count_rows(&self, relation: RelationId) -> bool {
+        self.position.is_some()
+            && matches!(self.tables.get(&relation), Some(StreamTable::Outbox(_)))
     }
 
-    /// Whether messages with this prefix are events.
-    pub(crate) fn takes(&self, prefix: &str) -> Result<bool, TranslateError> {
+    /// Returns whether messages with this prefix are events.
+    pub(crate) fn accepts_prefix(&self, prefix: &str) -> Result<bool, TranslateError> {
         let Some(messages) = &self.messages else {
             return Ok(false);
         };
-        let takes = messages.takes(prefix);
-        takes.map_err(|why| TranslateError::Prefix {
+        let result = messages.accepts_prefix(prefix);
+        result.map_err(|reason| TranslateError::Prefix {
             prefix: prefix.to_owned(),
-            why,
+            why: reason,
         })
     }
 
-    /// Says which outbox tables there are before the stream tells it.
-    pub(crate) fn knows(&mut self, outboxes: impl Iterator<Item = (RelationId, TableName)>) {
+    /// Registers the known outbox tables before the stream describes them.
+    pub(crate) fn register_outboxes(&mut self, outboxes: impl Iterator<Item = RelationId>) {
         self.outboxes.extend(outboxes);
     }
 
-    /// Whether this table's shape needs facts that only the catalog has (rule R6).
+    /// Returns whether this table requires metadata that only the catalog provides (rule R6).
     pub(crate) fn needs_facts(&self, relation: &Relation) -> Result<bool, TranslateError> {
         let converters = [
             &self.converters.key,
@@ -189,38 +195,40 @@ impl Translator {
             &self.converters.header,
         ];
         let mut columns = relation.columns.iter();
-        let needs = converters.iter().any(|converter| converter.needs_facts())
+        let is_needed = converters
+            .iter()
+            .any(|converter| converter.needs_column_metadata())
             || columns.any(|column| column.type_oid.is_user_defined());
-        Ok(needs && self.kind(relation)? == TableKind::Outbox)
+        Ok(is_needed && self.kind(relation)? == TableKind::Outbox)
     }
 
-    /// What a table of this shape is. One that was an outbox is one for as long as it has a name for
-    /// it: what it lacks now is missing.
+    /// Classifies a table. A known outbox remains an outbox as long as its name matches, so that
+    /// dropped columns are reported as missing.
     fn kind(&self, relation: &Relation) -> Result<TableKind, TranslateError> {
-        let has = |name: &str| relation.columns.iter().any(|column| column.name == name);
+        let has_column = |name: &str| relation.columns.iter().any(|column| column.name == name);
         let table = &relation.table;
-        let judged = match self.outboxes.contains_key(&relation.id) {
+        let result = match self.outboxes.contains(&relation.id) {
             true => self.selection.kind(table, |_| true),
-            false => self.selection.kind(table, has),
+            false => self.selection.kind(table, has_column),
         };
-        judged.map_err(|why| TranslateError::TableName {
+        result.map_err(|reason| TranslateError::TableName {
             table: table.clone(),
-            why,
+            why: reason,
         })
     }
 
-    /// Takes a table's shape, from here on in the stream.
-    pub(crate) fn relation(
+    /// Registers a table definition, which applies from this point in the stream.
+    pub(crate) fn register_relation(
         &mut self,
         relation: &Relation,
         facts: &TableFacts,
     ) -> Result<(), TranslateError> {
         let table = match self.kind(relation)? {
-            // What an outbox cannot be without is named.
+            // For an unreadable table, this reports the missing required columns.
             TableKind::Outbox | TableKind::Unreadable => {
-                let outbox = self.maker().make(relation, facts)?;
-                self.outboxes.insert(relation.id, relation.table.clone());
-                Table::Outbox(Box::new(outbox))
+                let outbox = self.table_builder().build(relation, facts)?;
+                self.outboxes.insert(relation.id);
+                StreamTable::Outbox(Box::new(outbox))
             }
             TableKind::SentAsItIs => {
                 let topic = format!("{}.{}", self.topic_prefix, relation.table);
@@ -229,60 +237,69 @@ impl Translator {
                     why: TableProblem::Bypassed { topic },
                 })));
             }
-            TableKind::PassedOver(_) => Table::Foreign,
-            TableKind::Foreign => match self.outboxes.get(&relation.id) {
-                None => Table::Foreign,
-                Some(known) => Table::Renamed {
-                    now: relation.table.clone(),
-                    known: known.clone(),
-                },
-            },
+            TableKind::PassedOver(_) | TableKind::Foreign => StreamTable::Foreign,
         };
         self.tables.insert(relation.id, table);
         Ok(())
     }
 
-    /// The outbox table that `id` stands for; `None` for a table that is none of ours.
+    /// Registers a table that may be a renamed outbox. Any event from that table is an error.
+    pub(crate) fn register_possibly_renamed(
+        &mut self,
+        relation: &Relation,
+        previous_name: TableName,
+    ) {
+        let current_name = relation.table.clone();
+        self.tables.insert(
+            relation.id,
+            StreamTable::PossiblyRenamed {
+                current: current_name,
+                known: previous_name,
+            },
+        );
+    }
+
+    /// Returns the name of the outbox table with this `id`, or `None` if it is not an outbox.
     ///
     /// # Errors
-    /// When the stream has not described the table.
+    /// Fails if the stream has not described the table.
     pub(crate) fn outbox_name(&self, id: RelationId) -> Result<Option<&TableName>, TranslateError> {
         match self.tables.get(&id) {
-            Some(Table::Outbox(table)) => Ok(Some(&table.name)),
-            Some(Table::Foreign | Table::Renamed { .. }) => Ok(None),
+            Some(StreamTable::Outbox(table)) => Ok(Some(&table.name)),
+            Some(StreamTable::Foreign | StreamTable::PossiblyRenamed { .. }) => Ok(None),
             None => Err(TranslateError::Undescribed(id)),
         }
     }
 
-    /// Which columns of an outbox table make its events, once it was described.
+    /// Returns the column plan of an outbox table, once the stream has described it.
     pub(crate) fn plan(&self, id: RelationId) -> Option<&Plan> {
         match self.tables.get(&id) {
-            Some(Table::Outbox(table)) => Some(&table.plan),
+            Some(StreamTable::Outbox(table)) => Some(&table.plan),
             _ => None,
         }
     }
 
-    /// The record for an event; `None` for what is no event of ours.
+    /// Translates an event into a record. Returns `None` if the event is ignored or dropped.
     ///
     /// # Errors
-    /// When the event cannot be sent as it is, the table was renamed so that it would be passed
-    /// over, or the stream has not described the table.
-    pub(crate) fn record<'a>(
+    /// Fails if the event is invalid, its table may be a renamed outbox, or the stream has not
+    /// described the table.
+    pub(crate) fn translate<'a>(
         &'a mut self,
         event: &'a Event<'_>,
         position: Position,
-    ) -> Result<Option<Translated<'a>>, NoRecord> {
+    ) -> Result<Option<TranslatedRecord<'a>>, RecordError> {
         self.arena.clear();
-        if self.arena.capacity() > KEEP_BYTES {
+        if self.arena.capacity() > MAX_RETAINED_ARENA_BYTES {
             self.arena = Vec::new();
         }
-        let encoded = match event {
+        let encoded_record = match event {
             Event::Row(event) => {
                 let table = match self.tables.get_mut(&event.relation) {
-                    Some(Table::Outbox(table)) => table,
-                    Some(Table::Foreign) => return Ok(None),
-                    Some(Table::Renamed { now, known }) => {
-                        return Err(TranslateError::from(renamed(now, known)).into());
+                    Some(StreamTable::Outbox(table)) => table,
+                    Some(StreamTable::Foreign) => return Ok(None),
+                    Some(StreamTable::PossiblyRenamed { current, known }) => {
+                        return Err(TranslateError::from(renamed_error(current, known)).into());
                     }
                     None => return Err(TranslateError::Undescribed(event.relation).into()),
                 };
@@ -291,7 +308,7 @@ impl Translator {
                     event,
                     &mut self.router,
                     &self.converters.header,
-                    &mut self.memory,
+                    &mut self.state,
                     &mut self.arena,
                 )?
             }
@@ -299,16 +316,16 @@ impl Translator {
                 let Some(messages) = &self.messages else {
                     return Ok(None);
                 };
-                let (memory, arena) = (&mut self.memory, &mut self.arena);
-                messages.encode(message, &mut self.router, memory, arena)?
+                let (state, arena) = (&mut self.state, &mut self.arena);
+                messages.encode(message, &mut self.router, state, arena)?
             }
         };
         if let Some(headers) = &mut self.position {
             headers.set(position);
         }
-        // The arena is complete: pieces can be looked up in it.
+        // Nothing more is written to the arena, so its contents can now be borrowed.
         let arena = self.arena.as_slice();
-        let context = match encoded.has_context {
+        let context = match encoded_record.has_context {
             true => self.context_headers.as_slice(),
             false => &[],
         };
@@ -316,14 +333,14 @@ impl Translator {
             name,
             value: value.as_deref(),
         });
-        let own = encoded.headers.iter().map(|(name, piece)| Header {
+        let event_headers = encoded_record.headers.iter().map(|(name, piece)| Header {
             name,
             value: piece.bytes(arena),
         });
         let positions = self.position.iter().flat_map(PositionHeaders::headers);
-        let mut headers: SmallVec<[Header<'a>; 12]> = context.chain(own).collect();
-        self.transformed = encoded.transformed;
-        if let Some(transformed) = &self.transformed {
+        let mut headers: SmallVec<[Header<'a>; 12]> = context.chain(event_headers).collect();
+        self.last_transform = encoded_record.transform_result;
+        if let Some(transformed) = &self.last_transform {
             if transformed.is_dropped {
                 return Ok(None);
             }
@@ -333,44 +350,44 @@ impl Translator {
             headers.retain(|header| header.value.is_some());
         }
         headers.extend(positions);
-        let value = encoded.value.bytes(arena);
+        let value = encoded_record.value.bytes(arena);
         if value.is_none() && !self.null_values {
             return Ok(None);
         }
-        let elsewhere = self.elsewhere.as_ref().map(Arc::clone);
-        Ok(Some(Translated {
-            topic: elsewhere.unwrap_or(encoded.topic),
-            partition: encoded.partition,
-            timestamp: encoded.timestamp,
-            key: encoded.key.bytes(arena),
+        let topic_override = self.topic_override.as_ref().map(Arc::clone);
+        Ok(Some(TranslatedRecord {
+            topic: topic_override.unwrap_or(encoded_record.topic),
+            partition: encoded_record.partition,
+            timestamp: encoded_record.timestamp,
+            key: encoded_record.key.bytes(arena),
             value,
             headers,
         }))
     }
 
-    /// Everything that keeps a table of this shape from being relayed.
+    /// Returns all problems that prevent this table from being relayed.
     pub(crate) fn problems(&self, relation: &Relation, facts: &TableFacts) -> Vec<TranslateError> {
-        self.maker().problems(relation, facts)
+        self.table_builder().problems(relation, facts)
     }
 
-    fn maker(&self) -> Maker<'_> {
+    fn table_builder(&self) -> OutboxTableBuilder<'_> {
         let context = self.context_headers.iter();
-        Maker {
+        OutboxTableBuilder {
             router: &self.router,
             converters: &self.converters,
             expansion: self.expansion,
             chain: &self.chain,
             topic_prefix: &self.topic_prefix,
-            context: context.map(|(name, _)| name.clone()).collect(),
+            context_headers: context.map(|(name, _)| name.clone()).collect(),
         }
     }
 }
 
-fn renamed(now: &TableName, known: &TableName) -> Box<TableError> {
+fn renamed_error(current_name: &TableName, previous_name: &TableName) -> Box<TableError> {
     Box::new(TableError {
-        table: now.clone(),
+        table: current_name.clone(),
         why: TableProblem::Renamed {
-            known: known.clone(),
+            known: previous_name.clone(),
         },
     })
 }

@@ -1,76 +1,78 @@
+//! Builds the per-table state needed to translate outbox rows.
+
 use std::sync::Arc;
 
 use super::envelope::{Envelope, EnvelopeField, read};
-use super::payload::{Payload, Wishes};
+use super::payload::{PayloadEncoder, PayloadOptions};
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
-use super::transformed::TransformCache;
+use super::transform::TransformCache;
 use crate::convert::{self, Column, Converter, Data, Encoder, Expansion, Field, Kind, Schema};
 use crate::model::{ColumnType, Relation, Row, TableFacts, TableName};
 use crate::router::{Chain, Plan, Router};
 
-/// An outbox table, with everything prepared that is the same for each of its events.
+/// An outbox table with the precomputed state that all its events share.
 pub(crate) struct OutboxTable {
     pub(crate) name: TableName,
     pub(crate) plan: Plan,
     pub(crate) key: Encoder,
-    pub(crate) payload: Payload,
-    /// One a header, in the plan's order: the id, then the placed ones.
+    pub(crate) payload: PayloadEncoder,
+    /// One encoder per header, in plan order: the ID first, then the additional fields.
     pub(crate) headers: Vec<Encoder>,
     pub(crate) transforms: Option<TransformCache>,
     old_key: OldKey,
-    partition: Option<Number>,
-    timestamp: Option<Number>,
+    partition: Option<NumericColumn>,
+    timestamp: Option<NumericColumn>,
 }
 
-/// A column with a number that says something of the record.
-struct Number {
+/// A numeric column that provides the record's partition or timestamp.
+struct NumericColumn {
     index: usize,
     column: Column,
-    /// So many of its units are one of the record's.
+    /// The divisor that converts the column's unit to the record's unit.
     divisor: i64,
 }
 
-/// The primary key, as what a header says of the one before.
+/// The primary key schema and columns, used for the old-key header.
 struct OldKey {
     schema: Schema,
     columns: Vec<(usize, Column)>,
 }
 
-/// What outbox tables are made with.
-pub(crate) struct Maker<'m> {
+/// A builder of [`OutboxTable`] values.
+pub(crate) struct OutboxTableBuilder<'m> {
     pub(crate) router: &'m Router,
     pub(crate) converters: &'m convert::Options,
     pub(crate) expansion: Option<Expansion>,
     pub(crate) chain: &'m Arc<Chain>,
     /// The connector's `topic.prefix`.
     pub(crate) topic_prefix: &'m str,
-    /// The names of the headers that every record begins with.
-    pub(crate) context: Vec<String>,
+    /// The names of the headers that are prepended to every record.
+    pub(crate) context_headers: Vec<String>,
 }
 
-impl Maker<'_> {
-    /// The table of this shape.
+impl OutboxTableBuilder<'_> {
+    /// Builds the outbox table for a relation.
     ///
     /// # Errors
-    /// What keeps it from being relayed.
-    pub(crate) fn make(
+    /// Fails with the first problem that prevents the table from being relayed.
+    pub(crate) fn build(
         &self,
         relation: &Relation,
         facts: &TableFacts,
     ) -> Result<OutboxTable, TranslateError> {
-        self.try_make(relation, facts)
-            .map_err(|why| refuse(relation, why).into())
+        self.try_build(relation, facts)
+            .map_err(|error| table_error(relation, error).into())
     }
 
-    /// Everything that keeps a table of this shape from being relayed.
+    /// Returns all problems that prevent this table from being relayed.
     pub(crate) fn problems(&self, relation: &Relation, facts: &TableFacts) -> Vec<TranslateError> {
         let plan = match self.router.plan(relation) {
             Ok(plan) => plan,
-            Err(why) => return vec![refuse(relation, why.into()).into()],
+            Err(error) => return vec![table_error(relation, error.into()).into()],
         };
         let converters = self.converters;
         let headers = plan.headers().iter();
-        let each: Vec<TableProblem> = [
+        let column_problems: Vec<TableProblem> = [
             (&converters.key, plan.key_column()),
             (&converters.value, plan.payload_column()),
         ]
@@ -78,15 +80,17 @@ impl Maker<'_> {
         .chain(headers.map(|header| (&converters.header, header.column)))
         .filter_map(|(converter, index)| self.encoder(converter, relation, index, facts).err())
         .collect();
-        let problems = match each.is_empty() {
-            true => self.try_make(relation, facts).err().into_iter().collect(),
-            false => each,
+        let problems = match column_problems.is_empty() {
+            true => self.try_build(relation, facts).err().into_iter().collect(),
+            false => column_problems,
         };
         let problems = problems.into_iter();
-        problems.map(|why| refuse(relation, why).into()).collect()
+        problems
+            .map(|error| table_error(relation, error).into())
+            .collect()
     }
 
-    fn try_make(
+    fn try_build(
         &self,
         relation: &Relation,
         facts: &TableFacts,
@@ -101,23 +105,23 @@ impl Maker<'_> {
             let check = converters
                 .value
                 .check(&Schema::required(Kind::Struct([].into())));
-            check.map_err(|why| problem_of(relation, plan.payload_column(), why))?;
+            check.map_err(|error| converter_problem(relation, plan.payload_column(), error))?;
         }
         let key_fields = relation.columns.iter().enumerate().filter(|(_, column)| {
-            let known = facts.column(&column.name);
-            known.map_or(column.is_key, |known| known.in_primary_key)
+            let catalog_facts = facts.column(&column.name);
+            catalog_facts.map_or(column.is_key, |catalog_facts| catalog_facts.in_primary_key)
         });
-        // A key of a type that cannot be sent is no reason against the table: it is rarely asked
-        // for.
+        // An unsupported primary key type does not disqualify the table, because the old key is
+        // rarely needed.
         let key_fields = key_fields.filter_map(|(index, _)| Some((index, column(index).ok()?)));
         Ok(OutboxTable {
             name: relation.table.clone(),
             key: self.encoder(&converters.key, relation, plan.key_column(), facts)?,
-            payload: Payload::new(
+            payload: PayloadEncoder::new(
                 self.encoder(&converters.value, relation, plan.payload_column(), facts)?,
                 &converters.value,
                 column(plan.payload_column())?,
-                Wishes {
+                PayloadOptions {
                     tombstone_on_empty: self.router.options().tombstone_on_empty,
                     expansion: self.expansion,
                     envelope,
@@ -131,7 +135,7 @@ impl Maker<'_> {
             transforms: TransformCache::new(
                 self.chain,
                 source.clone(),
-                self.context.clone(),
+                self.context_headers.clone(),
                 headers.map(|header| header.name.clone()).collect(),
             )?,
             old_key: OldKey::new(relation, key_fields.collect(), &source),
@@ -158,11 +162,11 @@ impl Maker<'_> {
             return Ok(None);
         }
         let mut fields = Vec::with_capacity(plan.envelope().len());
-        for placed in plan.envelope() {
+        for field in plan.envelope() {
             fields.push(EnvelopeField {
-                name: placed.name.as_str().into(),
-                index: placed.column,
-                column: self.column(relation, placed.column, facts)?,
+                name: field.name.as_str().into(),
+                index: field.column,
+                column: self.column(relation, field.column, facts)?,
             });
         }
         let version = match plan.version_column() {
@@ -171,7 +175,7 @@ impl Maker<'_> {
                 let column = self.column(relation, index, facts)?;
                 if column.schema().kind != Kind::Int32 {
                     return Err(TableProblem::NotAnInteger {
-                        column: name_of(relation, index),
+                        column: column_name(relation, index),
                         option: "table.field.event.schema.version",
                     });
                 }
@@ -181,7 +185,7 @@ impl Maker<'_> {
         Ok(Some(Envelope::new(source.to_owned(), fields, version)))
     }
 
-    /// The column at `index` with its schema.
+    /// Returns the column at `index` with its schema.
     fn column(
         &self,
         relation: &Relation,
@@ -191,22 +195,26 @@ impl Maker<'_> {
         let Some(column) = relation.columns.get(index) else {
             return Err(TableProblem::Shape);
         };
-        let known = facts.column(&column.name);
-        let column_type = match (ColumnType::of(column.type_oid, column.type_modifier), known) {
-            (ColumnType::Unknown(_), Some(known)) => known.column_type.clone(),
-            (told, _) => told,
+        let catalog_facts = facts.column(&column.name);
+        let column_type = match (
+            ColumnType::from_oid(column.type_oid, column.type_modifier),
+            catalog_facts,
+        ) {
+            (ColumnType::Unknown(_), Some(catalog_facts)) => catalog_facts.column_type.clone(),
+            (stream_type, _) => stream_type,
         };
-        let not_null = known.is_some_and(|known| known.not_null);
-        let default = known.and_then(|known| known.constant_default.as_deref());
-        Column::new(&column_type, not_null, default, &self.converters.modes).map_err(|why| {
+        let not_null = catalog_facts.is_some_and(|catalog_facts| catalog_facts.not_null);
+        let default =
+            catalog_facts.and_then(|catalog_facts| catalog_facts.constant_default.as_deref());
+        Column::new(&column_type, not_null, default, &self.converters.modes).map_err(|error| {
             TableProblem::Type {
                 column: column.name.clone(),
-                why,
+                why: error,
             }
         })
     }
 
-    /// What writes the values of the column at `index`.
+    /// Returns the encoder for the column at `index`.
     fn encoder(
         &self,
         converter: &Converter,
@@ -215,20 +223,20 @@ impl Maker<'_> {
         facts: &TableFacts,
     ) -> Result<Encoder, TableProblem> {
         let encoder = converter.encoder(&self.column(relation, index, facts)?);
-        encoder.map_err(|why| problem_of(relation, index, why))
+        encoder.map_err(|error| converter_problem(relation, index, error))
     }
 }
 
 impl OutboxTable {
-    /// The partition an event is placed in, if it is.
+    /// Returns the event's explicit partition, if any.
     pub(crate) fn partition(&self, row: &Row<'_>) -> Result<Option<i32>, EventProblem> {
         let Some(number) = &self.partition else {
             return Ok(None);
         };
-        number.read(row)?.map(valid_partition).transpose()
+        number.read(row)?.map(validate_partition).transpose()
     }
 
-    /// The record's timestamp in milliseconds, where the event has one.
+    /// Returns the record timestamp in milliseconds, if the event has one.
     pub(crate) fn timestamp(&self, row: &Row<'_>) -> Result<Option<i64>, EventProblem> {
         let Some(number) = &self.timestamp else {
             return Ok(None);
@@ -239,7 +247,7 @@ impl OutboxTable {
         }
     }
 
-    /// What the header says of the primary key that a row had before.
+    /// Returns the schema and value of the old-key header for a row's previous version.
     pub(crate) fn old_key(&self, before: &Row<'_>) -> Result<(&Schema, Data), EventProblem> {
         let columns = self.old_key.columns.iter();
         let values = columns.map(|(index, column)| read(before, *index, column));
@@ -248,10 +256,10 @@ impl OutboxTable {
     }
 }
 
-/// Partitions are numbered from 0.
-pub(crate) fn valid_partition(partition: i64) -> Result<i32, EventProblem> {
+/// Validates a partition number, which must be non-negative and fit in an `i32`.
+pub(crate) fn validate_partition(partition: i64) -> Result<i32, EventProblem> {
     match i32::try_from(partition) {
-        Ok(valid) if valid >= 0 => Ok(valid),
+        Ok(number) if number >= 0 => Ok(number),
         _ => Err(EventProblem::Partition { partition }),
     }
 }
@@ -259,7 +267,7 @@ pub(crate) fn valid_partition(partition: i64) -> Result<i32, EventProblem> {
 impl OldKey {
     fn new(relation: &Relation, columns: Vec<(usize, Column)>, source: &str) -> Self {
         let fields = columns.iter().map(|(index, column)| Field {
-            name: name_of(relation, *index).into(),
+            name: column_name(relation, *index).into(),
             schema: column.schema().clone(),
         });
         let mut schema = Schema::required(Kind::Struct(fields.collect()));
@@ -268,7 +276,7 @@ impl OldKey {
     }
 }
 
-impl Number {
+impl NumericColumn {
     fn read(&self, row: &Row<'_>) -> Result<Option<i64>, EventProblem> {
         Ok(match read(row, self.index, &self.column)? {
             Data::Integer(number) => Some(number / self.divisor),
@@ -277,55 +285,67 @@ impl Number {
     }
 }
 
-/// A column that chooses the partition has to be `integer`, as in Debezium.
-fn partition(relation: &Relation, index: usize, column: Column) -> Result<Number, TableProblem> {
+/// Validates the partition column, which must be of type `integer`, as in Debezium.
+fn partition(
+    relation: &Relation,
+    index: usize,
+    column: Column,
+) -> Result<NumericColumn, TableProblem> {
     if column.schema().kind != Kind::Int32 {
         return Err(TableProblem::NotAnInteger {
-            column: name_of(relation, index),
-            option: "the placement partition",
+            column: column_name(relation, index),
+            option: "the partition placement",
         });
     }
-    Ok(Number {
+    Ok(NumericColumn {
         index,
         column,
         divisor: 1,
     })
 }
 
-/// A column with the timestamp has to be `timestamp` without a zone, as in Debezium.
-fn timestamp(relation: &Relation, index: usize, column: Column) -> Result<Number, TableProblem> {
+/// Validates the timestamp column, which must be `timestamp without time zone`, as in Debezium.
+fn timestamp(
+    relation: &Relation,
+    index: usize,
+    column: Column,
+) -> Result<NumericColumn, TableProblem> {
     let divisor = match column.schema().name.as_deref() {
         Some("io.debezium.time.Timestamp") => 1,
         Some("io.debezium.time.MicroTimestamp") => 1000,
         Some("io.debezium.time.NanoTimestamp") => 1_000_000,
         _ => {
             return Err(TableProblem::NotATimestamp {
-                column: name_of(relation, index),
+                column: column_name(relation, index),
             });
         }
     };
-    Ok(Number {
+    Ok(NumericColumn {
         index,
         column,
         divisor,
     })
 }
 
-fn name_of(relation: &Relation, index: usize) -> String {
+fn column_name(relation: &Relation, index: usize) -> String {
     let column = relation.columns.get(index);
     column.map_or_else(String::new, |column| column.name.clone())
 }
 
-fn problem_of(relation: &Relation, index: usize, why: convert::ConvertError) -> TableProblem {
+fn converter_problem(
+    relation: &Relation,
+    index: usize,
+    error: convert::ConvertError,
+) -> TableProblem {
     TableProblem::Converter {
-        column: name_of(relation, index),
-        why,
+        column: column_name(relation, index),
+        why: error,
     }
 }
 
-fn refuse(relation: &Relation, why: TableProblem) -> Box<TableError> {
+fn table_error(relation: &Relation, error: TableProblem) -> Box<TableError> {
     Box::new(TableError {
         table: relation.table.clone(),
-        why,
+        why: error,
     })
 }

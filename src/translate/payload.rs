@@ -1,3 +1,5 @@
+//! Encodes event payloads, with optional JSON expansion, envelopes and tombstones.
+
 use std::fmt::Display;
 use std::time::Instant;
 
@@ -7,15 +9,15 @@ use crate::convert::{Column, Converter, Data, Encoder, Expansion, Kind, Piece, S
 use crate::model::RateLimit;
 use crate::model::{Outbox, Row, TableName, Value};
 
-/// What becomes of an event's payload.
-pub(crate) struct Payload {
-    /// Without anything more: the column alone.
+/// The encoder for an event's payload.
+pub(crate) struct PayloadEncoder {
+    /// The fast path, which encodes the column directly.
     encoder: Encoder,
-    more: Option<Box<More>>,
+    processing: Option<Box<PayloadProcessing>>,
 }
 
-/// What costs something for each event, and so is only there where it is asked for.
-struct More {
+/// Optional payload processing. It has a per-event cost, so it is present only when configured.
+struct PayloadProcessing {
     converter: Converter,
     column: Column,
     tombstone_on_empty: bool,
@@ -23,34 +25,34 @@ struct More {
     envelope: Option<Envelope>,
 }
 
-/// What is asked for besides the payload column.
-pub(crate) struct Wishes {
+/// Options for payload processing.
+pub(crate) struct PayloadOptions {
     pub(crate) tombstone_on_empty: bool,
     pub(crate) expansion: Option<Expansion>,
     pub(crate) envelope: Option<Envelope>,
 }
 
-/// What events have to do with each other.
+/// State that is carried across events.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
+pub(crate) struct TranslationState {
     pub(crate) names: EnvelopeNames,
-    pub(crate) unexpanded: RateLimit,
+    pub(crate) expansion_warnings: RateLimit,
 }
 
-impl Payload {
+impl PayloadEncoder {
     pub(crate) fn new(
         encoder: Encoder,
         converter: &Converter,
         column: Column,
-        wishes: Wishes,
+        options: PayloadOptions,
     ) -> Self {
-        let Wishes {
+        let PayloadOptions {
             tombstone_on_empty,
             expansion,
             envelope,
-        } = wishes;
+        } = options;
         let is_plain = !tombstone_on_empty && expansion.is_none() && envelope.is_none();
-        let more = (!is_plain).then(|| More {
+        let processing = (!is_plain).then(|| PayloadProcessing {
             converter: converter.clone(),
             column,
             tombstone_on_empty,
@@ -59,48 +61,53 @@ impl Payload {
         });
         Self {
             encoder,
-            more: more.map(Box::new),
+            processing: processing.map(Box::new),
         }
     }
 
-    /// The record's value, and whether it is a null for Connect, whatever bytes that has.
+    /// Returns the record value, and whether Kafka Connect would treat it as null regardless of its
+    /// encoded bytes.
     pub(crate) fn write<'a>(
         &self,
         table: &TableName,
         row: &Row<'a>,
-        routed: (Value<'a>, Value<'a>),
-        memory: &mut Memory,
+        routed_values: (Value<'a>, Value<'a>),
+        state: &mut TranslationState,
         arena: &mut Vec<u8>,
     ) -> Result<(Piece<'a>, bool), EventProblem> {
-        let (route, payload) = routed;
+        let (route, payload) = routed_values;
         let is_null = payload == Value::Null;
-        let Some(more) = &self.more else {
+        let Some(processing) = &self.processing else {
             return Ok((self.encoder.encode(payload, arena)?, is_null));
         };
-        if more.tombstone_on_empty && more.is_empty(payload)? {
+        if processing.tombstone_on_empty && processing.is_empty(payload)? {
             return Ok((Piece::Null, true));
         }
-        let expanded = more.expanded(table, payload, &mut memory.unexpanded);
-        let (schema, data) = match (&more.envelope, expanded) {
+        let expanded_payload = processing.expand(table, payload, &mut state.expansion_warnings);
+        let (schema, data) = match (&processing.envelope, expanded_payload) {
             (None, None) => return Ok((self.encoder.encode(payload, arena)?, is_null)),
-            (None, Some(expanded)) => expanded,
-            (Some(envelope), expanded) => {
-                let inner = match (expanded, payload) {
-                    (Some(expanded), _) => expanded,
-                    (None, Value::Text(text)) => {
-                        (more.column.schema().clone(), more.column.read(text)?)
-                    }
-                    (None, _) => (more.column.schema().clone(), Data::Null),
+            (None, Some(expanded_payload)) => expanded_payload,
+            (Some(envelope), expanded_payload) => {
+                let inner = match (expanded_payload, payload) {
+                    (Some(expanded_payload), _) => expanded_payload,
+                    (None, Value::Text(text)) => (
+                        processing.column.schema().clone(),
+                        processing.column.read(text)?,
+                    ),
+                    (None, _) => (processing.column.schema().clone(), Data::Null),
                 };
-                envelope.wrap(row, route, inner, &mut memory.names)?
+                envelope.wrap(row, route, inner, &mut state.names)?
             }
         };
-        Ok((write(&more.converter, (&schema, &data), arena)?, false))
+        Ok((
+            write(&processing.converter, (&schema, &data), arena)?,
+            false,
+        ))
     }
 }
 
-impl More {
-    /// Whether the payload is nothing, or text of blanks alone
+impl PayloadProcessing {
+    /// Returns whether the payload is null or a blank string
     /// (`EventRouterDelegate.eventValueIsEmpty`).
     fn is_empty(&self, payload: Value<'_>) -> Result<bool, EventProblem> {
         let Value::Text(text) = payload else {
@@ -109,66 +116,66 @@ impl More {
         if self.column.schema().kind != Kind::String {
             return Ok(false);
         }
-        // An empty `bytea` that becomes text becomes an empty one.
+        // An empty `bytea` converts to an empty string.
         let may_be_bytea = text == br"\x";
         Ok(is_blank(text)
             || may_be_bytea
                 && matches!(self.column.read(text)?, Data::Text(text) if text.is_empty()))
     }
 
-    /// The payload's structure, where it is to have one and has.
-    fn expanded(
+    /// Returns the expanded payload, or `None` if expansion is disabled or fails.
+    fn expand(
         &self,
         table: &TableName,
         payload: Value<'_>,
-        unexpanded: &mut RateLimit,
+        expansion_warnings: &mut RateLimit,
     ) -> Option<(Schema, Data)> {
         let (expansion, Value::Text(text)) = (self.expansion.as_ref()?, payload) else {
             return None;
         };
         let text = std::str::from_utf8(text).ok()?;
-        let why = if self.column.schema().kind == Kind::String {
+        let reason = if self.column.schema().kind == Kind::String {
             match expansion.expand(text) {
-                Ok(expanded) => return Some(expanded),
-                Err(why) => why.to_string(),
+                Ok(expanded_payload) => return Some(expanded_payload),
+                Err(reason) => reason.to_string(),
             }
         } else {
-            "it is no text".to_owned()
+            "it is not a string".to_owned()
         };
-        tell_unexpanded(|| Outbox::Table(table.clone()), &why, unexpanded);
+        warn_expansion_failed(|| Outbox::Table(table.clone()), &reason, expansion_warnings);
         None
     }
 }
 
-/// A value as a converter writes it into the arena.
+/// Encodes a value into the arena with a converter.
 pub(crate) fn write<'a>(
     converter: &Converter,
     (schema, data): (&Schema, &Data),
     arena: &mut Vec<u8>,
 ) -> Result<Piece<'a>, EventProblem> {
     converter.check(schema)?;
-    let begin = arena.len();
-    let is_there = converter.write(Some(schema), data, arena)?;
-    Ok(match is_there {
-        true => Piece::Arena(begin..arena.len()),
+    let start = arena.len();
+    let is_present = converter.write(Some(schema), data, arena)?;
+    Ok(match is_present {
+        true => Piece::Arena(start..arena.len()),
         false => Piece::Null,
     })
 }
 
-/// Whether Java's `trim` leaves nothing of a text.
+/// Returns whether Java's `trim` would reduce the text to an empty string.
 pub(crate) fn is_blank(text: &[u8]) -> bool {
     text.iter().all(|byte| *byte <= b' ')
 }
 
-/// Warns of a payload that has no structure, from time to time.
-pub(crate) fn tell_unexpanded(
+/// Logs a rate-limited warning about a payload that could not be expanded.
+pub(crate) fn warn_expansion_failed(
     outbox: impl FnOnce() -> Outbox,
-    why: &dyn Display,
-    unexpanded: &mut RateLimit,
+    reason: &dyn Display,
+    expansion_warnings: &mut RateLimit,
 ) {
-    if let Some(count) = unexpanded.due(Instant::now()) {
+    if let Some(count) = expansion_warnings.check(Instant::now()) {
         tracing::warn!(
-            "A payload of {} was sent as it is and not expanded, because {why} ({count} since this was last said).",
+            "A payload from {} was sent without JSON expansion because {reason} (occurrences since the last warning: {count}).",
             outbox()
         );
     }

@@ -1,9 +1,11 @@
+//! Event positions and the headers that expose them.
+
 use std::fmt::Write;
 use std::time::SystemTime;
 
 use crate::model::{Begin, Header, Lsn, Timestamp, Xid};
 
-/// Where an event stands in the log: its transaction, and how many events come before it there.
+/// An event's position in the WAL: its transaction and its index within that transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) begin: Begin,
@@ -11,26 +13,27 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// The transaction's commit position, as messages name it.
+    /// Returns the transaction's commit LSN, as shown in messages.
     pub(crate) const fn commit_lsn(self) -> Lsn {
         self.begin.final_lsn
     }
 
-    /// That of a message outside of any transaction, which ends there in the log and was sent at
-    /// this time. Where it ends, the record of another's commit can begin: its last byte is its own.
-    pub(crate) fn of_lone(end: Lsn, sent: Timestamp) -> Self {
+    /// Returns the position of a non-transactional message, given its end LSN and send time. The
+    /// LSN of the message's last byte is used, because another transaction's commit record can
+    /// start at the end LSN.
+    pub(crate) fn from_non_transactional_message(end: Lsn, sent_at: Timestamp) -> Self {
         Self {
             begin: Begin {
                 final_lsn: end.previous(),
-                commit_time: sent,
+                commit_time: sent_at,
                 xid: Xid::NONE,
             },
             sequence: 0,
         }
     }
 
-    /// That of a row that is read from its table as of `lsn`: it stands nowhere in the log.
-    pub(crate) fn of_row(lsn: Lsn, number: u64) -> Self {
+    /// Returns a synthetic position for a row read from its table as of `lsn`, not from the WAL.
+    pub(crate) fn from_table_row(lsn: Lsn, number: u64) -> Self {
         Self {
             begin: Begin {
                 final_lsn: lsn,
@@ -41,31 +44,31 @@ impl Position {
         }
     }
 
-    /// Whether it stands in a transaction: what belongs to none has the number of none.
+    /// Returns whether the event belongs to a transaction.
     pub(crate) fn is_in_transaction(self) -> bool {
         self.begin.xid != Xid::NONE
     }
 }
 
-/// The headers that say where each event stands (`outboxd.position.headers`): by them a consumer
-/// or a tool tells gaps and repeats exactly.
+/// The position headers (`outboxd.position.headers`), which let a consumer or tool reliably detect
+/// gaps and duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct PositionHeaders {
-    texts: [String; 3],
+    values: [String; 3],
 }
 
 impl PositionHeaders {
-    /// Commit position, number in the transaction from 0 on, and commit time in microseconds
-    /// since 1970, by the database's clock.
+    /// The header names for the commit LSN, the zero-based index within the transaction, and the
+    /// commit time by the database's clock in microseconds since the Unix epoch.
     const NAMES: [&str; 3] = [
         "__outboxd.position.lsn",
         "__outboxd.position.sequence",
         "__outboxd.position.commit.time",
     ];
 
-    /// Takes the position of the event that comes now.
+    /// Sets the header values for the current event.
     pub(crate) fn set(&mut self, position: Position) {
-        let [lsn, sequence, time] = &mut self.texts;
+        let [lsn, sequence, time] = &mut self.values;
         let micros = position.begin.commit_time.unix_micros();
         for (text, value) in [
             (lsn, &position.commit_lsn() as &dyn std::fmt::Display),
@@ -79,10 +82,10 @@ impl PositionHeaders {
     }
 
     pub(crate) fn headers(&self) -> impl Iterator<Item = Header<'_>> {
-        let values = self.texts.iter().map(|text| Some(text.as_bytes()));
+        let bytes = self.values.iter().map(|text| Some(text.as_bytes()));
         Self::NAMES
             .into_iter()
-            .zip(values)
+            .zip(bytes)
             .map(|(name, value)| Header { name, value })
     }
 }
@@ -92,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_of_the_last_position() {
+    fn headers_reflect_the_most_recent_position() {
         let position = |lsn, sequence| Position {
             begin: Begin {
                 final_lsn: Lsn::new(lsn),
@@ -104,10 +107,10 @@ mod tests {
         let mut headers = PositionHeaders::default();
         headers.set(position(0x1_0000_0000_1234, 12_345));
         headers.set(position(0x1_0000_00AB, 1));
-        let texts: Vec<&str> = headers
+        let values: Vec<&str> = headers
             .headers()
             .map(|header| std::str::from_utf8(header.value.unwrap()).unwrap())
             .collect();
-        assert_eq!(texts, ["1/AB", "1", "7"]);
+        assert_eq!(values, ["1/AB", "1", "7"]);
     }
 }

@@ -1,148 +1,152 @@
-//! Why a table, or one event of it, cannot be sent as it is, and what else ends a translation.
+//! Errors that prevent a table or an event from being translated.
 
-use crate::convert::{ConvertError, UnsupportedType, WhyNot};
+use crate::convert::{ConvertError, ExpansionError, UnsupportedType};
 use crate::model::{MatchError, RelationId, TableName};
 use crate::router::{PlanError, RouteError};
 
-/// Why there is no record for an event.
+/// The reason why an event could not be translated into a record.
 #[derive(Debug, thiserror::Error)]
-pub enum NoRecord {
-    /// It cannot be sent as it is.
+pub enum RecordError {
+    /// The event itself is invalid.
     #[error(transparent)]
     Event(#[from] EventProblem),
-    /// For a reason that is not its own.
+    /// The failure is unrelated to the event's content.
     #[error(transparent)]
     Other(#[from] TranslateError),
 }
 
-/// What ends a translation, whatever event comes next.
+/// An error that stops translation regardless of the event.
 #[derive(Debug, thiserror::Error)]
 pub enum TranslateError {
-    /// A table's shape does not fit the configuration.
+    /// A table definition does not match the configuration.
     #[error(transparent)]
     Table(#[from] Box<TableError>),
-    /// A pattern of the table lists gives up on a table's name.
-    #[error("table.include.list cannot be matched against {table}: {why}")]
+    /// A table list pattern could not be evaluated against a table name.
+    #[error("could not match table.include.list against {table}: {why}")]
     TableName { table: TableName, why: MatchError },
-    /// A pattern of the prefix lists gives up on a message's prefix.
+    /// A prefix list pattern could not be evaluated against a message prefix.
     #[error(
-        "message.prefix.include.list or message.prefix.exclude.list cannot be matched against {prefix:?}: {why}"
+        "could not match message.prefix.include.list or message.prefix.exclude.list against {prefix:?}: {why}"
     )]
     Prefix { prefix: String, why: MatchError },
-    /// A row came before its table's description.
-    #[error("a row of table {} came before the table's description", .0.0)]
+    /// A row arrived before its table's description.
+    #[error("received a row for table {} before the table's description", .0.0)]
     Undescribed(RelationId),
-    /// A message is no event of ours.
-    #[error("a message with the prefix {0:?}, which is not read")]
+    /// A message has a prefix that the connector does not read.
+    #[error("the connector does not read messages with prefix {0:?}")]
     UnreadPrefix(String),
 }
 
-/// A table that cannot be relayed as it is.
+/// An error that prevents a table from being relayed.
 #[derive(Debug, thiserror::Error)]
 #[error("the outbox table {table} cannot be relayed: {why}")]
 pub struct TableError {
+    /// The affected table.
     pub table: TableName,
+    /// The cause of the error.
     pub why: TableProblem,
 }
 
-/// Why a table cannot be relayed.
+/// The reason why a table cannot be relayed.
 #[derive(Debug, thiserror::Error)]
 pub enum TableProblem {
-    /// The router's options ask for something else.
+    /// The table does not match the router's options.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// Nothing is known of a column's type.
-    #[error("its column {column}: {why}")]
+    /// A column has an unsupported type.
+    #[error("column {column}: {why}")]
     Type {
         column: String,
         why: UnsupportedType,
     },
-    /// The converter cannot write a column's type.
-    #[error("its column {column}: {why}")]
+    /// The converter cannot encode a column's type.
+    #[error("column {column}: {why}")]
     Converter { column: String, why: ConvertError },
-    /// Its rows would be passed over.
+    /// The table may be a renamed outbox, so its rows can be neither sent nor skipped.
     #[error(
-        "it is the outbox table {known} under another name, which table.include.list does not match, and an event was written to it; add the name to table.include.list"
+        "a row was written to this table, which may be the outbox table {known} under a new name; add the table to table.include.list to send its rows, or to outboxd.tables.ignored to skip them"
     )]
     Renamed {
-        /// The name that is matched.
+        /// The former name, which matches the table lists.
         known: TableName,
     },
-    /// A column whose numbers say something of the record is no `integer`.
-    #[error("its column {column} is not of type integer, as {option} needs")]
+    /// The partition or schema version column is not of type `integer`.
+    #[error("column {column} is not of type integer, which {option} requires")]
     NotAnInteger {
         column: String,
-        /// What needs it.
+        /// The option that requires an integer.
         option: &'static str,
     },
-    /// A column that is to be the record's timestamp is none.
+    /// The timestamp column has an unsupported type.
     #[error(
-        "its column {column} is no timestamp that table.field.event.timestamp can take: it has to be of type timestamp without time zone, and time.precision.mode neither connect nor isostring"
+        "column {column} cannot be used for table.field.event.timestamp: the column must be of type timestamp without time zone, and time.precision.mode must not be connect or isostring"
     )]
     NotATimestamp { column: String },
-    /// The router's predicate leaves its rows out, so Debezium sends them as change events.
+    /// The router's predicate excludes the table, so Debezium would send raw change events.
     #[error(
-        "the predicate of the event router does not match its changes (topic {topic}), which Debezium sends as they are; where it is the outbox, correct the predicate, else take it out of table.include.list, or name it in outboxd.tables.passed.over"
+        "the event router's predicate does not match the table's changes (topic {topic}), so Debezium would send them as raw change events; if this table is the outbox, correct the predicate; otherwise remove it from table.include.list or add it to outboxd.tables.ignored"
     )]
     Bypassed {
-        /// The topic before the router.
+        /// The topic before routing.
         topic: String,
     },
-    /// The stream's description has no such column.
-    #[error("its description in the stream has fewer columns than its plan")]
+    /// The plan refers to a column that is missing from the stream's table description.
+    #[error("the table description in the stream has fewer columns than expected")]
     Shape,
 }
 
-/// Why an event cannot be sent.
+/// The reason why an event cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub enum EventProblem {
-    /// The router cannot place it.
+    /// The event cannot be routed.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// A value cannot be written.
+    /// A value cannot be encoded.
     #[error(transparent)]
     Convert(#[from] ConvertError),
-    /// A message is not what it has to be.
+    /// A logical decoding message is invalid.
     #[error(transparent)]
     Message(#[from] MessageProblem),
-    /// A partition that no topic has.
-    #[error("it is placed in partition {partition}, and partitions are numbered from 0")]
+    /// The partition number is out of range.
+    #[error("the event specifies partition {partition}, but partitions are numbered from 0")]
     Partition { partition: i64 },
-    /// A timestamp before 1970.
-    #[error("its timestamp is {millis} ms before 1970, which Kafka does not take", millis = .millis.unsigned_abs())]
+    /// The timestamp is before the Unix epoch.
+    #[error("the event timestamp is {millis} ms before the Unix epoch; Kafka does not accept negative timestamps", millis = .millis.unsigned_abs())]
     Timestamp {
-        /// In milliseconds since 1970.
+        /// The timestamp, in milliseconds since the Unix epoch.
         millis: i64,
     },
 }
 
-/// Why a message is no event that can be sent.
+/// The reason why a logical decoding message is not a valid event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageProblem {
-    /// It is no object.
-    #[error("its content is not a JSON object with the event's fields: {0}")]
-    NoEvent(WhyNot),
-    /// A field that an option names is not there. Without `fields.null.include` one that is null
-    /// is not there either.
+    /// The content is not a JSON object.
+    #[error("the message content is not a JSON object with the event's fields: {0}")]
+    NoEvent(ExpansionError),
+    /// A configured field is missing. Unless `fields.null.include` is set, a null field also counts
+    /// as missing.
     #[error(
-        "its content has no field '{field}' with a value, which {option} names; see also fields.null.include"
+        "the message content has no value for field '{field}', which {option} requires; see also fields.null.include"
     )]
     MissingField {
         field: String,
         /// The option, without the transform's prefix.
         option: &'static str,
     },
-    /// The topic cannot be taken from it.
-    #[error("Field '{field}' is not of type STRING, as route.by.field needs")]
+    /// The routing field is not a string.
+    #[error("Field '{field}' is not of type STRING, which route.by.field requires")]
     RouteNotText { field: String },
-    /// JSON has no type for it.
-    #[error("table.field.event.timestamp needs a timestamp, and its field '{field}' is JSON")]
+    /// A timestamp field is configured, but JSON has no timestamp type.
+    #[error(
+        "table.field.event.timestamp requires a timestamp, but field '{field}' is a JSON value and JSON has no timestamp type"
+    )]
     NotATimestamp { field: String },
-    /// A number that says something of the record is none of 32 bits.
-    #[error("its field '{field}' is not an integer of 32 bits, as {option} needs")]
+    /// The partition or schema version field is not a 32-bit integer.
+    #[error("field '{field}' is not a 32-bit integer, which {option} requires")]
     NotAnInteger {
         field: String,
-        /// What needs it.
+        /// The option that requires an integer.
         option: &'static str,
     },
 }

@@ -1,27 +1,29 @@
+//! Encodes an outbox row into the parts of a record.
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use super::outbox_table::OutboxTable;
-use super::payload::{Memory, write};
+use super::payload::{TranslationState, write};
 use super::problem::EventProblem;
-use super::transformed::{HeaderValue, OLD_KEY_HEADER, Transformed, TransformedHeader};
+use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
 use crate::convert::{Converter, Piece};
 use crate::model::{Header, OutgoingRecord, RelationId, Row, TopicName};
 use crate::router::Router;
 
-/// A row that is an event, if its table is an outbox.
+/// A row that represents an event if its table is an outbox.
 pub(crate) struct EventRow<'a> {
     pub(crate) relation: RelationId,
     pub(crate) row: Row<'a>,
-    /// The row's primary key before, where it was given another, which is an event too
+    /// The row's previous primary key. A primary key change also produces an event
     /// (`RelationalChangeRecordEmitter`).
-    pub(crate) before: Option<Box<Row<'a>>>,
+    pub(crate) old_key_row: Option<Box<Row<'a>>>,
 }
 
 /// A record whose parts are borrowed from the row and from the translator.
-pub(crate) struct Translated<'a> {
+pub(crate) struct TranslatedRecord<'a> {
     pub(crate) topic: Arc<TopicName>,
     pub(crate) partition: Option<i32>,
     pub(crate) timestamp: Option<i64>,
@@ -30,7 +32,7 @@ pub(crate) struct Translated<'a> {
     pub(crate) headers: SmallVec<[Header<'a>; 12]>,
 }
 
-impl Translated<'_> {
+impl TranslatedRecord<'_> {
     pub(crate) fn record(&self) -> OutgoingRecord<'_> {
         OutgoingRecord {
             topic: self.topic.as_str(),
@@ -43,88 +45,90 @@ impl Translated<'_> {
     }
 }
 
-/// Headers by their names.
+/// A list of header names and encoded values.
 pub(crate) type Headers<'a> = SmallVec<[(&'a str, Piece<'a>); 8]>;
 
-/// A record's parts; those written stand in the arena.
-pub(crate) struct Encoded<'a> {
+/// The encoded parts of a record. Converted values are stored in the arena.
+pub(crate) struct EncodedRecord<'a> {
     pub(crate) topic: Arc<TopicName>,
     pub(crate) partition: Option<i32>,
     pub(crate) timestamp: Option<i64>,
     pub(crate) key: Piece<'a>,
     pub(crate) value: Piece<'a>,
     pub(crate) headers: Headers<'a>,
-    /// Whether the context headers stand before these.
+    /// Whether the context headers precede these headers.
     pub(crate) has_context: bool,
-    pub(crate) transformed: Option<Arc<Transformed>>,
+    pub(crate) transform_result: Option<Arc<TransformResult>>,
 }
 
-/// The parts of an event's record; what has to be written is appended to `arena`.
+/// Encodes the parts of an event's record, appending any converted bytes to `arena`.
 ///
 /// # Errors
-/// Why the event cannot be sent as it is.
+/// Fails if the event is invalid and cannot be sent.
 pub(crate) fn encode<'a>(
     table: &'a mut OutboxTable,
     event: &'a EventRow<'_>,
     router: &mut Router,
     header_converter: &Converter,
-    memory: &mut Memory,
+    state: &mut TranslationState,
     arena: &mut Vec<u8>,
-) -> Result<Encoded<'a>, EventProblem> {
+) -> Result<EncodedRecord<'a>, EventProblem> {
     let row = &event.row;
-    // Of this field alone, for `transforms` changes.
+    // Borrow only this field, because `transforms` is mutated below.
     let plan = &table.plan;
-    let routed = router.route(plan, row)?;
-    let key = table.key.encode(routed.key, arena)?;
-    let values = (routed.route, routed.value);
+    let routing = router.route(plan, row)?;
+    let key = table.key.encode(routing.key, arena)?;
+    let values = (routing.route, routing.value);
     let (value, is_tombstone) = table
         .payload
-        .write(&table.name, row, values, memory, arena)?;
+        .write(&table.name, row, values, state, arena)?;
     let mut headers = Headers::new();
-    if let Some(before) = &event.before {
-        let (schema, data) = table.old_key(before)?;
+    if let Some(old_key_row) = &event.old_key_row {
+        let (schema, data) = table.old_key(old_key_row)?;
         headers.push((
             OLD_KEY_HEADER,
             write(header_converter, (schema, &data), arena)?,
         ));
     }
-    for ((name, value), encoder) in routed.headers().zip(&table.headers) {
+    for ((name, value), encoder) in routing.headers().zip(&table.headers) {
         headers.push((name, encoder.encode(value, arena)?));
     }
     let (partition, timestamp) = (table.partition(row)?, table.timestamp(row)?);
-    let routed = routed.topic;
-    let transformed = match &mut table.transforms {
+    let routing = routing.topic;
+    let transform_result = match &mut table.transforms {
         None => None,
         Some(transforms) => {
-            Some(transforms.transformed(&routed, is_tombstone, event.before.is_some())?)
+            Some(transforms.get_or_compute(&routing, is_tombstone, event.old_key_row.is_some())?)
         }
     };
-    Ok(Encoded {
-        topic: transformed
+    Ok(EncodedRecord {
+        topic: transform_result
             .as_ref()
-            .map_or(routed, |transformed| Arc::clone(&transformed.topic)),
+            .map_or(routing, |transform_result| {
+                Arc::clone(&transform_result.topic)
+            }),
         partition,
         timestamp,
         key,
         value,
         headers,
         has_context: true,
-        transformed,
+        transform_result,
     })
 }
 
-/// The headers that the transforms leave, and those they add.
+/// Returns the headers that remain after the transforms, including those they add.
 pub(crate) fn transformed_headers<'a>(
-    transformed: &'a Transformed,
-    given: &[Header<'a>],
+    transform_result: &'a TransformResult,
+    input: &[Header<'a>],
     literals: &'a HashMap<String, Option<Vec<u8>>>,
 ) -> SmallVec<[Header<'a>; 12]> {
     let header = |header: &'a TransformedHeader| Header {
         name: &header.name,
         value: match &header.source {
-            HeaderValue::Given(index) => given.get(*index).and_then(|given| given.value),
+            HeaderValue::Input(index) => input.get(*index).and_then(|input| input.value),
             HeaderValue::Literal(text) => literals.get(text).and_then(|value| value.as_deref()),
         },
     };
-    transformed.headers.iter().map(header).collect()
+    transform_result.headers.iter().map(header).collect()
 }

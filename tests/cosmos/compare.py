@@ -1,4 +1,4 @@
-"""Lets outboxd and a dispatcher written by hand publish the same events, and prints what that costs."""
+"""Publishes the same events with outboxd and with a hand-written dispatcher, and compares the costs."""
 import argparse
 import contextlib
 import json
@@ -26,9 +26,9 @@ AT_ONCE = 5000
 
 def arguments():
     parser = argparse.ArgumentParser(prog="dev/cosmos compare", description=__doc__)
-    parser.add_argument("outboxd", help="the program")
+    parser.add_argument("outboxd", help="path to the outboxd binary")
     parser.add_argument("--events", type=int, default=10_000)
-    parser.add_argument("--of-an-order", type=int, default=10, help="how many events each order has")
+    parser.add_argument("--of-an-order", type=int, default=10, help="number of events per order")
     return parser.parse_args()
 
 
@@ -66,7 +66,7 @@ def measure(options, command):
         with running(command(endpoint, key), stdout=subprocess.DEVNULL) as dispatcher:
             while ask(f"{endpoint}imitation/documents?{PENDING}") != "0":
                 if dispatcher.poll() is not None:
-                    sys.exit(f"compare: {dispatcher.args[0]} ended")
+                    sys.exit(f"compare: {dispatcher.args[0]} exited unexpectedly")
                 time.sleep(0.1)
             lasted, memory = time.monotonic() - begun, peak(dispatcher)
         said = json.loads(ask(f"{endpoint}imitation/requests"))
@@ -85,7 +85,7 @@ def main():
             return [sys.executable, "-m", "by_hand", endpoint, key, "shop", "orders"]
 
         print(f"{options.events:,} events", "requests", "request units", "time", "memory", sep=" | ")
-        for name, command in (("outboxd", outboxd), ("by hand", by_hand)):
+        for name, command in (("outboxd", outboxd), ("hand-written", by_hand)):
             requests, charge, lasted, memory = measure(options, command)
             print(name, f"{requests:,}", f"{charge:,.0f}", f"{lasted:.0f} s", f"{memory} MB", sep=" | ", flush=True)
 

@@ -13,15 +13,15 @@ STATES = ["Placed", "Paid", "Shipped", "Delivered"]
 
 def arguments():
     parser = argparse.ArgumentParser(
-        prog="dev/cosmos write", description="Writes orders, each change with its event in one transactional batch, through Microsoft's "
-                                             "Python SDK. Prints the order's and the event's id of each.")
+        prog="dev/cosmos write", description="Writes orders with Microsoft's Python SDK, using one transactional batch for each "
+                                             "change and its event. Prints the order id and event id of each change.")
     parser.add_argument("endpoint")
     parser.add_argument("key")
     parser.add_argument("container", help="DATABASE/CONTAINER")
     parser.add_argument("--orders", type=int, default=10)
-    parser.add_argument("--name", default="ORD", help="what the orders' ids begin with")
-    parser.add_argument("--first", type=int, default=1, help="the first order's number")
-    parser.add_argument("--events", type=int, default=2, help=f"of each order, up to {len(STATES)}")
+    parser.add_argument("--name", default="ORD", help="prefix of the order ids")
+    parser.add_argument("--first", type=int, default=1, help="number of the first order")
+    parser.add_argument("--events", type=int, default=2, help=f"events per order, up to {len(STATES)}")
     return parser.parse_args()
 
 

@@ -1,5 +1,6 @@
-//! The targets under libFuzzer, which chooses inputs by the code they reach: `dev/fuzz` builds
-//! and runs it. `OUTBOXD_FUZZ_TARGET` names the target.
+//! The libFuzzer entry point for coverage-guided fuzzing.
+//!
+//! `dev/fuzz` builds and runs it. `OUTBOXD_FUZZ_TARGET` selects the target.
 
 #![no_main]
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]

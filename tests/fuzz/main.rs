@@ -1,5 +1,6 @@
-//! Each target of `targets/` over the inputs kept in `corpus/` and a fixed number of mutations
-//! of them, the same in every run. `make fuzz` lets libFuzzer look further.
+//! Runs each fuzz target on its corpus and on a fixed, reproducible set of mutations.
+//!
+//! `make fuzz` searches for new inputs with libFuzzer.
 
 #![allow(
     clippy::unwrap_used,
@@ -16,18 +17,18 @@ use std::time::Duration;
 
 use mutate::Mutator;
 
-/// How many mutations each target gets: a few seconds' worth.
+/// The number of mutations per target, chosen to take a few seconds.
 const MUTATIONS: usize = 20_000;
-/// An input takes microseconds; a pattern that backtracks up to its limit, a second or two.
-const HANGS: Duration = Duration::from_secs(20);
+/// Most inputs take microseconds. A pattern that reaches the backtrack limit takes a second or two.
+const HANG_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn corpus(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(folder.join(target))
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus");
+    let mut files: Vec<PathBuf> = std::fs::read_dir(dir.join(target))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
-    // The order of a folder differs between machines.
+    // Directory order differs between machines.
     files.sort();
     let read = |file: PathBuf| {
         let input = std::fs::read(&file).unwrap();
@@ -36,7 +37,7 @@ fn corpus(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
     files.into_iter().map(read).collect()
 }
 
-/// Runs the target, and shows the input at which it panics or from which it does not return.
+/// Runs the target, and prints any input on which it panics or hangs.
 fn run(name: &str, mutations: usize) {
     let (_, target) = *targets::TARGETS
         .iter()
@@ -45,36 +46,36 @@ fn run(name: &str, mutations: usize) {
     let corpus = corpus(name);
     assert!(!corpus.is_empty(), "{name} has no inputs");
     let mut mutator = Mutator::new(corpus.iter().map(|(_, input)| input.clone()).collect());
-    let kept = corpus
+    let saved = corpus
         .into_iter()
         .map(|(file, input)| (file.display().to_string(), input));
     let mutated = (1..=mutations).map(|number| {
-        let origin = format!("mutation {number} (keep it in tests/fuzz/corpus/{name})");
-        (origin, mutator.input())
+        let origin = format!("mutation {number} (add it to tests/fuzz/corpus/{name})");
+        (origin, mutator.next_input())
     });
-    let inputs = kept.chain(mutated);
+    let inputs = saved.chain(mutated);
 
-    // Runs beside this thread, which waits for each input.
-    let (give, given) = sync_channel::<Vec<u8>>(0);
-    let (done, is_done) = sync_channel::<()>(0);
+    // Run the target on another thread, so that this one can detect a hang.
+    let (input_tx, input_rx) = sync_channel::<Vec<u8>>(0);
+    let (done_tx, done_rx) = sync_channel::<()>(0);
     let runner = std::thread::spawn(move || {
-        for input in given {
+        for input in input_rx {
             target(&input);
-            if done.send(()).is_err() {
+            if done_tx.send(()).is_err() {
                 return;
             }
         }
     });
     for (origin, input) in inputs {
-        give.send(input.clone()).unwrap();
-        let failure = match is_done.recv_timeout(HANGS) {
+        input_tx.send(input.clone()).unwrap();
+        let failure = match done_rx.recv_timeout(HANG_TIMEOUT) {
             Ok(()) => continue,
-            Err(RecvTimeoutError::Timeout) => "does not return from",
-            Err(RecvTimeoutError::Disconnected) => "panics at",
+            Err(RecvTimeoutError::Timeout) => "hangs on",
+            Err(RecvTimeoutError::Disconnected) => "panics on",
         };
         panic!("{name} {failure} {origin}: b\"{}\"", input.escape_ascii());
     }
-    drop(give);
+    drop(input_tx);
     runner.join().unwrap();
 }
 
@@ -103,21 +104,21 @@ fn replication() {
     run("replication", MUTATIONS);
 }
 
-/// Fewer, because each input compiles several patterns.
+/// Uses fewer mutations, because each input compiles several patterns.
 #[test]
 fn topic() {
     run("topic", MUTATIONS / 10);
 }
 
 #[test]
-fn mutations_repeat_and_differ() {
+fn mutations_are_reproducible_and_varied() {
     let inputs = |seeds: &[&[u8]]| {
         let mut mutator = Mutator::new(seeds.iter().map(|seed| seed.to_vec()).collect());
-        Vec::from_iter((0..100).map(|_| mutator.input()))
+        Vec::from_iter((0..100).map(|_| mutator.next_input()))
     };
     let first = inputs(&[b"one", b"another"]);
     assert_eq!(first, inputs(&[b"one", b"another"]));
-    let different: std::collections::BTreeSet<_> = first.iter().collect();
-    assert!(different.len() > 80, "{}", different.len());
+    let distinct: std::collections::BTreeSet<_> = first.iter().collect();
+    assert!(distinct.len() > 80, "{}", distinct.len());
     assert_eq!(inputs(&[b""]).len(), 100, "an empty input can be mutated");
 }

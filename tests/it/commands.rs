@@ -1,11 +1,13 @@
-//! The commands other than `run`.
+//! Tests of the commands other than `run`.
 
 mod audit;
+mod by_source;
 mod check;
+mod fixes;
+mod footprint;
 mod init;
 mod peek;
 mod polled;
-mod remedies;
 mod replay;
 mod report;
 mod setup;

@@ -1,10 +1,10 @@
-//! Configuration files and the behaviour that they select.
+//! Tests of configuration files and the behaviour that they select.
 
-mod changing_secrets;
-mod configuration;
 pub(crate) mod connectors;
 mod deployments;
-mod forms;
-mod refusals;
+mod formats;
+mod secret_rotation;
+mod startup_errors;
 mod transforms;
+mod validation;
 mod vectors;

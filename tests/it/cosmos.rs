@@ -1,9 +1,10 @@
-//! Events in a container of Azure Cosmos DB, against an imitation that Microsoft's client takes for the service.
+//! Tests of the Azure Cosmos DB source, against a mock that works with Microsoft's client.
 
-mod answers;
 mod audit;
 mod backlog;
-mod dispatching;
+mod contract;
+mod delivery;
 mod documents;
+mod error_responses;
 mod order;
 mod reading;

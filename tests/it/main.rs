@@ -1,20 +1,21 @@
-//! The real binary against a real PostgreSQL and a real Kafka, grouped by subject.
+//! Integration tests that run the outboxd binary against real PostgreSQL and Kafka servers.
 
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a test fails by panicking, and prints what it measured"
+    reason = "tests fail by panicking and print their measurements"
 )]
 
 #[path = "../sqlserver/mod.rs"]
-mod sqlserver_model;
+mod sqlserver_mock;
 #[path = "../support/mod.rs"]
 mod support;
 
 mod architecture;
 mod commands;
+mod compatibility;
 mod config;
 mod cosmos;
 mod coverage;
@@ -23,6 +24,5 @@ mod operations;
 mod poll;
 mod postgres;
 mod proxy;
-mod public_paths;
 mod sinks;
 mod sqlserver;

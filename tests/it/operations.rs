@@ -1,8 +1,9 @@
-//! Running outboxd in production: health, metrics, alerts, logs, runbooks and packaging.
+//! Tests of production operation: health, metrics, alerts, logs, runbooks and packaging.
 
-mod alarms;
+mod alerts;
 mod archive;
 mod connect_rest;
+mod connector_names;
 mod dashboard;
 mod faults;
 mod health;

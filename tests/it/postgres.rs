@@ -1,7 +1,8 @@
 //! Connections to PostgreSQL: addresses, authentication, TLS and privileges.
 
+mod authentication;
 mod connecting;
-mod logins;
-mod rights;
+mod poolers;
+mod privileges;
 mod sql_files;
 mod tls;

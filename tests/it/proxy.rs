@@ -1,4 +1,4 @@
-//! The fault proxy does what its faults say, and outboxd works through it.
+//! Tests the fault injection proxy, and that outboxd can deliver through it.
 
 use std::io;
 
@@ -7,11 +7,11 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::proxy::{Direction, Fault, Frames, Framing, Proxy};
-use crate::support::services::{OwnKafka, Services};
-use crate::support::{PATIENCE, eventually, topic};
+use crate::support::proxy::{Direction, Fault, FrameTracker, Framing, Proxy};
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::{WAIT_TIMEOUT, eventually, topic};
 
-/// A connection through a proxy of its own, seen from both ends.
+/// Both ends of a connection through a dedicated proxy.
 struct Connection {
     proxy: Proxy,
     client: TcpStream,
@@ -23,7 +23,7 @@ impl Connection {
     async fn new(framing: Framing) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap().to_string();
-        let proxy = Proxy::to(&target, framing).await;
+        let proxy = Proxy::with_target(&target, framing).await;
         let client = TcpStream::connect(proxy.address()).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
         Self {
@@ -34,12 +34,12 @@ impl Connection {
         }
     }
 
-    async fn server_says(&mut self, text: &[u8]) {
+    async fn assert_server_to_client(&mut self, text: &[u8]) {
         self.server.write_all(text).await.unwrap();
         assert_eq!(read(&mut self.client, text.len()).await.unwrap(), text);
     }
 
-    async fn client_says(&mut self, text: &[u8]) {
+    async fn assert_client_to_server(&mut self, text: &[u8]) {
         self.client.write_all(text).await.unwrap();
         assert_eq!(read(&mut self.server, text.len()).await.unwrap(), text);
     }
@@ -47,20 +47,23 @@ impl Connection {
 
 async fn read(stream: &mut TcpStream, size: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; size];
-    let reading = stream.read_exact(&mut bytes);
-    tokio::time::timeout(PATIENCE, reading)
+    let read_future = stream.read_exact(&mut bytes);
+    tokio::time::timeout(WAIT_TIMEOUT, read_future)
         .await
-        .expect("bytes or an end")?;
+        .expect("timed out waiting for data or EOF")?;
     Ok(bytes)
 }
 
-/// What still comes before the end, and how it ends.
-async fn rest(stream: &mut TcpStream) -> (Vec<u8>, Option<io::ErrorKind>) {
+/// Reads until the connection closes. Returns the bytes read and the error, if any.
+async fn read_until_closed(stream: &mut TcpStream) -> (Vec<u8>, Option<io::ErrorKind>) {
     let mut bytes = Vec::new();
     let mut buffer = [0; 1024];
     loop {
-        let reading = tokio::time::timeout(PATIENCE, stream.read(&mut buffer));
-        match reading.await.expect("an end") {
+        let read_future = tokio::time::timeout(WAIT_TIMEOUT, stream.read(&mut buffer));
+        match read_future
+            .await
+            .expect("timed out waiting for the connection to close")
+        {
             Ok(0) => return (bytes, None),
             Ok(size) => bytes.extend_from_slice(&buffer[..size]),
             Err(error) => return (bytes, Some(error.kind())),
@@ -68,125 +71,134 @@ async fn rest(stream: &mut TcpStream) -> (Vec<u8>, Option<io::ErrorKind>) {
     }
 }
 
-/// Nothing is there to be read; asked after something that came later went another way.
-fn is_silent(stream: &TcpStream) -> bool {
-    let nothing = stream.try_read(&mut [0; 1]);
-    nothing.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+/// Returns whether no data is available to read. To avoid a race, call this only after a later
+/// event has been observed on another path.
+fn has_no_data(stream: &TcpStream) -> bool {
+    let result = stream.try_read(&mut [0; 1]);
+    result.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 #[tokio::test]
-async fn without_a_fault_bytes_and_ends_pass() {
+async fn data_and_eof_are_forwarded_without_fault() {
     let mut connection = Connection::new(Framing::Kafka).await;
-    connection.client_says(b"question").await;
-    connection.server_says(b"answer").await;
-    assert_eq!(connection.proxy.accepted(), 1);
+    connection.assert_client_to_server(b"question").await;
+    connection.assert_server_to_client(b"answer").await;
+    assert_eq!(connection.proxy.accepted_count(), 1);
     assert_eq!(connection.proxy.links().len(), 1);
     connection.client.shutdown().await.unwrap();
-    assert_eq!(rest(&mut connection.server).await, (Vec::new(), None));
-    // The other way is still open.
-    connection.server_says(b"last words").await;
+    assert_eq!(
+        read_until_closed(&mut connection.server).await,
+        (Vec::new(), None)
+    );
+    // The opposite direction is still open.
+    connection.assert_server_to_client(b"last words").await;
     drop(connection.server);
-    assert_eq!(rest(&mut connection.client).await, (Vec::new(), None));
-    eventually("the link ends", async || {
+    assert_eq!(
+        read_until_closed(&mut connection.client).await,
+        (Vec::new(), None)
+    );
+    eventually("the proxied connection closes", async || {
         connection.proxy.links().is_empty().then_some(())
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_cut_is_a_reset_at_both_ends() {
+async fn cut_resets_both_ends() {
     let mut connection = Connection::new(Framing::Kafka).await;
-    connection.server_says(b"before").await;
+    connection.assert_server_to_client(b"before").await;
     connection.proxy.cut();
     let reset = (Vec::new(), Some(io::ErrorKind::ConnectionReset));
-    assert_eq!(rest(&mut connection.client).await, reset);
-    assert_eq!(rest(&mut connection.server).await, reset);
-    // Later ones are not touched.
+    assert_eq!(read_until_closed(&mut connection.client).await, reset);
+    assert_eq!(read_until_closed(&mut connection.server).await, reset);
+    // New connections are not affected.
     connection.client = TcpStream::connect(connection.proxy.address())
         .await
         .unwrap();
     (connection.server, _) = connection.listener.accept().await.unwrap();
-    connection.client_says(b"again").await;
-    assert_eq!(connection.proxy.accepted(), 2);
+    connection.assert_client_to_server(b"again").await;
+    assert_eq!(connection.proxy.accepted_count(), 2);
 }
 
 #[tokio::test]
-async fn a_stall_holds_its_direction_back_and_loses_nothing() {
+async fn stall_blocks_one_direction_without_losing_data() {
     let mut connection = Connection::new(Framing::Kafka).await;
     let proxy = &connection.proxy;
-    proxy.set(Fault::Stalled(Direction::ToClient));
+    proxy.set_fault(Fault::Stalled(Direction::ToClient));
     connection.server.write_all(b"held back").await.unwrap();
     connection.client.write_all(b"passes").await.unwrap();
     read(&mut connection.server, 6).await.unwrap();
-    assert!(is_silent(&connection.client));
-    connection.proxy.set(Fault::Stalled(Direction::ToServer));
+    assert!(has_no_data(&connection.client));
+    connection
+        .proxy
+        .set_fault(Fault::Stalled(Direction::ToServer));
     read(&mut connection.client, 9).await.unwrap();
     connection.client.write_all(b"held back").await.unwrap();
-    connection.server_says(b"passes").await;
-    assert!(is_silent(&connection.server));
-    connection.proxy.set(Fault::None);
+    connection.assert_server_to_client(b"passes").await;
+    assert!(has_no_data(&connection.server));
+    connection.proxy.set_fault(Fault::None);
     assert_eq!(read(&mut connection.server, 9).await.unwrap(), b"held back");
 }
 
 #[tokio::test]
-async fn half_open_the_server_sees_an_end_and_the_client_nothing() {
+async fn half_open_closes_server_side_without_notifying_client() {
     let mut connection = Connection::new(Framing::Kafka).await;
-    connection.server_says(b"before").await;
-    connection.proxy.set(Fault::HalfOpen);
-    rest(&mut connection.server).await;
-    assert!(is_silent(&connection.client));
+    connection.assert_server_to_client(b"before").await;
+    connection.proxy.set_fault(Fault::HalfOpen);
+    read_until_closed(&mut connection.server).await;
+    assert!(has_no_data(&connection.client));
     connection.client.write_all(b"into the void").await.unwrap();
-    assert!(is_silent(&connection.client));
+    assert!(has_no_data(&connection.client));
     connection.proxy.cut();
-    let (_, end) = rest(&mut connection.client).await;
-    assert_eq!(end, Some(io::ErrorKind::ConnectionReset));
+    let (_, error) = read_until_closed(&mut connection.client).await;
+    assert_eq!(error, Some(io::ErrorKind::ConnectionReset));
 }
 
 /// Three messages of 9, 5 and 8 bytes, as PostgreSQL frames them.
 const MESSAGES: &[u8] = b"D\0\0\0\x08bodyC\0\0\0\x04d\0\0\0\x07xyz";
 
 #[test]
-fn a_cut_inside_a_message_is_never_between_two() {
+fn mid_message_cut_never_falls_on_message_boundary() {
     for after in 0..MESSAGES.len() {
         let expected = if matches!(after, 0 | 9 | 14) {
             after + 1
         } else {
             after
         };
-        let mut frames = Frames::new(Framing::Postgres);
-        assert_eq!(frames.until_inside(MESSAGES, after), (expected, true));
-        // The same however the bytes are read.
-        let mut frames = Frames::new(Framing::Postgres);
-        let passed = MESSAGES.iter().enumerate().position(|(index, byte)| {
-            let left = after.saturating_sub(index);
-            frames.until_inside(std::slice::from_ref(byte), left) == (0, true)
+        let mut frames = FrameTracker::new(Framing::Postgres);
+        assert_eq!(frames.find_cut(MESSAGES, after), (expected, true));
+        // The cut position is the same when the input arrives one byte at a time.
+        let mut frames = FrameTracker::new(Framing::Postgres);
+        let forwarded = MESSAGES.iter().enumerate().position(|(index, byte)| {
+            let remaining = after.saturating_sub(index);
+            frames.find_cut(std::slice::from_ref(byte), remaining) == (0, true)
         });
-        assert_eq!(passed, Some(expected));
+        assert_eq!(forwarded, Some(expected));
     }
-    let mut frames = Frames::new(Framing::Kafka);
+    let mut frames = FrameTracker::new(Framing::Kafka);
     let messages = b"\0\0\0\x03abc\0\0\0\x01d";
-    assert_eq!(frames.until_inside(messages, 7), (8, true));
+    assert_eq!(frames.find_cut(messages, 7), (8, true));
 }
 
 #[tokio::test]
-async fn a_cut_inside_a_message_resets_both_ends() {
+async fn mid_message_cut_resets_both_ends() {
     let mut connection = Connection::new(Framing::Postgres).await;
-    connection.server_says(&MESSAGES[..9]).await;
-    connection.proxy.set(Fault::CutInside(3));
+    connection.assert_server_to_client(&MESSAGES[..9]).await;
+    connection.proxy.set_fault(Fault::CutMidMessage(3));
     connection.server.write_all(&MESSAGES[9..]).await.unwrap();
-    let (got, end) = rest(&mut connection.client).await;
-    assert_eq!(end, Some(io::ErrorKind::ConnectionReset));
-    // A reset throws away what its receiver has not read yet.
-    assert!(got.len() <= 3, "{got:?}");
-    let (_, end) = rest(&mut connection.server).await;
-    assert_eq!(end, Some(io::ErrorKind::ConnectionReset));
+    let (received, error) = read_until_closed(&mut connection.client).await;
+    assert_eq!(error, Some(io::ErrorKind::ConnectionReset));
+    // A reset discards data that the receiver has not read yet.
+    assert!(received.len() <= 3, "{received:?}");
+    let (_, error) = read_until_closed(&mut connection.server).await;
+    assert_eq!(error, Some(io::ErrorKind::ConnectionReset));
 }
 
 /// The clock is paused, so it advances only by the proxy's own delays.
 #[tokio::test(start_paused = true)]
-async fn throttled_all_bytes_come_slowly() {
+async fn throttle_forwards_all_bytes_at_limited_rate() {
     let mut connection = Connection::new(Framing::Kafka).await;
-    connection.proxy.set(Fault::Throttled(80_000));
+    connection.proxy.set_fault(Fault::Throttled(80_000));
     let sent = vec![7; 40_000];
     let mut received = vec![0; sent.len()];
     let started = tokio::time::Instant::now();
@@ -199,27 +211,27 @@ async fn throttled_all_bytes_come_slowly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outboxd_delivers_through_proxies_and_again_after_each_was_cut() {
+async fn delivery_resumes_after_each_proxy_is_cut() {
     let kafka_proxy = Proxy::new(Framing::Kafka).await;
-    let kafka = OwnKafka::start_behind(&kafka_proxy);
+    let kafka = DedicatedKafka::start_behind_proxy(&kafka_proxy);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let database_proxy = Proxy::to_postgres(database.services.pg_port).await;
-    let mut setup = Setup::of(&database);
-    setup.database_behind(&database_proxy);
-    setup.kafka_behind(&kafka_proxy);
+    let database_proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&database_proxy);
+    setup.use_kafka_proxy(&kafka_proxy);
     let _outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
 
     kafka_proxy.cut();
-    database.event("CLM-2", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
 
-    let before = database_proxy.accepted();
+    let before = database_proxy.accepted_count();
     database_proxy.cut();
-    database.event("CLM-3", "{}").await;
-    database.all_confirmed().await;
-    assert!(database_proxy.accepted() > before);
+    database.insert_event("CLM-3", "{}").await;
+    database.wait_until_confirmed().await;
+    assert!(database_proxy.accepted_count() > before);
 
     let keys: Vec<String> =
         topic::read_all(&kafka.address(), &format!("{}.claim.events", database.name))
@@ -231,7 +243,7 @@ async fn outboxd_delivers_through_proxies_and_again_after_each_was_cut() {
     }
     println!(
         "connections: {} to PostgreSQL, {} to Kafka",
-        database_proxy.accepted(),
-        kafka_proxy.accepted()
+        database_proxy.accepted_count(),
+        kafka_proxy.accepted_count()
     );
 }

@@ -1,8 +1,8 @@
 //! Delivery to Kafka, Event Hubs, Service Bus and the local sinks.
 
 mod amqp_broker;
-mod broker_away;
-mod broker_refusals;
+mod broker_outage;
+mod broker_rejections;
 pub(crate) mod event_hubs;
 pub(crate) mod kafka_tls;
 mod local;

@@ -1,31 +1,35 @@
-//! SQL Server as a source. `any_server` has what can also be run against a real one; the other tests tell a model
-//! (`tests/sqlserver`) what goes wrong.
+//! Tests of the SQL Server source.
+//!
+//! The tests in `any_server` can also run against a real server. The others inject faults into the
+//! mock in `tests/sqlserver`.
 
 mod any_server;
-pub mod changes;
+pub mod cdc;
+mod changed_rows;
+mod contract;
+mod errors;
+mod existing_database;
 mod faults;
-mod given_database;
-mod on_their_way;
+mod in_flight;
+mod privileges;
 mod queue;
-mod refusals;
-mod rights;
 mod server;
 
 use serde_json::json;
 
-use crate::sqlserver_model::{DATABASE, Model, PASSWORD, USER};
+use crate::sqlserver_mock::{DATABASE, MockSqlServer, PASSWORD, USER};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::polled::Sequences;
-use crate::support::service_bus::ServiceBus;
+use crate::support::service_bus::MockServiceBus;
 use crate::support::services::Services;
 
-/// A connector that reads the model's outbox table.
-fn setup(model: &Model) -> Setup {
+/// Returns a connector that reads the mock's outbox table.
+fn setup(mock: &MockSqlServer) -> Setup {
     let connector = json!({
         "connector.class": "io.debezium.connector.sqlserver.SqlServerConnector",
         "database.hostname": "localhost",
-        "database.port": model.port.to_string(),
+        "database.port": mock.port.to_string(),
         "database.names": DATABASE,
         "database.user": USER,
         "database.password": PASSWORD,
@@ -35,38 +39,40 @@ fn setup(model: &Model) -> Setup {
         "outboxd.http.port": "0",
     });
     let serde_json::Value::Object(connector) = connector else {
-        unreachable!("an object is an object")
+        unreachable!("the literal is a JSON object")
     };
-    Setup::with(connector, Services::shared())
+    Setup::from_connector(connector, Services::shared())
 }
 
-/// An instance that polls the table and sends to Service Bus.
-fn instance(model: &Model, instances: &str, bus: &ServiceBus) -> Setup {
-    polling_from(setup(model), instances, bus)
+/// Returns the setup of an instance that polls the table and sends to Service Bus.
+fn instance_setup(mock: &MockSqlServer, instances: &str, bus: &MockServiceBus) -> Setup {
+    configure_polling(setup(mock), instances, bus)
 }
 
-fn polling_from(mut setup: Setup, instances: &str, bus: &ServiceBus) -> Setup {
+fn configure_polling(mut setup: Setup, instances: &str, bus: &MockServiceBus) -> Setup {
     setup.set("outboxd.source.mode", "poll");
     setup.set("outboxd.poll.instances", instances);
-    let levels = "info,outboxd::sent=debug".to_owned();
-    setup.environment.push(("OUTBOXD_LOG".to_owned(), levels));
-    bus.receives_from(&mut setup);
+    let log_filter = "info,outboxd::sent=debug".to_owned();
+    setup
+        .environment
+        .push(("OUTBOXD_LOG".to_owned(), log_filter));
+    bus.configure_sink(&mut setup);
     setup.set("outboxd.servicebus.entity", "claim-events");
     setup
 }
 
-/// What has to arrive: the ids of each claim's messages, in their order.
-fn written(model: &Model) -> Sequences {
-    let mut written = Sequences::new();
-    for (claim, id, _) in model.messages() {
-        written.entry(claim).or_default().push(id);
+/// Returns the expected message ids of each claim, in order.
+fn expected_ids(mock: &MockSqlServer) -> Sequences {
+    let mut sequences = Sequences::new();
+    for (claim, id, _) in mock.messages() {
+        sequences.entry(claim).or_default().push(id);
     }
-    written
+    sequences
 }
 
-async fn all_marked(model: &Model) {
+async fn wait_until_all_marked(mock: &MockSqlServer) {
     eventually("every row is marked", async || {
-        let messages = model.messages();
+        let messages = mock.messages();
         messages
             .iter()
             .all(|(_, _, is_marked)| *is_marked)

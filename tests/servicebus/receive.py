@@ -18,14 +18,14 @@ def arguments():
                     "each: message_id, subject, session_id, partition_key, correlation_id, content_type,\n"
                     "application_properties, body, sequence_number, delivery_count.",
         epilog="example: dev/servicebus receive \"$CONNECTION\" claims/all --sessions")
-    parser.add_argument("connection", help="connection string, or - for the environment's SERVICEBUS_CONNECTION")
+    parser.add_argument("connection", help="connection string, or - to use $SERVICEBUS_CONNECTION")
     parser.add_argument("entity", help="QUEUE, or TOPIC/SUBSCRIPTION")
-    parser.add_argument("--sessions", action="store_true", help="the entity requires sessions: takes one after the other")
-    parser.add_argument("--session", metavar="ID", help="only this session")
+    parser.add_argument("--sessions", action="store_true", help="read each session in turn, for an entity that requires sessions")
+    parser.add_argument("--session", metavar="ID", help="read only this session")
     parser.add_argument("--dead-letter", action="store_true", help="read the entity's dead-letter queue")
-    parser.add_argument("--max", type=int, default=sys.maxsize, help="stop after so many messages")
-    parser.add_argument("--wait", type=float, default=2, help="end when nothing came for so many seconds (default: %(default)s)")
-    parser.add_argument("--ca", metavar="FILE", help="speak TLS to the host and port of the connection string and trust this CA")
+    parser.add_argument("--max", type=int, default=sys.maxsize, help="stop after this many messages")
+    parser.add_argument("--wait", type=float, default=2, help="exit after this many idle seconds (default: %(default)s)")
+    parser.add_argument("--ca", metavar="FILE", help="connect to the connection string's host and port over TLS, trusting this CA")
     return parser.parse_args()
 
 

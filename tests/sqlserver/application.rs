@@ -1,77 +1,88 @@
-//! What others than outboxd ask the server: the tests that run on any server (`tests/it/sqlserver/any_server`) make
-//! databases, switch capturing on, and write and read messages by these statements.
+//! Statements issued by clients other than outboxd.
+//!
+//! The tests that run on any server (`tests/it/sqlserver/any_server`) use these statements to
+//! create databases, enable CDC, and write and read messages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use super::outbox::{Column, Table};
-use super::pattern::{holes, one_line};
-use super::value::{Kind, Value};
-use super::wire::Rows;
-use super::{Outcome, State, row};
+use super::pattern::{match_pattern, normalize_sql};
+use super::value::{DataType, Value};
+use super::wire::ResultSet;
+use super::{DatabaseState, StatementResult, single_row};
 
-/// The database in which others are created.
+/// The database to connect to when creating other databases.
 pub const MASTER: &str = "master";
-pub const CREATE: &str = "CREATE DATABASE {}";
-/// Ends what is still connected; not every server can, or has to.
-pub const CLOSE: &str = "ALTER DATABASE {} SET SINGLE_USER WITH ROLLBACK IMMEDIATE";
-pub const DROP: &str = "DROP DATABASE {}";
-/// How much there is in a database that the tests could damage.
-pub const CONTENT: &str = "SELECT (SELECT COUNT(*) FROM sys.tables WHERE is_ms_shipped = 0) + (SELECT COUNT(*) FROM sys.databases WHERE database_id = DB_ID() AND is_cdc_enabled = 1) + (SELECT COUNT(*) FROM sys.database_principals WHERE name = N'outboxd')";
-/// Takes away what the tests make.
-pub const EMPTY: &str = "IF EXISTS (SELECT * FROM sys.databases WHERE database_id = DB_ID() AND is_cdc_enabled = 1) EXEC sys.sp_cdc_disable_db; DROP TABLE IF EXISTS dbo.OutboxMessages, dbo.Claims, dbo.outboxd_position; DROP USER IF EXISTS outboxd";
+pub const CREATE_DATABASE: &str = "CREATE DATABASE {}";
+/// Disconnects the remaining sessions. Not every server supports or requires this.
+pub const DISCONNECT_SESSIONS: &str = "ALTER DATABASE {} SET SINGLE_USER WITH ROLLBACK IMMEDIATE";
+pub const DROP_DATABASE: &str = "DROP DATABASE {}";
+/// Counts the existing objects in a database that the tests could damage.
+pub const COUNT_USER_OBJECTS: &str = "SELECT (SELECT COUNT(*) FROM sys.tables WHERE is_ms_shipped = 0) + (SELECT COUNT(*) FROM sys.databases WHERE database_id = DB_ID() AND is_cdc_enabled = 1) + (SELECT COUNT(*) FROM sys.database_principals WHERE name = N'outboxd')";
+/// Removes everything that the tests create.
+pub const RESET_DATABASE: &str = "IF EXISTS (SELECT * FROM sys.databases WHERE database_id = DB_ID() AND is_cdc_enabled = 1) EXEC sys.sp_cdc_disable_db; DROP TABLE IF EXISTS dbo.OutboxMessages, dbo.Claims, dbo.outboxd_position; DROP USER IF EXISTS outboxd";
 
-/// The scripts that users have.
-pub const TABLES: &str = include_str!("../../sql/sqlserver/outbox-messages.sql");
-pub const CAPTURE: &str = include_str!("../../sql/sqlserver/cdc.sql");
-/// For whom that script has rights.
-pub const USER: &str = "CREATE USER outboxd WITHOUT LOGIN";
+/// The setup scripts shipped to users.
+pub const TABLES_SCRIPT: &str = include_str!("../../sql/sqlserver/outbox-messages.sql");
+pub const CDC_SCRIPT: &str = include_str!("../../sql/sqlserver/cdc.sql");
+/// Creates the user to which the CDC script grants privileges.
+pub const CREATE_USER: &str = "CREATE USER outboxd WITHOUT LOGIN";
 
-pub const WRITE: &str = "INSERT INTO dbo.OutboxMessages (MessageId, Type, Payload, PartitionKey) VALUES (@P1, @P2, @P3, @P4); SELECT CAST(SCOPE_IDENTITY() AS bigint)";
-/// Also those that a transaction has locked.
-pub const MESSAGES: &str = "SELECT PartitionKey, MessageId, CAST(CASE WHEN ProcessedOnUtc IS NULL THEN 0 ELSE 1 END AS bit) FROM dbo.OutboxMessages WITH (NOLOCK) ORDER BY Id";
+pub const INSERT_MESSAGE: &str = "INSERT INTO dbo.OutboxMessages (MessageId, Type, Payload, PartitionKey) VALUES (@P1, @P2, @P3, @P4); SELECT CAST(SCOPE_IDENTITY() AS bigint)";
+/// Selects all messages, including rows locked by a transaction.
+pub const SELECT_MESSAGES: &str = "SELECT PartitionKey, MessageId, CAST(CASE WHEN ProcessedOnUtc IS NULL THEN 0 ELSE 1 END AS bit) FROM dbo.OutboxMessages WITH (NOLOCK) ORDER BY Id";
 pub const BEGIN: &str = "IF @@TRANCOUNT = 0 BEGIN TRANSACTION";
 pub const COMMIT: &str = "IF @@TRANCOUNT > 0 COMMIT TRANSACTION";
-/// What tables have whose workers lease rows.
-pub const ADD_LEASES: &str = "ALTER TABLE dbo.OutboxMessages ADD LockedUntilUtc datetime2 NULL";
-/// A worker of another make takes all rows, for so many minutes.
-pub const LEASE: &str =
+/// Adds the column used by workers that lease rows.
+pub const ADD_LEASE_COLUMN: &str =
+    "ALTER TABLE dbo.OutboxMessages ADD LockedUntilUtc datetime2 NULL";
+/// Leases all rows for the given number of minutes, as a third-party worker would.
+pub const LEASE_ALL_ROWS: &str =
     "UPDATE dbo.OutboxMessages SET LockedUntilUtc = DATEADD(minute, {}, SYSUTCDATETIME())";
 pub const DROP_INDEX: &str = "DROP INDEX IX_Outbox_Pending ON dbo.OutboxMessages";
 
-pub const SECOND_INSTANCE: &str = "EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'OutboxMessages', @role_name = NULL, @supports_net_changes = 0, @capture_instance = N'dbo_OutboxMessages_2'";
+pub const ADD_SECOND_INSTANCE: &str = "EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'OutboxMessages', @role_name = NULL, @supports_net_changes = 0, @capture_instance = N'dbo_OutboxMessages_2'";
 pub const DROP_FIRST_INSTANCE: &str = "EXEC sys.sp_cdc_disable_table @source_schema = N'dbo', @source_name = N'OutboxMessages', @capture_instance = N'dbo_OutboxMessages'";
-/// Where each change of the first instance stands: its commit, and its place in the log.
-pub const PLACES: &str = "SELECT __$start_lsn, __$seqval FROM cdc.dbo_OutboxMessages_CT ORDER BY __$start_lsn, __$seqval";
-/// How many changes the change table of the table's second instance has.
-pub const CAPTURED: &str = "SELECT COUNT(*) FROM cdc.dbo_OutboxMessages_2_CT";
+/// Selects the commit LSN and sequence value of each change in the first capture instance.
+pub const SELECT_CHANGE_POSITIONS: &str = "SELECT __$start_lsn, __$seqval FROM cdc.dbo_OutboxMessages_CT ORDER BY __$start_lsn, __$seqval";
+/// Counts the changes in the second capture instance.
+pub const COUNT_CAPTURED_CHANGES: &str = "SELECT COUNT(*) FROM cdc.dbo_OutboxMessages_2_CT";
 pub const CLEAN_UP: &str = "DECLARE @low binary(10) = sys.fn_cdc_get_max_lsn(); EXEC sys.sp_cdc_cleanup_change_table @capture_instance = N'dbo_OutboxMessages_2', @low_water_mark = @low";
 
-/// The statements of the script that switches capturing on, but for a setting of the whole server.
-pub fn capture() -> Vec<String> {
-    let script = one_line(CAPTURE);
-    let statements = script.split(';').map(|it| it.trim().to_owned());
-    let statements = statements.filter(|it| !it.is_empty());
+/// Returns the statements of the CDC setup script, excluding the server-wide configuration change.
+pub fn cdc_statements() -> Vec<String> {
+    let script = normalize_sql(CDC_SCRIPT);
+    let statements = script
+        .split(';')
+        .map(|statement| statement.trim().to_owned());
+    let statements = statements.filter(|statement| !statement.is_empty());
     statements
-        .filter(|it| !it.contains("sp_configure") && it != "RECONFIGURE")
+        .filter(|statement| !statement.contains("sp_configure") && statement != "RECONFIGURE")
         .collect()
 }
 
-pub fn answer(state: &mut State, session: u64, sql: &str, values: &[Value]) -> Outcome {
-    if let Some(name) = holes(CREATE, sql) {
+pub fn execute(
+    state: &mut DatabaseState,
+    session: u64,
+    sql: &str,
+    values: &[Value],
+) -> StatementResult {
+    if let Some(name) = match_pattern(CREATE_DATABASE, sql) {
         let name = name[0].trim_matches(['[', ']']);
-        let mut created = State::new(name, Vec::new(), Arc::clone(&state.unknown));
-        created.cdc.runs_by_itself = true;
+        let mut created =
+            DatabaseState::new(name, Vec::new(), Arc::clone(&state.unknown_statements));
+        created.cdc.captures_on_commit = true;
         state
             .databases
             .insert(name.to_owned(), Arc::new(Mutex::new(created)));
         return Some(Ok(Vec::new()));
     }
-    if let Some(name) = holes(DROP, sql) {
+    if let Some(name) = match_pattern(DROP_DATABASE, sql) {
         state.databases.remove(name[0].trim_matches(['[', ']']));
         return Some(Ok(Vec::new()));
     }
-    if let Some(minutes) = holes(LEASE, sql) {
+    if let Some(minutes) = match_pattern(LEASE_ALL_ROWS, sql) {
         let minutes: i64 = minutes[0].parse().ok()?;
         let Value::Time(now) = super::now() else {
             return None;
@@ -81,57 +92,57 @@ pub fn answer(state: &mut State, session: u64, sql: &str, values: &[Value]) -> O
         }
         return Some(Ok(Vec::new()));
     }
-    if holes(CLOSE, sql).is_some() {
+    if match_pattern(DISCONNECT_SESSIONS, sql).is_some() {
         return Some(Ok(Vec::new()));
     }
     let number = |number: usize| {
         let number = Value::Number(i64::try_from(number).unwrap());
-        Some(Ok(row(vec![(Kind::Number, number)])))
+        Some(Ok(single_row(vec![(DataType::Number, number)])))
     };
     match sql {
-        CONTENT => return number(state.tables.len()),
-        EMPTY => {
+        COUNT_USER_OBJECTS => return number(state.tables.len()),
+        RESET_DATABASE => {
             state.tables.clear();
-            state.cdc = super::cdc::Cdc::default();
-            state.cdc.runs_by_itself = true;
+            state.cdc = super::cdc::CdcState::default();
+            state.cdc.captures_on_commit = true;
         }
-        WRITE => {
+        INSERT_MESSAGE => {
             let text = |index: usize| values[index].to_string();
-            let id = text(0).parse().expect("an id");
-            let written = state.write(session, id, &text(1), &text(2), &text(3));
-            return number(usize::try_from(written).unwrap());
+            let id = text(0).parse().expect("message ID should be a UUID");
+            let row_number = state.write(session, id, &text(1), &text(2), &text(3));
+            return number(usize::try_from(row_number).unwrap());
         }
-        MESSAGES => {
+        SELECT_MESSAGES => {
             let messages = state.tables[0].messages().map(|(key, id, is_marked)| {
                 let [key, id] = [key, id].map(Value::Text);
                 vec![key, id, Value::Flag(is_marked)]
             });
-            return Some(Ok(vec![Rows {
-                columns: vec![Kind::Text, Kind::Text, Kind::Flag],
+            return Some(Ok(vec![ResultSet {
+                columns: vec![DataType::Text, DataType::Text, DataType::Flag],
                 rows: messages.collect(),
             }]));
         }
-        ADD_LEASES => {
+        ADD_LEASE_COLUMN => {
             state.tables[0].columns.push(Column {
                 name: "LockedUntilUtc".to_owned(),
-                kind: Kind::Time,
+                kind: DataType::Time,
                 is_nullable: true,
             });
         }
         DROP_INDEX => drop(state.tables[0].indexes.pop()),
-        USER => {}
-        SECOND_INSTANCE => state.cdc.add_instance(0, "dbo_OutboxMessages_2".to_owned()),
+        CREATE_USER => {}
+        ADD_SECOND_INSTANCE => state.cdc.add_instance(0, "dbo_OutboxMessages_2".to_owned()),
         DROP_FIRST_INSTANCE => drop(state.cdc.instances.remove(0)),
-        PLACES => {
-            let places = state.cdc.instances.first()?.places();
-            return Some(Ok(vec![Rows {
-                columns: vec![Kind::Binary; 2],
-                rows: places.map(Vec::from).collect(),
+        SELECT_CHANGE_POSITIONS => {
+            let change_positions = state.cdc.instances.first()?.change_positions();
+            return Some(Ok(vec![ResultSet {
+                columns: vec![DataType::Binary; 2],
+                rows: change_positions.map(Vec::from).collect(),
             }]));
         }
-        CAPTURED => return number(state.cdc.instances.last()?.len()),
+        COUNT_CAPTURED_CHANGES => return number(state.cdc.instances.last()?.len()),
         CLEAN_UP => state.cdc.clean_up(),
-        _ if sql == one_line(TABLES) => state.tables.push(Table::outbox_messages()),
+        _ if sql == normalize_sql(TABLES_SCRIPT) => state.tables.push(Table::outbox_messages()),
         _ if sql.contains("CREATE INDEX [IX_Outbox_Pending]") => {
             let table = Table::outbox_messages();
             state.tables[0].indexes = table.indexes;
@@ -140,7 +151,7 @@ pub fn answer(state: &mut State, session: u64, sql: &str, values: &[Value]) -> O
             state.cdc.positions = Some(BTreeMap::new());
         }
         _ if sql.starts_with("INSERT INTO [dbo].[outboxd_position]") => {
-            let row = holes(
+            let row = match_pattern(
                 "INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (N'{}', {}, {});",
                 sql,
             )?;
@@ -153,12 +164,12 @@ pub fn answer(state: &mut State, session: u64, sql: &str, values: &[Value]) -> O
             state.cdc.positions = Some(BTreeMap::new());
         }
         _ => {
-            // There each says when it is needed.
-            let statements = capture();
-            let known = statements
+            // Suffix match, because the script guards each statement with a condition.
+            let statements = cdc_statements();
+            let statement_index = statements
                 .iter()
-                .position(|it| it.ends_with(sql.trim_end_matches(';')))?;
-            match known {
+                .position(|statement| statement.ends_with(sql.trim_end_matches(';')))?;
+            match statement_index {
                 0 => state.cdc.is_enabled = true,
                 1 => state.cdc.add_instance(0, "dbo_OutboxMessages".to_owned()),
                 2 => state.cdc.positions = Some(BTreeMap::new()),

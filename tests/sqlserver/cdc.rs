@@ -1,63 +1,65 @@
-//! Change data capture: what was committed, the job that copies it into change tables, the one that cleans them up,
-//! and the statements by which they are read. Tests run the jobs.
+//! Change data capture: the transaction log, the change tables and the queries that read them.
+//!
+//! Tests run the capture and cleanup jobs explicitly.
 
 use std::collections::BTreeMap;
 
 use super::outbox::Table;
-use super::pattern::{holes, split};
-use super::value::{Kind, Value};
-use super::wire::{Refusal, Rows};
-use super::{Model, Outcome, State, now, row};
+use super::pattern::{match_pattern, split_top_level};
+use super::value::{DataType, Value};
+use super::wire::{ResultSet, SqlError};
+use super::{DatabaseState, MockSqlServer, StatementResult, now, single_row};
 
-const IS_ENABLED: &str = "SELECT is_cdc_enabled FROM sys.databases WHERE database_id = DB_ID()";
-const INSTANCES: &str = "SELECT object_id, capture_instance, source_object_id, OBJECT_SCHEMA_NAME(source_object_id), OBJECT_NAME(source_object_id), start_lsn FROM cdc.change_tables ORDER BY source_object_id, start_lsn, create_date, object_id";
-const CAPTURED: &str = "SELECT TOP (1) start_lsn, DATEDIFF(second, tran_end_time, GETDATE()) FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC";
-const INSERTED: &str = "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time)) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), {} FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval";
-const LAG: &str = "SELECT DATEDIFF(second, (SELECT TOP (1) tran_end_time FROM cdc.lsn_time_mapping WHERE start_lsn > CONVERT(binary(10), @P1, 1) ORDER BY start_lsn), (SELECT TOP (1) tran_end_time FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC))";
-const RETENTION: &str = "DECLARE @q nvarchar(200) = CASE WHEN CAST(SERVERPROPERTY('EngineEdition') AS int) = 5 THEN N'SELECT retention FROM cdc.cdc_jobs WHERE job_type = N''cleanup''' ELSE N'SELECT retention FROM msdb.dbo.cdc_jobs WHERE job_type = N''cleanup'' AND database_id = DB_ID()' END; BEGIN TRY EXEC (@q) END TRY BEGIN CATCH SELECT NULL END CATCH";
-const LIMITED: &str = "SELECT c.name, CAST(s.value_in_use AS bigint) FROM sys.configurations AS s JOIN sys.columns AS c ON c.object_id = OBJECT_ID(@P1) AND c.max_length = -1 WHERE s.name = N'max text repl size (B)' AND CAST(s.value_in_use AS bigint) >= 0";
-const COUNT: &str = "SELECT COUNT(*) FROM (SELECT TOP (100000) __$start_lsn AS n FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn > CONVERT(binary(10), @P1, 1) AND __$start_lsn <= CONVERT(binary(10), @P2, 1)) AS counted";
-const POSITIONS: &str =
+const SELECT_CDC_ENABLED: &str =
+    "SELECT is_cdc_enabled FROM sys.databases WHERE database_id = DB_ID()";
+const SELECT_INSTANCES: &str = "SELECT object_id, capture_instance, source_object_id, OBJECT_SCHEMA_NAME(source_object_id), OBJECT_NAME(source_object_id), start_lsn FROM cdc.change_tables ORDER BY source_object_id, start_lsn, create_date, object_id";
+const SELECT_LAST_CAPTURED: &str = "SELECT TOP (1) start_lsn, DATEDIFF(second, tran_end_time, GETDATE()) FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC";
+const SELECT_INSERTS: &str = "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time)) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), {} FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval";
+const SELECT_LAG: &str = "SELECT DATEDIFF(second, (SELECT TOP (1) tran_end_time FROM cdc.lsn_time_mapping WHERE start_lsn > CONVERT(binary(10), @P1, 1) ORDER BY start_lsn), (SELECT TOP (1) tran_end_time FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC))";
+const SELECT_RETENTION: &str = "DECLARE @q nvarchar(200) = CASE WHEN CAST(SERVERPROPERTY('EngineEdition') AS int) = 5 THEN N'SELECT retention FROM cdc.cdc_jobs WHERE job_type = N''cleanup''' ELSE N'SELECT retention FROM msdb.dbo.cdc_jobs WHERE job_type = N''cleanup'' AND database_id = DB_ID()' END; BEGIN TRY EXEC (@q) END TRY BEGIN CATCH SELECT NULL END CATCH";
+const SELECT_SIZE_LIMITED_COLUMNS: &str = "SELECT c.name, CAST(s.value_in_use AS bigint) FROM sys.configurations AS s JOIN sys.columns AS c ON c.object_id = OBJECT_ID(@P1) AND c.max_length = -1 WHERE s.name = N'max text repl size (B)' AND CAST(s.value_in_use AS bigint) >= 0";
+const COUNT_INSERTS: &str = "SELECT COUNT(*) FROM (SELECT TOP (100000) __$start_lsn AS n FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn > CONVERT(binary(10), @P1, 1) AND __$start_lsn <= CONVERT(binary(10), @P2, 1)) AS counted";
+const SELECT_POSITIONS: &str =
     "SELECT table_id, commit_lsn FROM [dbo].[outboxd_position] WHERE connector = @P1";
-const BEGIN: &str = "INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@P1, @P2, CONVERT(binary(10), @P3, 1))";
-const STORE: &str = "UPDATE [dbo].[outboxd_position] SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT";
-const TIMES: &str = "SELECT (SELECT CONVERT(nvarchar(19), DATEADD(hour, -1, MAX(committed_at)), 120) FROM [dbo].[outboxd_position] WHERE connector = @P1), (SELECT TOP (1) CONVERT(nvarchar(19), DATEADD(minute, 60 + DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time), 120) FROM cdc.lsn_time_mapping WHERE start_lsn >= CONVERT(binary(10), @P2, 1) ORDER BY start_lsn)";
+const INSERT_POSITION: &str = "INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@P1, @P2, CONVERT(binary(10), @P3, 1))";
+const UPDATE_POSITION: &str = "UPDATE [dbo].[outboxd_position] SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT";
+const SELECT_GAP_TIMES: &str = "SELECT (SELECT CONVERT(nvarchar(19), DATEADD(hour, -1, MAX(committed_at)), 120) FROM [dbo].[outboxd_position] WHERE connector = @P1), (SELECT TOP (1) CONVERT(nvarchar(19), DATEADD(minute, 60 + DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time), 120) FROM cdc.lsn_time_mapping WHERE start_lsn >= CONVERT(binary(10), @P2, 1) ORDER BY start_lsn)";
 
-const NO_OBJECT: Refusal = Refusal {
+const INVALID_OBJECT_NAME: SqlError = SqlError {
     number: 208,
-    text: "Invalid object name.",
+    message: "Invalid object name.",
 };
 
-/// A position in the log.
+/// A position in the transaction log.
 pub type Lsn = u128;
 
-/// What the jobs have.
+/// The CDC state of a database.
 #[derive(Default)]
-pub struct Cdc {
+pub struct CdcState {
     pub is_enabled: bool,
-    /// Whether the capture job follows each commit, and not a test's word.
-    pub(super) runs_by_itself: bool,
-    pub instances: Vec<Instance>,
-    /// Committed, and not captured yet.
+    /// Whether the capture job runs after every commit rather than only when a test triggers it.
+    pub(super) captures_on_commit: bool,
+    pub instances: Vec<CaptureInstance>,
+    /// Committed transactions that have not been captured yet.
     log: Vec<Commit>,
     /// `cdc.lsn_time_mapping`
-    times: BTreeMap<Lsn, i64>,
-    /// The end of the log.
-    pub last: Lsn,
-    /// For how many minutes cleanup keeps changes; `None` where the user may not know it.
-    pub retention: Option<i64>,
-    /// `max text repl size`, where there is one.
-    pub longest_value: Option<i64>,
-    /// `dbo.outboxd_position`, by connector and table; `None` where nobody has made it.
+    commit_times: BTreeMap<Lsn, i64>,
+    /// The end of the transaction log.
+    pub last_lsn: Lsn,
+    /// The cleanup retention in minutes, or `None` if the user lacks the privilege to read it.
+    pub retention_minutes: Option<i64>,
+    /// The `max text repl size` setting, or `None` if unlimited.
+    pub max_text_repl_size: Option<i64>,
+    /// The rows of `dbo.outboxd_position` by connector and table, or `None` if it does not exist.
     pub positions: Option<BTreeMap<(String, i64), Lsn>>,
-    /// The time of the commit there, by connector.
+    /// The commit time of the stored position, by connector.
     committed_at: BTreeMap<String, i64>,
 }
 
-pub struct Instance {
+pub struct CaptureInstance {
     pub name: String,
     id: i64,
-    /// Which of the tables it captures.
+    /// The index of the source table.
     table: usize,
     start: Lsn,
     changes: Vec<Change>,
@@ -71,73 +73,76 @@ struct Change {
 }
 
 struct Commit {
-    lsn: Lsn,
-    at: Value,
+    position: Lsn,
+    time: Value,
     rows: Vec<(usize, Vec<Value>)>,
 }
 
-impl Instance {
-    /// How many changes its change table has.
+impl CaptureInstance {
+    /// Returns the number of rows in the change table.
     pub(super) fn len(&self) -> usize {
         self.changes.len()
     }
 
-    /// Commit and place of each of them.
-    pub(super) fn places(&self) -> impl Iterator<Item = [Value; 2]> {
+    /// Returns the commit LSN and sequence value of each change.
+    pub(super) fn change_positions(&self) -> impl Iterator<Item = [Value; 2]> {
         let changes = self.changes.iter();
-        changes.map(|change| [change.commit, change.sequence].map(binary))
+        changes.map(|change| [change.commit, change.sequence].map(lsn_to_value))
     }
 }
 
-impl Cdc {
-    /// The transaction with these new rows ends.
-    pub(super) fn committed(&mut self, rows: Vec<(usize, Vec<Value>)>) {
+impl CdcState {
+    /// Records the commit of a transaction that inserted `rows`.
+    pub(super) fn record_commit(&mut self, rows: Vec<(usize, Vec<Value>)>) {
         if !rows.is_empty() {
-            let lsn = self.next();
+            let lsn = self.next_lsn();
             self.log.push(Commit {
-                lsn,
-                at: now(),
+                position: lsn,
+                time: now(),
                 rows,
             });
         }
-        if self.runs_by_itself {
+        if self.captures_on_commit {
             self.capture();
         }
     }
 
-    /// The table whose change table has this name.
-    pub(super) fn captured<'t>(&self, quoted: &str, tables: &'t [Table]) -> Option<&'t Table> {
+    /// Returns the source table of the change table with the given quoted name.
+    pub(super) fn source_table<'t>(&self, quoted: &str, tables: &'t [Table]) -> Option<&'t Table> {
         let name = quoted.strip_prefix("[cdc].[")?.strip_suffix("_CT]")?;
         let instance = self.instances.iter().find(|it| it.name == name)?;
         tables.get(instance.table)
     }
 
-    fn next(&mut self) -> Lsn {
-        self.last = (self.last + 0x10_0000).max(0x27_0000_0000_0000);
-        self.last
+    fn next_lsn(&mut self) -> Lsn {
+        self.last_lsn = (self.last_lsn + 0x10_0000).max(0x27_0000_0000_0000);
+        self.last_lsn
     }
 
     pub(super) fn add_instance(&mut self, table: usize, name: String) {
-        let start = self.next();
-        self.instances.push(Instance {
+        let start = self.next_lsn();
+        self.instances.push(CaptureInstance {
             name,
             id: 1000 + i64::try_from(start >> 20 & 0xffff).unwrap(),
             table,
             start,
             changes: Vec::new(),
         });
-        self.times.insert(start, ticks(&now()));
+        self.commit_times.insert(start, to_ticks(&now()));
     }
 
     pub(super) fn capture(&mut self) {
         for commit in std::mem::take(&mut self.log) {
-            self.times.insert(commit.lsn, ticks(&commit.at));
+            self.commit_times
+                .insert(commit.position, to_ticks(&commit.time));
             for (sequence, (table, values)) in (1..).zip(commit.rows) {
-                let of_table = |it: &&mut Instance| it.table == table && it.start <= commit.lsn;
-                for instance in self.instances.iter_mut().filter(of_table) {
+                let captures_commit = |candidate: &&mut CaptureInstance| {
+                    candidate.table == table && candidate.start <= commit.position
+                };
+                for instance in self.instances.iter_mut().filter(captures_commit) {
                     instance.changes.push(Change {
-                        commit: commit.lsn,
-                        sequence: commit.lsn + sequence,
+                        commit: commit.position,
+                        sequence: commit.position + sequence,
                         values: values.clone(),
                     });
                 }
@@ -146,19 +151,21 @@ impl Cdc {
     }
 
     pub(super) fn clean_up(&mut self) {
-        let low = self.next();
+        let low_water_mark = self.next_lsn();
         for instance in &mut self.instances {
-            instance.start = instance.start.max(low);
-            instance.changes.retain(|it| it.commit >= low);
+            instance.start = instance.start.max(low_water_mark);
+            instance
+                .changes
+                .retain(|change| change.commit >= low_water_mark);
         }
-        self.times.retain(|lsn, _| *lsn >= low);
-        self.times.insert(low, ticks(&now()));
+        self.commit_times.retain(|lsn, _| *lsn >= low_water_mark);
+        self.commit_times.insert(low_water_mark, to_ticks(&now()));
     }
 }
 
-impl Model {
-    /// Switches capturing on, for all tables, and makes the table that keeps positions.
-    pub fn capture_changes(&self) {
+impl MockSqlServer {
+    /// Enables CDC for all tables and creates the position table.
+    pub fn enable_cdc(&self) {
         let tables = self.state().tables.len();
         for table in 0..tables {
             self.add_instance(table, "");
@@ -168,64 +175,65 @@ impl Model {
         state.cdc.positions = Some(BTreeMap::new());
     }
 
-    /// Makes a change table for one of the tables, which has what is committed from now on.
+    /// Adds a capture instance that captures subsequent commits to the given table.
     pub fn add_instance(&self, table: usize, suffix: &str) {
         let mut state = self.state();
         let name = format!("dbo_{}{suffix}", state.tables[table].name);
         state.cdc.add_instance(table, name);
     }
 
-    /// Drops the oldest change table.
+    /// Drops the oldest capture instance.
     pub fn drop_instance(&self) {
         self.state().cdc.instances.remove(0);
     }
 
-    /// Somebody lets connectors go on behind what cleanup removed.
+    /// Moves all stored positions past the changes removed by cleanup, as an operator would.
     pub fn skip_gap(&self) {
         let cdc = &mut self.state().cdc;
-        let behind = cdc.instances[0].start - 1;
+        let gap_end = cdc.instances[0].start - 1;
         for position in cdc.positions.iter_mut().flat_map(BTreeMap::values_mut) {
-            *position = behind;
+            *position = gap_end;
         }
     }
 
-    /// The server answers as for somebody who may not know it.
-    pub fn forget_beginnings(&self) {
+    /// Reports every start LSN as zero, as if the user lacked the privilege to see it.
+    pub fn hide_start_lsns(&self) {
         for instance in &mut self.state().cdc.instances {
             instance.start = 0;
         }
     }
 
-    /// What is committed and not captured has been so for some time longer.
-    pub fn waits_longer(&self, seconds: i64) {
+    /// Moves the commit time of every uncaptured transaction `seconds` into the past.
+    pub fn backdate_uncaptured_commits(&self, seconds: i64) {
         for commit in &mut self.state().cdc.log {
-            if let Value::Time(ticks) = &mut commit.at {
+            if let Value::Time(ticks) = &mut commit.time {
                 *ticks -= seconds * 10_000_000;
             }
         }
     }
 
-    /// Everything that is captured by now was committed so much earlier.
-    pub fn began_earlier(&self, seconds: i64) {
-        for ticks in self.state().cdc.times.values_mut() {
+    /// Moves the commit time of every captured transaction `seconds` into the past.
+    pub fn backdate_captured_commits(&self, seconds: i64) {
+        for ticks in self.state().cdc.commit_times.values_mut() {
             *ticks -= seconds * 10_000_000;
         }
     }
 
-    /// The capture job looks at the log.
+    /// Runs the capture job once.
     pub fn run_capture(&self) {
         self.state().cdc.capture();
     }
 
-    /// So many claims are submitted, each in its own transaction, and captured at once. The table does not keep them.
+    /// Adds `claims` changes, each with its own commit, directly to the change table. The rows are
+    /// not stored in the source table.
     pub fn capture_many(&self, claims: u64, kind: &str, payload: &str) {
         let mut state = self.state();
-        let State { tables, cdc, .. } = &mut *state;
+        let DatabaseState { tables, cdc, .. } = &mut *state;
         for _ in 0..claims {
-            let (commit, at) = (cdc.next(), now());
+            let (commit, at) = (cdc.next_lsn(), now());
             let claim = format!("CLM-{}", commit >> 20 & 0x3fff);
-            let (_, values) = tables[0].message(uuid::Uuid::new_v4(), kind, payload, &claim);
-            cdc.times.insert(commit, ticks(&at));
+            let (_, values) = tables[0].new_message(uuid::Uuid::new_v4(), kind, payload, &claim);
+            cdc.commit_times.insert(commit, to_ticks(&at));
             cdc.instances[0].changes.push(Change {
                 commit,
                 sequence: commit + 1,
@@ -234,148 +242,162 @@ impl Model {
         }
     }
 
-    /// The cleanup job removes everything that is captured by now.
+    /// Runs the cleanup job, which removes all changes captured so far.
     pub fn run_cleanup(&self) {
         self.state().cdc.clean_up();
     }
 }
 
-fn seconds(from: i64, until: i64) -> Value {
+fn seconds_between(from: i64, until: i64) -> Value {
     Value::Number((until - from) / 10_000_000)
 }
 
-/// As the server writes a time without fractions.
-fn without_fraction(ticks: i64) -> String {
+/// Formats a time like SQL Server does, without fractional seconds.
+fn format_time(ticks: i64) -> String {
     let time = time::OffsetDateTime::from_unix_timestamp(ticks / 10_000_000).unwrap();
     let (hour, minute, second) = time.to_hms();
     format!("{} {hour:02}:{minute:02}:{second:02}", time.date())
 }
 
-fn ticks(time: &Value) -> i64 {
+fn to_ticks(time: &Value) -> i64 {
     match time {
         Value::Time(ticks) => *ticks,
         _ => 0,
     }
 }
 
-fn binary(lsn: Lsn) -> Value {
+fn lsn_to_value(lsn: Lsn) -> Value {
     Value::Binary(lsn.to_be_bytes()[6..].to_vec())
 }
 
-fn lsn(value: Option<&Value>) -> Lsn {
+fn parse_lsn(value: Option<&Value>) -> Lsn {
     let text = value.map(ToString::to_string).unwrap_or_default();
-    let digits = text.strip_prefix("0x").expect("a position");
-    Lsn::from_str_radix(digits, 16).expect("a position")
+    let digits = text.strip_prefix("0x").expect("LSN should start with 0x");
+    Lsn::from_str_radix(digits, 16).expect("LSN should be hexadecimal")
 }
 
-pub fn answer(state: &mut State, sql: &str, values: &[Value]) -> Outcome {
-    if let Some(parts) = holes(INSERTED, sql) {
-        return Some(inserted(state, parts[0], parts[1], values));
+pub fn execute(state: &mut DatabaseState, sql: &str, values: &[Value]) -> StatementResult {
+    if let Some(parts) = match_pattern(SELECT_INSERTS, sql) {
+        return Some(select_inserts(state, parts[0], parts[1], values));
     }
-    if let Some(parts) = holes(COUNT, sql) {
-        let Some(instance) = state.cdc.instances.iter().find(|it| it.name == parts[0]) else {
-            return Some(Err(NO_OBJECT));
+    if let Some(parts) = match_pattern(COUNT_INSERTS, sql) {
+        let Some(instance) = state
+            .cdc
+            .instances
+            .iter()
+            .find(|entry| entry.name == parts[0])
+        else {
+            return Some(Err(INVALID_OBJECT_NAME));
         };
-        let wanted = lsn(values.first()) + 1..=lsn(values.get(1));
+        let lsn_range = parse_lsn(values.first()) + 1..=parse_lsn(values.get(1));
         let changes = instance.changes.iter();
-        let count = changes.filter(|it| wanted.contains(&it.commit)).count();
+        let count = changes
+            .filter(|entry| lsn_range.contains(&entry.commit))
+            .count();
         let count = Value::Number(i64::try_from(count).unwrap());
-        return Some(Ok(row(vec![(Kind::Number, count)])));
+        return Some(Ok(single_row(vec![(DataType::Number, count)])));
     }
     let text = |text: &str| Value::Text(text.to_owned());
     let connector = values.first().map(ToString::to_string).unwrap_or_default();
-    let State { tables, cdc, .. } = state;
+    let DatabaseState { tables, cdc, .. } = state;
     Some(match sql {
-        IS_ENABLED => Ok(row(vec![(Kind::Flag, Value::Flag(cdc.is_enabled))])),
-        INSTANCES => {
-            let mut instances: Vec<&Instance> = cdc.instances.iter().collect();
-            instances.sort_by_key(|it| (it.table, it.start, it.id));
-            let rows = instances.into_iter().map(|it| {
+        SELECT_CDC_ENABLED => Ok(single_row(vec![(
+            DataType::Flag,
+            Value::Flag(cdc.is_enabled),
+        )])),
+        SELECT_INSTANCES => {
+            let mut instances: Vec<&CaptureInstance> = cdc.instances.iter().collect();
+            instances.sort_by_key(|entry| (entry.table, entry.start, entry.id));
+            let rows = instances.into_iter().map(|entry| {
                 vec![
-                    Value::Number(it.id),
-                    text(&it.name),
-                    Value::Number(i64::try_from(it.table).unwrap() + 1),
+                    Value::Number(entry.id),
+                    text(&entry.name),
+                    Value::Number(i64::try_from(entry.table).unwrap() + 1),
                     text("dbo"),
-                    text(&tables[it.table].name),
-                    binary(it.start),
+                    text(&tables[entry.table].name),
+                    lsn_to_value(entry.start),
                 ]
             });
-            Ok(vec![Rows {
+            Ok(vec![ResultSet {
                 columns: vec![
-                    Kind::Number,
-                    Kind::Text,
-                    Kind::Number,
-                    Kind::Text,
-                    Kind::Text,
-                    Kind::Binary,
+                    DataType::Number,
+                    DataType::Text,
+                    DataType::Number,
+                    DataType::Text,
+                    DataType::Text,
+                    DataType::Binary,
                 ],
                 rows: rows.collect(),
             }])
         }
-        CAPTURED => {
-            let newest = cdc.times.last_key_value();
-            let rows = newest.map(|(lsn, at)| vec![binary(*lsn), seconds(*at, ticks(&now()))]);
-            Ok(vec![Rows {
-                columns: vec![Kind::Binary, Kind::Number],
+        SELECT_LAST_CAPTURED => {
+            let newest = cdc.commit_times.last_key_value();
+            let rows = newest
+                .map(|(lsn, at)| vec![lsn_to_value(*lsn), seconds_between(*at, to_ticks(&now()))]);
+            Ok(vec![ResultSet {
+                columns: vec![DataType::Binary, DataType::Number],
                 rows: rows.into_iter().collect(),
             }])
         }
-        LAG => {
-            let mut behind = cdc.times.range(lsn(values.first()) + 1..);
-            let lag = behind.next().zip(cdc.times.last_key_value());
+        SELECT_LAG => {
+            let mut later_commits = cdc.commit_times.range(parse_lsn(values.first()) + 1..);
+            let lag = later_commits.next().zip(cdc.commit_times.last_key_value());
             let lag = lag.map_or(Value::Null, |((_, from), (_, until))| {
-                seconds(*from, *until)
+                seconds_between(*from, *until)
             });
-            Ok(row(vec![(Kind::Number, lag)]))
+            Ok(single_row(vec![(DataType::Number, lag)]))
         }
-        RETENTION => {
-            let minutes = cdc.retention.map_or(Value::Null, Value::Number);
-            Ok(row(vec![(Kind::Number, minutes)]))
+        SELECT_RETENTION => {
+            let minutes = cdc.retention_minutes.map_or(Value::Null, Value::Number);
+            Ok(single_row(vec![(DataType::Number, minutes)]))
         }
-        LIMITED => {
-            let table = cdc.captured(&connector, tables);
+        SELECT_SIZE_LIMITED_COLUMNS => {
+            let table = cdc.source_table(&connector, tables);
             let columns = table.into_iter().flat_map(|table| &table.columns);
-            let columns = columns.filter(|column| column.kind == Kind::Text);
+            let columns = columns.filter(|column| column.kind == DataType::Text);
             let limited = columns.filter_map(|column| {
-                Some(vec![text(&column.name), Value::Number(cdc.longest_value?)])
+                Some(vec![
+                    text(&column.name),
+                    Value::Number(cdc.max_text_repl_size?),
+                ])
             });
-            Ok(vec![Rows {
-                columns: vec![Kind::Text, Kind::Number],
+            Ok(vec![ResultSet {
+                columns: vec![DataType::Text, DataType::Number],
                 rows: limited.collect(),
             }])
         }
-        TIMES => {
+        SELECT_GAP_TIMES => {
             let time = |at: Option<&i64>, hours: i64| {
                 at.map_or(Value::Null, |at| {
-                    text(&without_fraction(at + hours * 36_000_000_000))
+                    text(&format_time(at + hours * 36_000_000_000))
                 })
             };
-            let until = cdc.times.range(lsn(values.get(1))..).next();
-            Ok(row(vec![
-                (Kind::Text, time(cdc.committed_at.get(&connector), -1)),
-                (Kind::Text, time(until.map(|(_, at)| at), 1)),
+            let until = cdc.commit_times.range(parse_lsn(values.get(1))..).next();
+            Ok(single_row(vec![
+                (DataType::Text, time(cdc.committed_at.get(&connector), -1)),
+                (DataType::Text, time(until.map(|(_, at)| at), 1)),
             ]))
         }
-        POSITIONS | BEGIN | STORE => {
+        SELECT_POSITIONS | INSERT_POSITION | UPDATE_POSITION => {
             let Some(positions) = &mut cdc.positions else {
-                return Some(Err(NO_OBJECT));
+                return Some(Err(INVALID_OBJECT_NAME));
             };
             match sql {
-                POSITIONS => {
+                SELECT_POSITIONS => {
                     let rows = positions.iter().filter(|((name, _), _)| *name == connector);
                     let rows =
-                        rows.map(|((_, table), at)| vec![Value::Number(*table), binary(*at)]);
-                    Ok(vec![Rows {
-                        columns: vec![Kind::Number, Kind::Binary],
+                        rows.map(|((_, table), at)| vec![Value::Number(*table), lsn_to_value(*at)]);
+                    Ok(vec![ResultSet {
+                        columns: vec![DataType::Number, DataType::Binary],
                         rows: rows.collect(),
                     }])
                 }
-                BEGIN => {
-                    positions.insert((connector, values[1].number()), lsn(values.get(2)));
+                INSERT_POSITION => {
+                    positions.insert((connector, values[1].as_number()), parse_lsn(values.get(2)));
                     Ok(Vec::new())
                 }
                 _ => {
-                    let (before, position) = (lsn(values.get(1)), lsn(values.get(2)));
+                    let (before, position) = (parse_lsn(values.get(1)), parse_lsn(values.get(2)));
                     let mut count = 0;
                     for ((name, _), at) in positions {
                         if *name == connector && *at == before {
@@ -383,10 +405,10 @@ pub fn answer(state: &mut State, sql: &str, values: &[Value]) -> Outcome {
                             count += 1;
                         }
                     }
-                    if let Some((_, at)) = cdc.times.range(..=position).next_back() {
+                    if let Some((_, at)) = cdc.commit_times.range(..=position).next_back() {
                         cdc.committed_at.insert(connector, *at);
                     }
-                    Ok(row(vec![(Kind::Number, Value::Number(count))]))
+                    Ok(single_row(vec![(DataType::Number, Value::Number(count))]))
                 }
             }
         }
@@ -394,55 +416,64 @@ pub fn answer(state: &mut State, sql: &str, values: &[Value]) -> Outcome {
     })
 }
 
-fn inserted(
-    state: &State,
+fn select_inserts(
+    state: &DatabaseState,
     columns: &str,
     name: &str,
     values: &[Value],
-) -> Result<Vec<Rows>, Refusal> {
-    let instance = state.cdc.instances.iter().find(|it| it.name == name);
-    let instance = instance.ok_or(NO_OBJECT)?;
+) -> Result<Vec<ResultSet>, SqlError> {
+    let instance = state.cdc.instances.iter().find(|entry| entry.name == name);
+    let instance = instance.ok_or(INVALID_OBJECT_NAME)?;
     let table = &state.tables[instance.table];
-    let places = split(columns, ", ").into_iter().map(|column| {
+    let column_indexes = split_top_level(columns, ", ").into_iter().map(|column| {
         let name = column.trim_matches(['[', ']']);
         table
             .columns
             .iter()
-            .position(|it| it.name == name)
-            .expect("a column")
+            .position(|entry| entry.name == name)
+            .expect("column should exist")
     });
-    let places: Vec<usize> = places.collect();
-    let most = usize::try_from(values[0].number()).unwrap();
-    let (behind, until) = (lsn(values.get(1)), lsn(values.get(2)));
-    let place = (values[3].number(), lsn(values.get(4)));
-    // They are in order.
-    let is_passed = |change: &Change| {
-        change.commit < behind || change.commit == behind && (1, change.sequence) <= place
+    let column_indexes: Vec<usize> = column_indexes.collect();
+    let max_rows = usize::try_from(values[0].as_number()).unwrap();
+    let (after, until) = (parse_lsn(values.get(1)), parse_lsn(values.get(2)));
+    let position = (values[3].as_number(), parse_lsn(values.get(4)));
+    // Changes are sorted by position.
+    let is_already_read = |change: &Change| {
+        change.commit < after || change.commit == after && (1, change.sequence) <= position
     };
-    let first = instance.changes.partition_point(is_passed);
+    let first = instance.changes.partition_point(is_already_read);
     let rows = instance.changes[first..]
         .iter()
         .take_while(|change| change.commit <= until)
-        .take(most)
+        .take(max_rows)
         .map(|change| {
             let micros = state
                 .cdc
-                .times
+                .commit_times
                 .get(&change.commit)
                 .map_or(0, |ticks| ticks / 10);
-            let own = [
-                binary(change.commit),
+            let metadata = [
+                lsn_to_value(change.commit),
                 Value::Number(1),
-                binary(change.sequence),
+                lsn_to_value(change.sequence),
                 Value::Number(micros),
             ];
-            let captured = places.iter().map(|place| change.values[*place].clone());
-            own.into_iter().chain(captured).collect()
+            let captured = column_indexes
+                .iter()
+                .map(|position| change.values[*position].clone());
+            metadata.into_iter().chain(captured).collect()
         });
-    let own = [Kind::Binary, Kind::Number, Kind::Binary, Kind::Number];
-    let captured = places.iter().map(|place| table.columns[*place].kind);
-    Ok(vec![Rows {
-        columns: own.into_iter().chain(captured).collect(),
+    let metadata = [
+        DataType::Binary,
+        DataType::Number,
+        DataType::Binary,
+        DataType::Number,
+    ];
+    let captured = column_indexes
+        .iter()
+        .map(|position| table.columns[*position].kind);
+    Ok(vec![ResultSet {
+        columns: metadata.into_iter().chain(captured).collect(),
         rows: rows.collect(),
     }])
 }

@@ -1,5 +1,7 @@
-//! What a client and the server speak through: TLS from the first byte on (TDS 8.0, `Encrypt=Strict`), or TLS that
-//! begins within packets (TDS 7.4), for everything or for the login alone.
+//! The transport layer between a client and the mock server.
+//!
+//! TLS either starts with the first byte (TDS 8.0, `Encrypt=Strict`) or is negotiated inside TDS
+//! packets (TDS 7.4), in which case it covers the whole session or only the login.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -13,36 +15,36 @@ use openssl::x509::{X509, X509NameBuilder};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// The first byte of a client that begins with TLS.
-const HANDSHAKE: u8 = 0x16;
-pub const HEADER: usize = 8;
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
+pub const HEADER_LEN: usize = 8;
 
 pub struct Channel {
     socket: TcpStream,
-    tls: SslStream<Waiting>,
+    tls: SslStream<TlsBuffers>,
     pub is_encrypted: bool,
 }
 
-/// What has come for TLS, and what it has said.
+/// The in-memory input and output buffers of the TLS stream.
 #[derive(Default)]
-struct Waiting {
-    came: VecDeque<u8>,
-    said: Vec<u8>,
+struct TlsBuffers {
+    incoming: VecDeque<u8>,
+    outgoing: Vec<u8>,
 }
 
-impl Read for Waiting {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        match self.came.read(into)? {
+impl Read for TlsBuffers {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.incoming.read(buffer)? {
             0 => Err(ErrorKind::WouldBlock.into()),
-            read => Ok(read),
+            count => Ok(count),
         }
     }
 }
 
-impl Write for Waiting {
-    fn write(&mut self, from: &[u8]) -> io::Result<usize> {
-        self.said.extend(from);
-        Ok(from.len())
+impl Write for TlsBuffers {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.outgoing.extend(data);
+        Ok(data.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -50,8 +52,8 @@ impl Write for Waiting {
     }
 }
 
-/// With a certificate that nobody signed.
-pub fn acceptor() -> SslAcceptor {
+/// Creates a TLS acceptor with a self-signed certificate.
+pub fn create_tls_acceptor() -> SslAcceptor {
     let key = PKey::from_rsa(Rsa::generate(2048).unwrap()).unwrap();
     let mut name = X509NameBuilder::new().unwrap();
     name.append_entry_by_text("CN", "localhost").unwrap();
@@ -61,9 +63,9 @@ pub fn acceptor() -> SslAcceptor {
     certificate.set_subject_name(&name).unwrap();
     certificate.set_issuer_name(&name).unwrap();
     certificate.set_pubkey(&key).unwrap();
-    let (from, until) = (Asn1Time::days_from_now(0), Asn1Time::days_from_now(2));
-    certificate.set_not_before(&from.unwrap()).unwrap();
-    certificate.set_not_after(&until.unwrap()).unwrap();
+    let (not_before, not_after) = (Asn1Time::days_from_now(0), Asn1Time::days_from_now(2));
+    certificate.set_not_before(&not_before.unwrap()).unwrap();
+    certificate.set_not_after(&not_after.unwrap()).unwrap();
     certificate.sign(&key, MessageDigest::sha256()).unwrap();
     let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
     acceptor.set_private_key(&key).unwrap();
@@ -76,43 +78,43 @@ impl Channel {
         let mut first = [0];
         socket.peek(&mut first).await?;
         let mut ssl = Ssl::new(acceptor.context())?;
-        if first != [HANDSHAKE] {
-            // What TLS 1.3 says behind the handshake would have no packet any more.
+        if first != [TLS_HANDSHAKE] {
+            // TLS 1.3 sends post-handshake messages, which would not be wrapped in TDS packets.
             ssl.set_max_proto_version(Some(SslVersion::TLS1_2))?;
         }
         let mut channel = Self {
             socket,
-            tls: SslStream::new(ssl, Waiting::default())?,
+            tls: SslStream::new(ssl, TlsBuffers::default())?,
             is_encrypted: false,
         };
-        if first == [HANDSHAKE] {
-            channel.encrypt(None).await?;
+        if first == [TLS_HANDSHAKE] {
+            channel.start_tls(None).await?;
         }
         Ok(channel)
     }
 
-    /// Encrypts from now on. Before TDS 8.0 the handshake travels in packets of this kind.
-    pub async fn encrypt(&mut self, packets: Option<u8>) -> io::Result<()> {
+    /// Performs the TLS handshake. Before TDS 8.0, it is wrapped in packets of `packet_type`.
+    pub async fn start_tls(&mut self, packet_type: Option<u8>) -> io::Result<()> {
         loop {
-            let outcome = self.tls.accept();
-            let said = std::mem::take(&mut self.tls.get_mut().said);
-            if let (Some(kind), false) = (packets, said.is_empty()) {
+            let result = self.tls.accept();
+            let outgoing = std::mem::take(&mut self.tls.get_mut().outgoing);
+            if let (Some(kind), false) = (packet_type, outgoing.is_empty()) {
                 self.socket
-                    .write_all(&header(kind, true, said.len()))
+                    .write_all(&encode_header(kind, true, outgoing.len()))
                     .await?;
             }
-            self.socket.write_all(&said).await?;
-            match outcome {
+            self.socket.write_all(&outgoing).await?;
+            match result {
                 Ok(()) => break,
                 Err(error) if error.code() == ErrorCode::WANT_READ => {}
                 Err(error) => return Err(io::Error::other(error)),
             }
-            if packets.is_some() {
-                let mut header = [0; HEADER];
+            if packet_type.is_some() {
+                let mut header = [0; HEADER_LEN];
                 self.socket.read_exact(&mut header).await?;
-                let mut packet = vec![0; length(header)];
+                let mut packet = vec![0; payload_length(header)];
                 self.socket.read_exact(&mut packet).await?;
-                self.tls.get_mut().came.extend(packet);
+                self.tls.get_mut().incoming.extend(packet);
             } else {
                 self.receive().await?;
             }
@@ -125,22 +127,22 @@ impl Channel {
         let mut bytes = vec![0; 16 * 1024];
         match self.socket.read(&mut bytes).await? {
             0 => Err(ErrorKind::UnexpectedEof.into()),
-            read => {
-                self.tls.get_mut().came.extend(&bytes[..read]);
+            count => {
+                self.tls.get_mut().incoming.extend(&bytes[..count]);
                 Ok(())
             }
         }
     }
 
-    /// Fills the buffer.
-    pub async fn read(&mut self, into: &mut [u8]) -> io::Result<()> {
+    /// Reads exactly enough bytes to fill the buffer.
+    pub async fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         if !self.is_encrypted {
-            return self.socket.read_exact(into).await.map(drop);
+            return self.socket.read_exact(buffer).await.map(drop);
         }
-        let mut begun = 0;
-        while begun < into.len() {
-            match self.tls.ssl_read(&mut into[begun..]) {
-                Ok(read) => begun += read,
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.tls.ssl_read(&mut buffer[filled..]) {
+                Ok(count) => filled += count,
                 Err(error) if error.code() == ErrorCode::WANT_READ => self.receive().await?,
                 Err(error) => return Err(io::Error::other(error)),
             }
@@ -148,24 +150,24 @@ impl Channel {
         Ok(())
     }
 
-    pub async fn write(&mut self, from: &[u8]) -> io::Result<()> {
+    pub async fn write(&mut self, data: &[u8]) -> io::Result<()> {
         if !self.is_encrypted {
-            return self.socket.write_all(from).await;
+            return self.socket.write_all(data).await;
         }
-        self.tls.write_all(from)?;
-        let said = std::mem::take(&mut self.tls.get_mut().said);
-        self.socket.write_all(&said).await
+        self.tls.write_all(data)?;
+        let outgoing = std::mem::take(&mut self.tls.get_mut().outgoing);
+        self.socket.write_all(&outgoing).await
     }
 }
 
-/// What a packet begins with.
-pub fn header(kind: u8, is_last: bool, length: usize) -> [u8; HEADER] {
-    let [high, low] = u16::try_from(length + HEADER).unwrap().to_be_bytes();
+/// Encodes a TDS packet header.
+pub fn encode_header(kind: u8, is_last: bool, length: usize) -> [u8; HEADER_LEN] {
+    let [high, low] = u16::try_from(length + HEADER_LEN).unwrap().to_be_bytes();
     [kind, u8::from(is_last), high, low, 0, 0, 1, 0]
 }
 
-/// How much follows this header.
-pub fn length(header: [u8; HEADER]) -> usize {
-    let whole = usize::from(u16::from_be_bytes([header[2], header[3]]));
-    whole.saturating_sub(HEADER)
+/// Returns the payload length declared in a packet header.
+pub fn payload_length(header: [u8; HEADER_LEN]) -> usize {
+    let total = usize::from(u16::from_be_bytes([header[2], header[3]]));
+    total.saturating_sub(HEADER_LEN)
 }

@@ -1,9 +1,14 @@
-//! A model of SQL Server for tests and demos: it speaks the real protocol, and has rows, locks and transactions,
-//! but no SQL. It knows the statements of outboxd one by one, as `catalog`, `outbox` and `locks` have them, and
-//! reports any other; so a test that passes says what outboxd does with the answers of a server that behaves as
-//! the documentation says it, not that SQL Server takes the statements.
+//! A mock SQL Server for tests and demos.
+//!
+//! The mock implements the TDS protocol, rows, locks and transactions, but has no SQL engine. It
+//! matches each statement against the ones listed in `catalog`, `outbox` and `locks`, and reports
+//! any other. A passing test therefore shows how outboxd handles a server that behaves as
+//! documented, not that a real SQL Server accepts the statements.
 
-#![allow(dead_code, reason = "tests and the demo each use a part of this")]
+#![allow(
+    dead_code,
+    reason = "tests and the demo each use only part of this module"
+)]
 
 pub mod application;
 pub mod catalog;
@@ -23,137 +28,141 @@ use std::time::SystemTime;
 use tokio::net::{TcpListener, TcpStream};
 
 use outbox::Table;
-use pattern::one_line;
-use value::{Kind, Value};
-use wire::{Refusal, Request, Rows, Wire};
+use pattern::normalize_sql;
+use value::{DataType, Value};
+use wire::{Request, ResultSet, SqlError, TdsConnection};
 
 pub const USER: &str = "claims_relay";
 pub const PASSWORD: &str = "secret";
 pub const DATABASE: &str = "claims";
 
-/// The server, which ends with the process.
+/// A handle to the mock server, which runs until the process exits.
 #[derive(Clone)]
-pub struct Model {
-    state: Arc<Mutex<State>>,
+pub struct MockSqlServer {
+    state: Arc<Mutex<DatabaseState>>,
     pub port: u16,
 }
 
-/// Everything a database has.
-pub struct State {
+/// The state of one database.
+pub struct DatabaseState {
     name: String,
     pub tables: Vec<Table>,
-    pub cdc: cdc::Cdc,
-    /// Who has each lock of `sp_getapplock`.
+    pub cdc: cdc::CdcState,
+    /// The session that holds each application lock.
     pub locks: BTreeMap<String, u64>,
     sessions: BTreeMap<u64, Session>,
     next_session: u64,
     faults: VecDeque<Fault>,
-    /// Statements that it does not know, in any database.
-    unknown: Arc<Mutex<Vec<String>>>,
-    /// Those that were created besides this one.
-    databases: BTreeMap<String, Arc<Mutex<State>>>,
-    /// Where clients are sent on to.
-    redirect: Option<u16>,
-    /// The session that commits when a scan has passed over the first of its rows.
-    commits_in_scan: Option<u64>,
+    /// The unrecognised statements received by any database.
+    unknown_statements: Arc<Mutex<Vec<String>>>,
+    /// Additional databases created by clients.
+    databases: BTreeMap<String, Arc<Mutex<DatabaseState>>>,
+    /// The port to which clients are redirected.
+    redirect_port: Option<u16>,
+    /// The session that commits as soon as a scan has skipped its first row.
+    commit_during_scan: Option<u64>,
 }
 
-/// A client's session, or a test's own transaction.
+/// A client session, or a transaction opened directly by a test.
 #[derive(Default)]
 struct Session {
-    /// Whether it made the settings that each session of ours begins with.
-    is_set_up: bool,
+    /// Whether the session has applied the `SET` options with which outboxd starts every session.
+    has_session_options: bool,
     is_in_transaction: bool,
-    undo: Vec<outbox::Undo>,
+    undo: Vec<outbox::UndoEntry>,
     is_killed: bool,
 }
 
-/// What goes wrong with the next statement that contains this text.
+/// A fault injected into the next statement that contains the given text.
 pub struct Fault {
-    pub on: &'static str,
-    pub how: How,
+    pub pattern: &'static str,
+    pub kind: FaultKind,
 }
 
 #[derive(Clone, Copy)]
-pub enum How {
-    /// It is refused, and its transaction is undone.
-    Refused(Refusal),
-    /// Its rows come, and then this; it is undone.
-    RefusedBehindRows(Refusal),
-    /// It is done, and the connection ends before the client hears of it.
-    Reset,
+pub enum FaultKind {
+    /// The statement fails and its transaction is rolled back.
+    Error(SqlError),
+    /// The statement returns its rows, then fails and is rolled back.
+    ErrorAfterRows(SqlError),
+    /// The statement succeeds, but the connection closes before the response is sent.
+    ConnectionReset,
 }
 
-pub const DEADLOCK: Refusal = Refusal {
+pub const DEADLOCK: SqlError = SqlError {
     number: 1205,
-    text: "Transaction was deadlocked on lock resources with another process and has been chosen as the deadlock victim. Rerun the transaction.",
+    message: "Transaction was deadlocked on lock resources with another process and has been chosen as the deadlock victim. Rerun the transaction.",
 };
-pub const LOCK_TIMEOUT: Refusal = Refusal {
+pub const LOCK_TIMEOUT: SqlError = SqlError {
     number: 1222,
-    text: "Lock request time out period exceeded.",
+    message: "Lock request time out period exceeded.",
 };
-pub const FAILOVER: Refusal = Refusal {
+pub const FAILOVER: SqlError = SqlError {
     number: 40197,
-    text: "The service has encountered an error processing your request. Please try again.",
+    message: "The service has encountered an error processing your request. Please try again.",
 };
-const SNAPSHOT: Refusal = Refusal {
+const READPAST_NOT_ALLOWED: SqlError = SqlError {
     number: 650,
-    text: "You can only specify the READPAST lock in the READ COMMITTED or REPEATABLE READ isolation levels.",
+    message: "You can only specify the READPAST lock in the READ COMMITTED or REPEATABLE READ isolation levels.",
 };
-const TOO_MANY: Refusal = Refusal {
+const TOO_MANY_PARAMETERS: SqlError = SqlError {
     number: 8003,
-    text: "The incoming request has too many parameters. The server supports a maximum of 2100 parameters.",
+    message: "The incoming request has too many parameters. The server supports a maximum of 2100 parameters.",
 };
-const LOGIN_FAILED: Refusal = Refusal {
+const LOGIN_FAILED: SqlError = SqlError {
     number: 18456,
-    text: "Login failed for user.",
+    message: "Login failed for user.",
 };
-const NO_DATABASE: Refusal = Refusal {
+const CANNOT_OPEN_DATABASE: SqlError = SqlError {
     number: 4060,
-    text: "Cannot open the database that was requested by the login. The login failed.",
+    message: "Cannot open the database that was requested by the login. The login failed.",
 };
-const UNKNOWN: Refusal = Refusal {
+const UNKNOWN_STATEMENT: SqlError = SqlError {
     number: 102,
-    text: "The model does not know this statement.",
+    message: "The mock does not recognise this statement.",
 };
 
-const SETTINGS: &str = "SET ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL, QUOTED_IDENTIFIER ON; SET NUMERIC_ROUNDABORT OFF; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET XACT_ABORT ON; SET LOCK_TIMEOUT 10000;";
+const SET_SESSION_OPTIONS: &str = "SET ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL, QUOTED_IDENTIFIER ON; SET NUMERIC_ROUNDABORT OFF; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET XACT_ABORT ON; SET LOCK_TIMEOUT 10000;";
 
-/// What a statement comes to; `None` for one that this part of the model does not know.
-pub type Outcome = Option<Result<Vec<Rows>, Refusal>>;
+/// The result of a statement, or `None` if the handler does not recognise it.
+pub type StatementResult = Option<Result<Vec<ResultSet>, SqlError>>;
 
-impl Model {
-    /// With these tables, on a port of its own.
+impl MockSqlServer {
+    /// Starts a server with the given tables on a free port.
     pub fn start(tables: Vec<Table>) -> Self {
-        Self::start_at(0, tables)
+        Self::start_on_port(0, tables)
     }
 
-    pub fn start_at(port: u16, tables: Vec<Table>) -> Self {
-        let state = Arc::new(Mutex::new(State::new(DATABASE, tables, Arc::default())));
-        let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("a port");
+    pub fn start_on_port(port: u16, tables: Vec<Table>) -> Self {
+        let state = Arc::new(Mutex::new(DatabaseState::new(
+            DATABASE,
+            tables,
+            Arc::default(),
+        )));
+        let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("bind the listener");
         listener.set_nonblocking(true).unwrap();
-        let model = Self {
+        let mock = Self {
             state,
             port: listener.local_addr().unwrap().port(),
         };
-        let server = model.clone();
-        // Tests wait for processes, and the server must answer these meanwhile.
+        let server = mock.clone();
+        // Use a separate thread so that the server responds while a test blocks on a child process.
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build();
             runtime.unwrap().block_on(server.listen(listener));
         });
-        model
+        mock
     }
 
     async fn listen(self, listener: std::net::TcpListener) {
         let listener = TcpListener::from_std(listener).unwrap();
-        let acceptor = Arc::new(channel::acceptor());
+        let acceptor = Arc::new(channel::create_tls_acceptor());
         while let Ok((socket, _)) = listener.accept().await {
-            let (model, acceptor) = (self.clone(), Arc::clone(&acceptor));
-            // A client that goes away is none of the server's trouble.
-            tokio::spawn(async move { model.serve(socket, &acceptor).await.ok() });
+            let (mock, acceptor) = (self.clone(), Arc::clone(&acceptor));
+            // Ignore errors caused by clients that disconnect.
+            tokio::spawn(async move { mock.serve(socket, &acceptor).await.ok() });
         }
     }
 
@@ -163,9 +172,9 @@ impl Model {
         acceptor: &openssl::ssl::SslAcceptor,
     ) -> io::Result<()> {
         socket.set_nodelay(true)?;
-        let mut wire = Wire::accept(socket, acceptor).await?;
+        let mut connection = TdsConnection::accept(socket, acceptor).await?;
         let mut session = None;
-        while let Some(request) = wire.request().await? {
+        while let Some(request) = connection.read_request().await? {
             let (sql, values) = match request {
                 Request::Login {
                     user,
@@ -173,35 +182,38 @@ impl Model {
                     database,
                 } => {
                     if (user.as_str(), password.as_str()) != (USER, PASSWORD) {
-                        return wire.answer(&[], Some(LOGIN_FAILED)).await;
+                        return connection.send_response(&[], Some(LOGIN_FAILED)).await;
                     }
-                    let redirect = self.state().redirect;
+                    let redirect = self.state().redirect_port;
                     if let Some(port) = redirect {
-                        return wire.redirect(port).await;
+                        return connection.send_redirect(port).await;
                     }
-                    let Some(opened) = self.database(&database) else {
-                        return wire.answer(&[], Some(NO_DATABASE)).await;
+                    let Some(database_handle) = self.database(&database) else {
+                        return connection
+                            .send_response(&[], Some(CANNOT_OPEN_DATABASE))
+                            .await;
                     };
-                    wire.welcome().await?;
-                    session = Some(Open::new(opened));
+                    connection.send_login_ack().await?;
+                    session = Some(SessionGuard::new(database_handle));
                     continue;
                 }
                 Request::Batch(sql) => (sql, Vec::new()),
                 Request::Statement(sql, values) => (sql, values),
             };
-            let Some(Open { model, id }) = &session else {
-                return Err(io::Error::other("a statement before the login"));
+            let Some(SessionGuard { mock, id }) = &session else {
+                return Err(io::Error::other("received a statement before login"));
             };
-            let (results, refusal, is_reset) = model.state().answer(*id, &one_line(&sql), &values);
+            let (results, error, is_reset) =
+                mock.state().execute(*id, &normalize_sql(&sql), &values);
             if is_reset {
                 return Ok(());
             }
-            wire.answer(&results, refusal).await?;
+            connection.send_response(&results, error).await?;
         }
         Ok(())
     }
 
-    /// A database with this name.
+    /// Returns a handle to the database with the given name.
     fn database(&self, name: &str) -> Option<Self> {
         if [DATABASE, application::MASTER].contains(&name) {
             return Some(self.clone());
@@ -211,72 +223,76 @@ impl Model {
         Some(Self { state, port })
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, DatabaseState> {
         self.state
             .lock()
             .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// Something goes wrong once.
-    pub fn fail(&self, on: &'static str, how: How) {
-        self.state().faults.push_back(Fault { on, how });
+    /// Injects a one-time fault into the next statement that contains `pattern`.
+    pub fn inject_fault(&self, pattern: &'static str, kind: FaultKind) {
+        self.state().faults.push_back(Fault { pattern, kind });
     }
 
-    /// Whether everything that was to go wrong has.
-    pub fn has_failed(&self) -> bool {
+    /// Returns whether all injected faults have been triggered.
+    pub fn all_faults_triggered(&self) -> bool {
         self.state().faults.is_empty()
     }
 
-    /// Sends each client on to another server.
+    /// Redirects all new clients to another server.
     pub fn redirect_to(&self, other: &Self) {
-        self.state().redirect = Some(other.port);
+        self.state().redirect_port = Some(other.port);
     }
 
-    /// The statements that it was asked and does not know.
-    pub fn unknown(&self) -> Vec<String> {
-        self.state().unknown.lock().unwrap().clone()
+    /// Returns the statements that the mock did not recognise.
+    pub fn unknown_statements(&self) -> Vec<String> {
+        self.state().unknown_statements.lock().unwrap().clone()
     }
 
-    /// Panics with the first statement that it did not know.
+    /// Panics if the mock received a statement that it did not recognise.
     #[track_caller]
-    pub fn knew_every_statement(&self) {
-        assert_eq!(self.unknown(), Vec::<String>::new(), "unknown statements");
+    pub fn assert_no_unknown_statements(&self) {
+        assert_eq!(
+            self.unknown_statements(),
+            Vec::<String>::new(),
+            "unknown statements"
+        );
     }
 }
 
-/// A session of a client, as long as it is there.
-struct Open {
-    model: Model,
+/// A guard that ends a client session when dropped.
+struct SessionGuard {
+    mock: MockSqlServer,
     id: u64,
 }
 
-impl Open {
-    fn new(model: Model) -> Self {
-        let id = model.state().begin_session();
-        Self { model, id }
+impl SessionGuard {
+    fn new(mock: MockSqlServer) -> Self {
+        let id = mock.state().begin_session();
+        Self { mock, id }
     }
 }
 
-impl Drop for Open {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
-        self.model.state().end_session(self.id);
+        self.mock.state().end_session(self.id);
     }
 }
 
-impl State {
-    fn new(name: &str, tables: Vec<Table>, unknown: Arc<Mutex<Vec<String>>>) -> Self {
+impl DatabaseState {
+    fn new(name: &str, tables: Vec<Table>, unknown_statements: Arc<Mutex<Vec<String>>>) -> Self {
         Self {
             name: name.to_owned(),
             tables,
-            cdc: cdc::Cdc::default(),
+            cdc: cdc::CdcState::default(),
             locks: BTreeMap::new(),
             sessions: BTreeMap::new(),
             next_session: 1,
             faults: VecDeque::new(),
-            unknown,
+            unknown_statements,
             databases: BTreeMap::new(),
-            redirect: None,
-            commits_in_scan: None,
+            redirect_port: None,
+            commit_during_scan: None,
         }
     }
 
@@ -287,57 +303,69 @@ impl State {
         id
     }
 
-    /// Undoes what it did not commit, and frees its locks.
+    /// Rolls back the session's open transaction and releases its locks.
     fn end_session(&mut self, id: u64) {
         self.roll_back(id);
         self.locks.retain(|_, owner| *owner != id);
         self.sessions.remove(&id);
     }
 
-    fn answer(
+    fn execute(
         &mut self,
         id: u64,
         sql: &str,
         values: &[Value],
-    ) -> (Vec<Rows>, Option<Refusal>, bool) {
-        let fault = self.faults.iter().position(|fault| sql.contains(fault.on));
+    ) -> (Vec<ResultSet>, Option<SqlError>, bool) {
+        let fault = self
+            .faults
+            .iter()
+            .position(|fault| sql.contains(fault.pattern));
         let fault = fault.and_then(|index| self.faults.remove(index));
-        let how = fault.map(|fault| fault.how);
-        if let Some(How::Refused(refusal)) = how {
+        let kind = fault.map(|fault| fault.kind);
+        if let Some(FaultKind::Error(error)) = kind {
             self.roll_back(id);
-            return (Vec::new(), Some(refusal), false);
+            return (Vec::new(), Some(error), false);
         }
         let was_in_transaction = self.session(id).is_in_transaction;
-        if matches!(how, Some(How::RefusedBehindRows(_))) {
+        if matches!(kind, Some(FaultKind::ErrorAfterRows(_))) {
             self.session(id).is_in_transaction = true;
         }
-        let outcome = self.run(id, sql, values);
-        let (results, refusal) = match outcome {
+        let result = self.dispatch(id, sql, values);
+        let (results, error) = match result {
             Ok(results) => (results, None),
-            Err(refusal) => {
-                // XACT_ABORT
+            Err(error) => {
+                // With XACT_ABORT ON, any error rolls back the transaction.
                 self.roll_back(id);
-                (Vec::new(), Some(refusal))
+                (Vec::new(), Some(error))
             }
         };
-        match how {
-            Some(How::RefusedBehindRows(refusal)) => {
+        match kind {
+            Some(FaultKind::ErrorAfterRows(error)) => {
                 self.roll_back(id);
-                (results, Some(refusal), false)
+                (results, Some(error), false)
             }
-            how => {
+            kind => {
                 if !was_in_transaction && !self.session(id).is_in_transaction {
                     self.commit(id);
                 }
-                (results, refusal, matches!(how, Some(How::Reset)))
+                (
+                    results,
+                    error,
+                    matches!(kind, Some(FaultKind::ConnectionReset)),
+                )
             }
         }
     }
 
-    fn run(&mut self, id: u64, sql: &str, values: &[Value]) -> Result<Vec<Rows>, Refusal> {
+    fn dispatch(
+        &mut self,
+        id: u64,
+        sql: &str,
+        values: &[Value],
+    ) -> Result<Vec<ResultSet>, SqlError> {
         match sql {
-            SETTINGS => {
-                self.session(id).is_set_up = true;
+            SET_SESSION_OPTIONS => {
+                self.session(id).has_session_options = true;
                 return Ok(Vec::new());
             }
             "IF @@TRANCOUNT = 0 BEGIN TRANSACTION" => {
@@ -351,20 +379,20 @@ impl State {
             _ => {}
         }
         if values.len() > 2100 {
-            return Err(TOO_MANY);
+            return Err(TOO_MANY_PARAMETERS);
         }
-        // Another's session could have left any settings behind.
-        if !self.session(id).is_set_up {
-            return Err(SNAPSHOT);
+        // A reused session could have arbitrary settings left by another client.
+        if !self.session(id).has_session_options {
+            return Err(READPAST_NOT_ALLOWED);
         }
-        let outcome = cdc::answer(self, sql, values)
-            .or_else(|| catalog::answer(self, sql, values))
-            .or_else(|| locks::answer(self, id, sql, values))
-            .or_else(|| outbox::answer(self, id, sql, values))
-            .or_else(|| application::answer(self, id, sql, values));
-        outcome.unwrap_or_else(|| {
-            self.unknown.lock().unwrap().push(sql.to_owned());
-            Err(UNKNOWN)
+        let result = cdc::execute(self, sql, values)
+            .or_else(|| catalog::execute(self, sql, values))
+            .or_else(|| locks::execute(self, id, sql, values))
+            .or_else(|| outbox::execute(self, id, sql, values))
+            .or_else(|| application::execute(self, id, sql, values));
+        result.unwrap_or_else(|| {
+            self.unknown_statements.lock().unwrap().push(sql.to_owned());
+            Err(UNKNOWN_STATEMENT)
         })
     }
 
@@ -373,17 +401,17 @@ impl State {
     }
 }
 
-/// The server's time.
+/// Returns the current server time.
 pub fn now() -> Value {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    Value::Time(i64::try_from(since.unwrap().as_nanos() / 100).unwrap())
+    let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    Value::Time(i64::try_from(since_epoch.unwrap().as_nanos() / 100).unwrap())
 }
 
-/// One row.
-pub fn row(values: Vec<(Kind, Value)>) -> Vec<Rows> {
-    let (columns, row) = values.into_iter().unzip();
-    vec![Rows {
+/// Builds a result set with a single row.
+pub fn single_row(values: Vec<(DataType, Value)>) -> Vec<ResultSet> {
+    let (columns, cells) = values.into_iter().unzip();
+    vec![ResultSet {
         columns,
-        rows: vec![row],
+        rows: vec![cells],
     }]
 }

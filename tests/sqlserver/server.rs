@@ -1,49 +1,51 @@
-//! The model of SQL Server as a process, for demos. It has the table `dbo.OutboxMessages`, says its port in its
-//! first line, and answers each line that it reads:
+//! Runs the mock SQL Server as a standalone process for the demos.
 //!
-//!   write CLAIM TYPE   writes a message in a transaction of its own: the message's id
-//!   capture            switches change data capture on; the capture job then runs behind each write
-//!   rows               each row: claim, id, and whether it is marked as processed
-//!   waiting            how many rows are not marked
+//! The server has one table, `dbo.OutboxMessages`. It prints its port on the first line and then
+//! reads commands from standard input:
+//!
+//!   write CLAIM TYPE   writes a message in its own transaction and prints the message ID
+//!   capture            enables change data capture; the capture job then runs after each write
+//!   rows               prints the claim, ID and processed flag of each row
+//!   waiting            prints the number of pending rows
 
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::print_stdout,
-    reason = "a tool of the tests"
+    reason = "this is a test utility"
 )]
 
 #[path = "mod.rs"]
-mod model;
+mod mock;
 
 use std::io::stdin;
 
-use model::Model;
-use model::outbox::Table;
+use mock::MockSqlServer;
+use mock::outbox::Table;
 
 fn main() {
-    let model = Model::start(vec![Table::outbox_messages()]);
-    println!("{}", model.port);
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    println!("{}", mock.port);
     for line in stdin().lines() {
         let line = line.unwrap();
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["write", claim, kind] => {
-                let written = model.write(claim, kind);
-                model.run_capture();
-                println!("{}", written.id);
+                let message = mock.write(claim, kind);
+                mock.run_capture();
+                println!("{}", message.id);
             }
             ["capture"] => {
-                model.capture_changes();
+                mock.enable_cdc();
                 println!("done");
             }
             ["rows"] => {
-                for (claim, id, is_marked) in model.messages() {
+                for (claim, id, is_marked) in mock.messages() {
                     println!("{claim}\t{id}\t{is_marked}");
                 }
                 println!("end");
             }
             ["waiting"] => {
-                let messages = model.messages();
+                let messages = mock.messages();
                 println!(
                     "{}",
                     messages.iter().filter(|(_, _, marked)| !marked).count()
@@ -52,5 +54,5 @@ fn main() {
             _ => println!("write CLAIM TYPE, capture, rows, or waiting"),
         }
     }
-    model.knew_every_statement();
+    mock.assert_no_unknown_statements();
 }

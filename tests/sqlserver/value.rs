@@ -1,10 +1,10 @@
-//! Values and types of columns.
+//! Column types and values.
 
 use std::fmt;
 
 /// A column's type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum DataType {
     Number,
     /// `bit`
     Flag,
@@ -25,18 +25,18 @@ pub enum Value {
     Flag(bool),
     Text(String),
     Id(uuid::Uuid),
-    /// So many ticks of 100 ns after the beginning of 1970, in UTC.
+    /// The number of 100 ns ticks since the Unix epoch, in UTC.
     Time(i64),
     Binary(Vec<u8>),
 }
 
-/// Days from the first of January of the year 1 to that of 1970.
+/// The number of days from 0001-01-01 to 1970-01-01.
 const DAYS_BEFORE_1970: i64 = 719_162;
-const TICKS_OF_A_DAY: i64 = 24 * 60 * 60 * 10_000_000;
+const TICKS_PER_DAY: i64 = 24 * 60 * 60 * 10_000_000;
 
-impl Kind {
-    /// How a column of it is announced.
-    pub(super) fn header(self) -> Vec<u8> {
+impl DataType {
+    /// Returns the TDS type information for a column of this type.
+    pub(super) fn type_info(self) -> Vec<u8> {
         match self {
             Self::Number => vec![0x26, 8],
             Self::Flag => vec![0x68, 1],
@@ -53,61 +53,61 @@ impl Value {
         *self == Self::Null
     }
 
-    /// A number, also of a time and of the text of one.
-    pub fn comparable(&self) -> i64 {
+    /// Returns an integer for comparisons. Times and time strings are converted to ticks.
+    pub fn to_comparable(&self) -> i64 {
         match self {
             Self::Time(ticks) => *ticks,
-            Self::Text(text) => ticks_of(text).unwrap_or_default(),
-            value => value.number(),
+            Self::Text(text) => parse_ticks(text).unwrap_or_default(),
+            value => value.as_number(),
         }
     }
 
-    pub fn number(&self) -> i64 {
+    pub fn as_number(&self) -> i64 {
         match self {
             Self::Number(number) => *number,
             _ => 0,
         }
     }
 
-    pub(super) fn write(&self, kind: Kind, into: &mut Vec<u8>) {
+    pub(super) fn encode(&self, kind: DataType, buffer: &mut Vec<u8>) {
         match (self, kind) {
-            (Self::Null, Kind::Text) => into.extend([0xff; 8]),
-            (Self::Null, Kind::Binary) => into.extend([0xff; 2]),
-            (Self::Null, _) => into.push(0),
+            (Self::Null, DataType::Text) => buffer.extend([0xff; 8]),
+            (Self::Null, DataType::Binary) => buffer.extend([0xff; 2]),
+            (Self::Null, _) => buffer.push(0),
             (Self::Number(number), _) => {
-                into.push(8);
-                into.extend(number.to_le_bytes());
+                buffer.push(8);
+                buffer.extend(number.to_le_bytes());
             }
-            (Self::Flag(flag), _) => into.extend([1, u8::from(*flag)]),
+            (Self::Flag(flag), _) => buffer.extend([1, u8::from(*flag)]),
             (Self::Binary(bytes), _) => {
-                into.extend(u16::try_from(bytes.len()).unwrap().to_le_bytes());
-                into.extend(bytes);
+                buffer.extend(u16::try_from(bytes.len()).unwrap().to_le_bytes());
+                buffer.extend(bytes);
             }
             (Self::Text(text), _) => {
                 let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
                 let length = u32::try_from(bytes.len()).unwrap();
-                into.extend(u64::from(length).to_le_bytes());
+                buffer.extend(u64::from(length).to_le_bytes());
                 if length > 0 {
-                    into.extend(length.to_le_bytes());
-                    into.extend(bytes);
+                    buffer.extend(length.to_le_bytes());
+                    buffer.extend(bytes);
                 }
-                into.extend([0; 4]);
+                buffer.extend([0; 4]);
             }
             (Self::Id(id), _) => {
-                into.push(16);
-                into.extend(id.to_bytes_le());
+                buffer.push(16);
+                buffer.extend(id.to_bytes_le());
             }
             (Self::Time(ticks), _) => {
-                let days = ticks.div_euclid(TICKS_OF_A_DAY) + DAYS_BEFORE_1970;
-                into.push(8);
-                into.extend(&ticks.rem_euclid(TICKS_OF_A_DAY).to_le_bytes()[..5]);
-                into.extend(&days.to_le_bytes()[..3]);
+                let days = ticks.div_euclid(TICKS_PER_DAY) + DAYS_BEFORE_1970;
+                buffer.push(8);
+                buffer.extend(&ticks.rem_euclid(TICKS_PER_DAY).to_le_bytes()[..5]);
+                buffer.extend(&days.to_le_bytes()[..3]);
             }
         }
     }
 }
 
-/// As `CAST(… AS nvarchar)` has it.
+/// Formats the value like `CAST(… AS nvarchar)`.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -122,8 +122,8 @@ impl fmt::Display for Value {
     }
 }
 
-/// Of a time such as `2026-12-18 17:00:00`.
-fn ticks_of(text: &str) -> Option<i64> {
+/// Parses a time such as `2026-12-18 17:00:00` into ticks.
+fn parse_ticks(text: &str) -> Option<i64> {
     let parts = text.split(['-', ' ', ':']).map(str::parse);
     let parts: Vec<u16> = parts.collect::<Result<_, _>>().ok()?;
     let [year, month, day, hour, minute, second] = parts[..] else {

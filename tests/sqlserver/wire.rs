@@ -1,34 +1,35 @@
-//! What a client and a SQL Server say to one another ([MS-TDS]), as far as our client says it: a login, batches,
-//! statements with parameters, and results.
+//! The subset of the TDS protocol ([MS-TDS]) that outboxd's client uses.
+//!
+//! This covers login, batches, parameterised statements and result sets.
 
 use std::io;
 
 use openssl::ssl::SslAcceptor;
 use tokio::net::TcpStream;
 
-use super::channel::{Channel, HEADER, header, length};
-use super::value::{Kind, Value};
+use super::channel::{Channel, HEADER_LEN, encode_header, payload_length};
+use super::value::{DataType, Value};
 
 const PRELOGIN: u8 = 0x12;
-const BATCH: u8 = 1;
-const STATEMENT: u8 = 3;
+const SQL_BATCH: u8 = 1;
+const RPC_REQUEST: u8 = 3;
 const LOGIN: u8 = 16;
-const ANSWER: u8 = 4;
-/// What the option for encryption says, from a client and to it, where the login alone is encrypted.
-const ENCRYPTS_THE_LOGIN: u8 = 0;
-/// So much of a message goes in one packet, header included.
-const PACKET: usize = 4096;
+const TABULAR_RESULT: u8 = 4;
+/// The value of the PRELOGIN encryption option that means only the login is encrypted.
+const ENCRYPT_LOGIN_ONLY: u8 = 0;
+/// The maximum packet size, including the header.
+const PACKET_SIZE: usize = 4096;
 
-/// A client that is connected.
-pub struct Wire {
+/// A connection to a client.
+pub struct TdsConnection {
     channel: Channel,
     /// Whether only the login is encrypted (`Encrypt=Optional`).
-    is_plain_later: bool,
+    encrypts_login_only: bool,
 }
 
-/// What a client wants.
+/// A client request.
 pub enum Request {
-    /// The name and the password it logs in with, and the database that it opens.
+    /// A login with credentials and the database to open.
     Login {
         user: String,
         password: String,
@@ -40,81 +41,82 @@ pub enum Request {
     Statement(String, Vec<Value>),
 }
 
-/// One result of a batch.
+/// A result set.
 #[derive(Debug, Clone, Default)]
-pub struct Rows {
-    pub columns: Vec<Kind>,
+pub struct ResultSet {
+    pub columns: Vec<DataType>,
     pub rows: Vec<Vec<Value>>,
 }
 
-/// An error as the server tells it.
+/// An error returned by the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Refusal {
+pub struct SqlError {
     pub number: u32,
-    pub text: &'static str,
+    pub message: &'static str,
 }
 
-fn wrong(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn protocol_error(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-impl Wire {
+impl TdsConnection {
     pub async fn accept(socket: TcpStream, acceptor: &SslAcceptor) -> io::Result<Self> {
         Ok(Self {
             channel: Channel::accept(socket, acceptor).await?,
-            is_plain_later: false,
+            encrypts_login_only: false,
         })
     }
 
-    /// The next request; `None` where the client is gone.
-    pub async fn request(&mut self) -> io::Result<Option<Request>> {
+    /// Reads the next request. Returns `None` if the client has disconnected.
+    pub async fn read_request(&mut self) -> io::Result<Option<Request>> {
         loop {
-            let Some((kind, message)) = self.message().await? else {
+            let Some((kind, message)) = self.read_message().await? else {
                 return Ok(None);
             };
             match kind {
                 PRELOGIN => self.negotiate(&message).await?,
                 LOGIN => {
-                    self.channel.is_encrypted &= !self.is_plain_later;
-                    return Ok(Some(login(&message)?));
+                    self.channel.is_encrypted &= !self.encrypts_login_only;
+                    return Ok(Some(parse_login(&message)?));
                 }
-                BATCH => {
-                    let text = Reader::behind_headers(&message)?.rest();
+                SQL_BATCH => {
+                    let text = Reader::after_headers(&message)?.remaining_text();
                     return Ok(Some(Request::Batch(text)));
                 }
-                STATEMENT => return Ok(Some(statement(&message)?)),
-                _ => return Err(wrong("a request of another kind")),
+                RPC_REQUEST => return Ok(Some(parse_statement(&message)?)),
+                _ => return Err(protocol_error("unsupported request type")),
             }
         }
     }
 
-    /// Tells the version, and that everything is encrypted, or the login alone where the client wants no more.
+    /// Responds to PRELOGIN with the server version and the encryption mode. The whole session is
+    /// encrypted unless the client requested login-only encryption.
     async fn negotiate(&mut self, message: &[u8]) -> io::Result<()> {
         let encryption = message.chunks(5).find(|option| option[0] == 1);
-        let place = encryption.and_then(|option| option.get(1..3));
-        let place = place.map(|at| usize::from(u16::from_be_bytes([at[0], at[1]])));
-        let wanted = place.and_then(|at| message.get(at)).copied();
-        let answer = u8::from(wanted != Some(ENCRYPTS_THE_LOGIN));
+        let offset = encryption.and_then(|option| option.get(1..3));
+        let offset = offset.map(|at| usize::from(u16::from_be_bytes([at[0], at[1]])));
+        let requested = offset.and_then(|at| message.get(at)).copied();
+        let mode = u8::from(requested != Some(ENCRYPT_LOGIN_ONLY));
         let version = [0, 0, 11, 0, 6, 1, 0, 17, 0, 1, 0xff, 16, 0, 0, 0, 0, 0];
-        self.send(&[&version[..], &[answer]].concat()).await?;
+        self.send(&[&version[..], &[mode]].concat()).await?;
         if !self.channel.is_encrypted {
-            self.is_plain_later = answer == ENCRYPTS_THE_LOGIN;
-            self.channel.encrypt(Some(PRELOGIN)).await?;
+            self.encrypts_login_only = mode == ENCRYPT_LOGIN_ONLY;
+            self.channel.start_tls(Some(PRELOGIN)).await?;
         }
         Ok(())
     }
 
-    async fn message(&mut self) -> io::Result<Option<(u8, Vec<u8>)>> {
+    async fn read_message(&mut self) -> io::Result<Option<(u8, Vec<u8>)>> {
         let mut message = Vec::new();
         loop {
-            let mut header = [0; HEADER];
+            let mut header = [0; HEADER_LEN];
             match self.channel.read(&mut header).await {
                 Err(_) if message.is_empty() => return Ok(None),
-                outcome => outcome?,
+                result => result?,
             };
-            let begun = message.len();
-            message.resize(begun + length(header), 0);
-            self.channel.read(&mut message[begun..]).await?;
+            let start = message.len();
+            message.resize(start + payload_length(header), 0);
+            self.channel.read(&mut message[start..]).await?;
             if header[1] & 1 == 1 {
                 return Ok(Some((header[0], message)));
             }
@@ -122,77 +124,89 @@ impl Wire {
     }
 
     async fn send(&mut self, message: &[u8]) -> io::Result<()> {
-        let mut chunks = message.chunks(PACKET - HEADER).peekable();
+        let mut chunks = message.chunks(PACKET_SIZE - HEADER_LEN).peekable();
         let mut packets = Vec::with_capacity(message.len() + 64);
         while let Some(chunk) = chunks.next() {
-            packets.extend(header(ANSWER, chunks.peek().is_none(), chunk.len()));
+            packets.extend(encode_header(
+                TABULAR_RESULT,
+                chunks.peek().is_none(),
+                chunk.len(),
+            ));
             packets.extend(chunk);
         }
         self.channel.write(&packets).await
     }
 
-    /// The client is logged in.
-    pub async fn welcome(&mut self) -> io::Result<()> {
-        let mut answer = Writer::default();
+    /// Acknowledges a successful login.
+    pub async fn send_login_ack(&mut self) -> io::Result<()> {
+        let mut response = Writer::default();
         let mut body = Writer::default();
         body.0.extend([1, 0x74, 0, 0, 4]);
-        body.short_text("a model of SQL Server");
+        body.write_short_text("mock SQL Server");
         body.0.extend([16, 0, 0, 0]);
-        answer.token(0xad, &body);
-        answer.done(0);
-        self.send(&answer.0).await
+        response.write_token(0xad, &body);
+        response.write_done(0);
+        self.send(&response.0).await
     }
 
-    /// The client is to go to another port of this machine.
-    pub async fn redirect(&mut self, port: u16) -> io::Result<()> {
-        let mut value = Writer::default();
-        value.0.push(0);
-        value.0.extend(port.to_le_bytes());
-        value.text("localhost");
+    /// Redirects the client to another port on localhost.
+    pub async fn send_redirect(&mut self, port: u16) -> io::Result<()> {
+        let mut routing = Writer::default();
+        routing.0.push(0);
+        routing.0.extend(port.to_le_bytes());
+        routing.write_text("localhost");
         let mut body = Writer::default();
         body.0.push(20);
         body.0
-            .extend(u16::try_from(value.0.len()).unwrap().to_le_bytes());
-        body.0.extend(value.0);
+            .extend(u16::try_from(routing.0.len()).unwrap().to_le_bytes());
+        body.0.extend(routing.0);
         body.0.extend([0, 0]);
-        let mut answer = Writer::default();
-        answer.token(0xe3, &body);
-        answer.done(0);
-        self.send(&answer.0).await
+        let mut response = Writer::default();
+        response.write_token(0xe3, &body);
+        response.write_done(0);
+        self.send(&response.0).await
     }
 
-    /// Results, and perhaps an error behind them.
-    pub async fn answer(&mut self, results: &[Rows], refusal: Option<Refusal>) -> io::Result<()> {
-        let mut answer = Writer::default();
-        for Rows { columns, rows } in results {
-            answer.0.push(0x81);
-            answer
+    /// Sends result sets, optionally followed by an error.
+    pub async fn send_response(
+        &mut self,
+        results: &[ResultSet],
+        error: Option<SqlError>,
+    ) -> io::Result<()> {
+        let mut response = Writer::default();
+        for ResultSet { columns, rows } in results {
+            response.0.push(0x81);
+            response
                 .0
                 .extend(u16::try_from(columns.len()).unwrap().to_le_bytes());
             for kind in columns {
-                // No user type; may be null.
-                answer.0.extend([0, 0, 0, 0, 1, 0]);
-                answer.0.extend(kind.header());
-                answer.0.push(0);
+                // User type 0, nullable.
+                response.0.extend([0, 0, 0, 0, 1, 0]);
+                response.0.extend(kind.type_info());
+                response.0.push(0);
             }
             for row in rows {
-                answer.0.push(0xd1);
-                for (value, kind) in row.iter().zip(columns) {
-                    value.write(*kind, &mut answer.0);
+                response.0.push(0xd1);
+                for (cell, kind) in row.iter().zip(columns) {
+                    cell.encode(*kind, &mut response.0);
                 }
             }
-            answer.done(1);
+            response.write_done(1);
         }
-        if let Some(Refusal { number, text }) = refusal {
+        if let Some(SqlError {
+            number,
+            message: text,
+        }) = error
+        {
             let mut body = Writer::default();
             body.0.extend(number.to_le_bytes());
             body.0.extend([1, 16]);
-            body.text(text);
+            body.write_text(text);
             body.0.extend([0, 0, 1, 0, 0, 0]);
-            answer.token(0xaa, &body);
+            response.write_token(0xaa, &body);
         }
-        answer.done(if refusal.is_some() { 2 } else { 0 });
-        self.send(&answer.0).await
+        response.write_done(if error.is_some() { 2 } else { 0 });
+        self.send(&response.0).await
     }
 }
 
@@ -200,26 +214,26 @@ impl Wire {
 struct Writer(Vec<u8>);
 
 impl Writer {
-    fn token(&mut self, token: u8, body: &Self) {
+    fn write_token(&mut self, token: u8, body: &Self) {
         self.0.push(token);
         self.0
             .extend(u16::try_from(body.0.len()).unwrap().to_le_bytes());
         self.0.extend(&body.0);
     }
 
-    fn done(&mut self, status: u16) {
+    fn write_done(&mut self, status: u16) {
         self.0.push(0xfd);
         self.0.extend(status.to_le_bytes());
         self.0.extend([0; 10]);
     }
 
-    fn short_text(&mut self, text: &str) {
+    fn write_short_text(&mut self, text: &str) {
         self.0.push(u8::try_from(text.len()).unwrap());
         self.0
             .extend(text.encode_utf16().flat_map(u16::to_le_bytes));
     }
 
-    fn text(&mut self, text: &str) {
+    fn write_text(&mut self, text: &str) {
         self.0
             .extend(u16::try_from(text.len()).unwrap().to_le_bytes());
         self.0
@@ -230,10 +244,10 @@ impl Writer {
 struct Reader<'m>(&'m [u8]);
 
 impl<'m> Reader<'m> {
-    /// What follows the headers that say in which transaction a request is.
-    fn behind_headers(message: &'m [u8]) -> io::Result<Self> {
+    /// Creates a reader positioned after the request's transaction headers.
+    fn after_headers(message: &'m [u8]) -> io::Result<Self> {
         let mut reader = Self(message);
-        let length = reader.number(4)?;
+        let length = reader.read_number(4)?;
         reader.take(
             usize::try_from(length)
                 .unwrap_or_default()
@@ -246,99 +260,99 @@ impl<'m> Reader<'m> {
         let (taken, rest) = self
             .0
             .split_at_checked(length)
-            .ok_or_else(|| wrong("a message that is too short"))?;
+            .ok_or_else(|| protocol_error("truncated message"))?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn number(&mut self, bytes: usize) -> io::Result<i64> {
+    fn read_number(&mut self, bytes: usize) -> io::Result<i64> {
         let mut number = [0; 8];
         let taken = self.take(bytes)?;
         number[..bytes].copy_from_slice(taken);
         Ok(i64::from_le_bytes(number))
     }
 
-    fn length(&mut self, bytes: usize) -> io::Result<usize> {
-        usize::try_from(self.number(bytes)?).map_err(|_| wrong("a length below zero"))
+    fn read_length(&mut self, bytes: usize) -> io::Result<usize> {
+        usize::try_from(self.read_number(bytes)?).map_err(|_| protocol_error("negative length"))
     }
 
-    fn rest(&self) -> String {
-        utf16(self.0)
+    fn remaining_text(&self) -> String {
+        decode_utf16(self.0)
     }
 }
 
-fn utf16(bytes: &[u8]) -> String {
+fn decode_utf16(bytes: &[u8]) -> String {
     let units = bytes
         .chunks_exact(2)
         .map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
     String::from_utf16_lossy(&units.collect::<Vec<_>>())
 }
 
-fn login(message: &[u8]) -> io::Result<Request> {
+fn parse_login(message: &[u8]) -> io::Result<Request> {
     let field = |at: usize| {
-        let mut place = Reader(message.get(at..).unwrap_or_default());
-        let (offset, length) = (place.length(2)?, place.length(2)?);
+        let mut reader = Reader(message.get(at..).unwrap_or_default());
+        let (offset, length) = (reader.read_length(2)?, reader.read_length(2)?);
         let bytes = message.get(offset..offset + 2 * length);
-        bytes.ok_or_else(|| wrong("a login that is too short"))
+        bytes.ok_or_else(|| protocol_error("truncated login message"))
     };
     let password = field(44)?.iter().map(|byte| (byte ^ 0xa5).rotate_left(4));
     Ok(Request::Login {
-        user: utf16(field(40)?),
-        password: utf16(&password.collect::<Vec<_>>()),
-        database: utf16(field(68)?),
+        user: decode_utf16(field(40)?),
+        password: decode_utf16(&password.collect::<Vec<_>>()),
+        database: decode_utf16(field(68)?),
     })
 }
 
-fn statement(message: &[u8]) -> io::Result<Request> {
-    let mut reader = Reader::behind_headers(message)?;
-    if (reader.number(2)?, reader.number(2)?) != (0xffff, 10) {
-        return Err(wrong("a procedure other than sp_executesql"));
+fn parse_statement(message: &[u8]) -> io::Result<Request> {
+    let mut reader = Reader::after_headers(message)?;
+    if (reader.read_number(2)?, reader.read_number(2)?) != (0xffff, 10) {
+        return Err(protocol_error("only sp_executesql is supported"));
     }
     reader.take(2)?;
     let mut values = Vec::new();
     while !reader.0.is_empty() {
-        let name = reader.length(1)?;
+        let name = reader.read_length(1)?;
         reader.take(2 * name + 1)?;
-        values.push(value(&mut reader)?);
+        values.push(parse_value(&mut reader)?);
     }
-    // The statement, and the types of its parameters.
+    // The first two arguments are the statement and its parameter declarations.
     let mut values = values.into_iter();
     match values.next() {
         Some(Value::Text(sql)) => Ok(Request::Statement(sql, values.skip(1).collect())),
-        _ => Err(wrong("a statement that is no text")),
+        _ => Err(protocol_error("statement is not a string")),
     }
 }
 
-fn value(reader: &mut Reader<'_>) -> io::Result<Value> {
-    match reader.number(1)? {
+fn parse_value(reader: &mut Reader<'_>) -> io::Result<Value> {
+    match reader.read_number(1)? {
         0x26 => {
             reader.take(1)?;
-            Ok(match reader.length(1)? {
+            Ok(match reader.read_length(1)? {
                 0 => Value::Null,
                 4 => {
                     let bytes = reader.take(4)?;
                     Value::Number(i32::from_le_bytes(bytes.try_into().unwrap()).into())
                 }
-                length => Value::Number(reader.number(length)?),
+                length => Value::Number(reader.read_number(length)?),
             })
         }
         0xe7 => {
-            let most = reader.length(2)?;
+            let max_length = reader.read_length(2)?;
             reader.take(5)?;
-            if most < 0xffff {
-                let length = reader.length(2)?;
-                return Ok(Value::Text(utf16(reader.take(length)?)));
+            if max_length < 0xffff {
+                let length = reader.read_length(2)?;
+                return Ok(Value::Text(decode_utf16(reader.take(length)?)));
             }
             reader.take(8)?;
             let mut text = Vec::new();
             loop {
-                let length = reader.length(4)?;
+                let length = reader.read_length(4)?;
                 if length == 0 {
-                    return Ok(Value::Text(utf16(&text)));
+                    return Ok(Value::Text(decode_utf16(&text)));
                 }
                 text.extend(reader.take(length)?);
             }
         }
-        _ => Err(wrong("a parameter of another type")),
+        _ => Err(protocol_error("unsupported parameter type")),
     }
 }

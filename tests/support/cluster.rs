@@ -1,80 +1,83 @@
-//! Three brokers, each of them a controller too, so that leaders can change.
+//! A Kafka cluster of three combined broker/controller nodes, for testing leader changes.
 
 use std::time::Instant;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::services::{OwnKafka, scratch};
-use super::{PATIENCE, free_port, pause};
+use super::services::{DedicatedKafka, scratch_dir};
+use super::{WAIT_TIMEOUT, free_port, sleep_poll_interval};
 
-pub struct OwnCluster {
-    brokers: Vec<OwnKafka>,
+pub struct DedicatedCluster {
+    brokers: Vec<DedicatedKafka>,
 }
 
-impl OwnCluster {
-    pub const BROKERS: usize = 3;
+impl DedicatedCluster {
+    pub const BROKER_COUNT: usize = 3;
 
-    /// Records are on all brokers, and acknowledged when two have them.
+    /// Starts the cluster with a replication factor of 3 and `min.insync.replicas=2`.
     pub fn start() -> Self {
-        // They have to know each other before any of them is there.
-        let ports: Vec<u16> = (0..Self::BROKERS).map(|_| free_port()).collect();
+        // Each node needs the controller ports of all nodes before it starts.
+        let ports: Vec<u16> = (0..Self::BROKER_COUNT).map(|_| free_port()).collect();
         let voters: Vec<String> = (1..)
             .zip(&ports)
             .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
             .collect();
         let voters = format!("controller.quorum.voters={}", voters.join(","));
-        // None serves before there are two.
-        let starting: Vec<_> = (1..)
+        // Start the nodes in parallel, because none is ready until two form a quorum.
+        let threads: Vec<_> = (1..)
             .zip(ports)
             .map(|(id, port)| {
                 let voters = voters.clone();
-                std::thread::spawn(move || start_one(id, port, &voters))
+                std::thread::spawn(move || start_broker(id, port, &voters))
             })
             .collect();
-        let brokers = starting
+        let brokers = threads
             .into_iter()
-            .map(|one| one.join().expect("it starts"));
+            .map(|thread| thread.join().expect("start the broker"));
         Self {
             brokers: brokers.collect(),
         }
     }
 
-    /// All their addresses, for `bootstrap.servers`.
-    pub fn addresses(&self) -> String {
-        let addresses: Vec<String> = self.brokers.iter().map(OwnKafka::address).collect();
-        addresses.join(",")
+    /// Returns the addresses of all brokers, formatted for `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> String {
+        let list: Vec<String> = self.brokers.iter().map(DedicatedKafka::address).collect();
+        list.join(",")
     }
 
-    /// A broker by its id, from 1 on.
-    pub fn broker(&self, id: i32) -> &OwnKafka {
-        &self.brokers[usize::try_from(id).expect("an id") - 1]
+    /// Returns the broker with the given ID. IDs start at 1.
+    pub fn broker(&self, id: i32) -> &DedicatedKafka {
+        &self.brokers[usize::try_from(id).expect("broker ID should be positive") - 1]
     }
 
-    /// The id of the broker that leads the partition, once there is one.
-    pub async fn leader(&self, topic: &str, partition: i32) -> i32 {
-        self.leader_is_not(0, topic, partition).await
+    /// Waits until the partition has a leader and returns its broker ID.
+    pub async fn wait_for_leader(&self, topic: &str, partition: i32) -> i32 {
+        self.wait_for_new_leader(0, topic, partition).await
     }
 
-    /// Waits until another broker leads the partition; its id. Brokers that do not answer are
-    /// passed over.
-    pub async fn leader_is_not(&self, old: i32, topic: &str, partition: i32) -> i32 {
-        let addresses = self.addresses();
-        // No async closure: the future has to be Send for every lifetime.
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits until a broker other than `old_leader` leads the partition and returns its ID.
+    /// Unresponsive brokers are skipped.
+    pub async fn wait_for_new_leader(&self, old_leader: i32, topic: &str, partition: i32) -> i32 {
+        let bootstrap_servers = self.bootstrap_servers();
+        // Avoid an async closure here, because the future must be `Send` for every lifetime.
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
-            match leader(&addresses, topic, partition) {
-                Some(id) if id != old => return id,
-                _ => assert!(Instant::now() < deadline, "no other broker leads"),
+            match fetch_leader(&bootstrap_servers, topic, partition) {
+                Some(id) if id != old_leader => return id,
+                _ => assert!(
+                    Instant::now() < deadline,
+                    "timed out waiting for a new leader"
+                ),
             }
-            pause().await;
+            sleep_poll_interval().await;
         }
     }
 }
 
-fn start_one(id: i32, controller_port: u16, voters: &str) -> OwnKafka {
-    let folder = scratch("kafka");
-    std::fs::write(folder.join("controller-port"), controller_port.to_string())
+fn start_broker(id: i32, controller_port: u16, voters: &str) -> DedicatedKafka {
+    let dir = scratch_dir("kafka");
+    std::fs::write(dir.join("controller-port"), controller_port.to_string())
         .expect("write the controller's port");
     let id = format!("node.id={id}");
     let properties = [
@@ -83,21 +86,26 @@ fn start_one(id: i32, controller_port: u16, voters: &str) -> OwnKafka {
         "default.replication.factor=3",
         "min.insync.replicas=2",
     ];
-    let arguments: Vec<&str> = properties.iter().flat_map(|one| ["--prop", one]).collect();
-    OwnKafka::start_in(folder, &arguments)
+    let arguments: Vec<&str> = properties
+        .iter()
+        .flat_map(|property| ["--prop", property])
+        .collect();
+    DedicatedKafka::start_in(dir, &arguments)
 }
 
-fn leader(addresses: &str, topic: &str, partition: i32) -> Option<i32> {
+fn fetch_leader(bootstrap_servers: &str, topic: &str, partition: i32) -> Option<i32> {
     let consumer: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", addresses)
+        .set("bootstrap.servers", bootstrap_servers)
         .set("allow.auto.create.topics", "false")
         .create()
-        .expect("a client");
+        .expect("create a consumer");
     let metadata =
-        tokio::task::block_in_place(|| consumer.fetch_metadata(Some(topic), PATIENCE / 10));
+        tokio::task::block_in_place(|| consumer.fetch_metadata(Some(topic), WAIT_TIMEOUT / 10));
     let metadata = metadata.ok()?;
     let partitions = metadata.topics().first()?.partitions();
-    let found = partitions.iter().find(|one| one.id() == partition)?;
-    // Without a leader it is -1.
+    let found = partitions
+        .iter()
+        .find(|candidate| candidate.id() == partition)?;
+    // The leader ID is -1 if the partition has no leader.
     (found.leader() > 0).then_some(found.leader())
 }

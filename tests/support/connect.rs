@@ -1,67 +1,67 @@
-//! The real Debezium, in a Kafka Connect worker of its own.
+//! Runs Debezium in a dedicated Kafka Connect worker.
 
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
 
-use super::services::{OwnKafka, dev, scratch};
+use super::services::{DedicatedKafka, run_dev_script, scratch_dir};
 use super::{eventually, http};
 
-/// A worker, and the one connector it runs, which is called `test` as the tests' own is.
-pub struct Connect {
-    folder: PathBuf,
+/// A Kafka Connect worker that runs one connector, named `test` like the outboxd connector.
+pub struct ConnectWorker {
+    dir: PathBuf,
     address: String,
 }
 
-impl Connect {
-    /// Keeps its own topics on this broker. Fetches Debezium where it is not there yet.
-    pub fn start(kafka: &OwnKafka) -> Self {
-        let folder = scratch("connect");
-        let start = ["start", folder.to_str().unwrap(), &kafka.address()];
-        let port = dev("connect", &start);
+impl ConnectWorker {
+    /// Starts a worker that stores its internal topics on `kafka`. Downloads Debezium if needed.
+    pub fn start(kafka: &DedicatedKafka) -> Self {
+        let dir = scratch_dir("connect");
+        let start = ["start", dir.to_str().unwrap(), &kafka.address()];
+        let port = run_dev_script("connect", &start);
         Self {
-            folder,
+            dir,
             address: format!("127.0.0.1:{port}"),
         }
     }
 
-    /// Where its REST interface answers.
+    /// Returns the address of the REST API.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    async fn ask(&self, method: &str, path: &str, body: &str) -> (u16, String) {
+    async fn request(&self, method: &str, path: &str, body: &str) -> (u16, String) {
         http::request(&self.address, method, path, body).await
     }
 
-    /// The connector with this configuration, once it runs.
-    pub async fn run(&self, connector: &Map<String, Value>) {
+    /// Configures the connector and waits until it is running.
+    pub async fn start_connector(&self, connector: &Map<String, Value>) {
         self.configure(connector).await;
-        self.is_running().await;
+        self.wait_until_running().await;
     }
 
-    /// The same where it may have been stopped.
-    pub async fn run_again(&self, connector: &Map<String, Value>) {
+    /// Reconfigures and resumes a possibly stopped connector, and waits until it is running.
+    pub async fn resume_connector(&self, connector: &Map<String, Value>) {
         self.configure(connector).await;
-        self.tell("PUT", "resume", "").await;
-        self.is_running().await;
+        self.connector_request("PUT", "resume", "").await;
+        self.wait_until_running().await;
     }
 
     async fn configure(&self, connector: &Map<String, Value>) {
         let body = serde_json::to_string(connector).unwrap();
-        eventually("Connect takes the connector", async || {
-            let (code, said) = self.ask("PUT", "/connectors/test/config", &body).await;
-            // Just started, it does not know its own paths yet.
-            assert!(matches!(code, 200 | 201 | 404 | 503), "{code}: {said}");
+        eventually("Connect accepts the connector configuration", async || {
+            let (code, response) = self.request("PUT", "/connectors/test/config", &body).await;
+            // Right after startup, the worker has not registered its REST routes yet.
+            assert!(matches!(code, 200 | 201 | 404 | 503), "{code}: {response}");
             matches!(code, 200 | 201).then_some(())
         })
         .await;
     }
 
-    /// Waits until its task runs; fails when that fails.
-    pub async fn is_running(&self) {
-        eventually("Debezium runs", async || {
-            let (_, status) = self.ask("GET", "/connectors/test/status", "").await;
+    /// Waits until the connector's task is running. Panics if the task fails.
+    pub async fn wait_until_running(&self) {
+        eventually("Debezium is running", async || {
+            let (_, status) = self.request("GET", "/connectors/test/status", "").await;
             assert!(!status.contains("FAILED"), "{status}");
             let status: Value = serde_json::from_str(&status).ok()?;
             let task = status["tasks"].get(0)?;
@@ -70,43 +70,46 @@ impl Connect {
         .await;
     }
 
-    /// Tells Connect what to do with the connector, as its documentation says.
-    pub async fn tell(&self, method: &str, what: &str, body: &str) -> String {
-        let path = format!("/connectors/test/{what}");
-        let (code, said) = self.ask(method, &path, body).await;
+    /// Sends a request to an endpoint under `/connectors/test/` and returns the response body.
+    pub async fn connector_request(&self, method: &str, endpoint: &str, body: &str) -> String {
+        let path = format!("/connectors/test/{endpoint}");
+        let (code, response) = self.request(method, &path, body).await;
         assert!(
             (200..300).contains(&code),
-            "{method} {path}: {code}: {said}"
+            "{method} {path}: {code}: {response}"
         );
-        said
+        response
     }
 
-    /// Stops the connector; it keeps its offsets, and leaves its slot free.
+    /// Stops the connector, which keeps its offsets and releases its slot.
     pub async fn stop_connector(&self) {
-        self.tell("PUT", "stop", "").await;
+        self.connector_request("PUT", "stop", "").await;
         eventually("Debezium stops", async || {
-            let (_, status) = self.ask("GET", "/connectors/test/status", "").await;
+            let (_, status) = self.request("GET", "/connectors/test/status", "").await;
             let status: Value = serde_json::from_str(&status).ok()?;
-            let stopped = status["connector"]["state"] == "STOPPED";
-            (stopped && status["tasks"].as_array()?.is_empty()).then_some(())
+            let is_stopped = status["connector"]["state"] == "STOPPED";
+            (is_stopped && status["tasks"].as_array()?.is_empty()).then_some(())
         })
         .await;
     }
 
-    /// What the worker has logged.
+    /// Returns the worker's log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.join("log")).expect("its log")
+        std::fs::read_to_string(self.dir.join("log")).expect("read the worker's log")
     }
 }
 
-impl Drop for Connect {
+impl Drop for ConnectWorker {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let log = self.log();
-            let last: Vec<&str> = log.lines().rev().take(60).collect();
-            let last: Vec<&str> = last.into_iter().rev().collect();
-            eprintln!("--- the end of Kafka Connect's log\n{}", last.join("\n"));
+            let tail: Vec<&str> = log.lines().rev().take(60).collect();
+            let tail: Vec<&str> = tail.into_iter().rev().collect();
+            eprintln!(
+                "--- last lines of the Kafka Connect log\n{}",
+                tail.join("\n")
+            );
         }
-        dev("connect", &["stop", self.folder.to_str().unwrap()]);
+        run_dev_script("connect", &["stop", self.dir.to_str().unwrap()]);
     }
 }

@@ -1,4 +1,4 @@
-//! An imitation of Azure Cosmos DB (`tests/cosmos`), and Microsoft's client that writes to it.
+//! Runs the Azure Cosmos DB mock (`tests/cosmos`) and writes to it with Microsoft's client.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -7,35 +7,39 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde_json::{Value, json};
 
 use super::outboxd::Setup;
-use super::services::{Services, dev, dev_path, signal};
+use super::services::{Services, dev_script_path, run_dev_script, send_signal};
 use super::{eventually, http};
 
-pub struct Cosmos {
+pub struct MockCosmos {
     process: Child,
     pub endpoint: String,
     pub key: String,
 }
 
-impl Cosmos {
+impl MockCosmos {
     pub const CONTAINER: &str = "shop/orders";
 
-    /// With a container of orders in so many partition key ranges.
+    /// Starts the mock with an orders container that has `ranges` partition key ranges.
     pub fn start(ranges: usize, options: &[&str]) -> Self {
         Self::start_with(&format!("ranges={ranges},ttl=-1"), options)
     }
 
-    /// With a container of orders that has these settings.
+    /// Starts the mock with an orders container that has the given settings.
     pub fn start_with(settings: &str, options: &[&str]) -> Self {
         let container = format!("{},{settings}", Self::CONTAINER);
-        let mut process = Command::new(dev_path("cosmos"))
+        let mut process = Command::new(dev_script_path("cosmos"))
             .args(["run", &container])
             .args(options)
             .stdout(Stdio::piped())
             .spawn()
-            .expect("dev/cosmos runs");
-        let mut lines = BufReader::new(process.stdout.take().expect("a pipe")).lines();
+            .expect("run dev/cosmos");
+        let mut lines =
+            BufReader::new(process.stdout.take().expect("stdout should be piped")).lines();
         let mut line = |name: &str| {
-            let line = lines.next().expect("the imitation starts").expect("text");
+            let line = lines
+                .next()
+                .expect("the mock should start")
+                .expect("read a line");
             line.strip_prefix(name).expect(name).to_owned()
         };
         Self {
@@ -45,15 +49,21 @@ impl Cosmos {
         }
     }
 
-    /// Orders with so many events each, written by Microsoft's client; the order and the id of each event.
-    pub fn write(&self, first: usize, orders: usize, events: usize) -> Vec<(String, String)> {
-        self.write_named("ORD", first, orders, events)
+    /// Writes `orders` orders with `events` events each, using Microsoft's client. Returns the
+    /// order ID and event ID of each event.
+    pub fn write_orders(
+        &self,
+        first: usize,
+        orders: usize,
+        events: usize,
+    ) -> Vec<(String, String)> {
+        self.write_orders_with_prefix("ORD", first, orders, events)
     }
 
-    /// The same with other ids of the orders.
-    pub fn write_named(
+    /// Like [`Self::write_orders`], but uses `id_prefix` as the prefix of the order IDs.
+    pub fn write_orders_with_prefix(
         &self,
-        name: &str,
+        id_prefix: &str,
         first: usize,
         orders: usize,
         events: usize,
@@ -61,19 +71,19 @@ impl Cosmos {
         let [first, orders, events] = [first, orders, events].map(|number| number.to_string());
         let mut arguments = vec!["write", &self.endpoint, &self.key, Self::CONTAINER];
         arguments.extend([
-            "--first", &first, "--orders", &orders, "--events", &events, "--name", name,
+            "--first", &first, "--orders", &orders, "--events", &events, "--name", id_prefix,
         ]);
-        let written = dev("cosmos", &arguments);
-        let lines = written
+        let output = run_dev_script("cosmos", &arguments);
+        let lines = output
             .lines()
-            .map(|line| line.split_once(' ').expect("two words"));
+            .map(|line| line.split_once(' ').expect("line should have two fields"));
         lines
             .map(|(order, id)| (order.to_owned(), id.to_owned()))
             .collect()
     }
 
-    /// A connector that reads the orders' events, by the keys of Microsoft's own.
-    pub fn read_by(&self) -> Setup {
+    /// Returns a setup that reads the order events, using the options of Microsoft's connector.
+    pub fn connector_setup(&self) -> Setup {
         let connector = json!({
             "connector.class": "com.azure.cosmos.kafka.connect.CosmosSourceConnector",
             "azure.cosmos.account.endpoint": self.endpoint,
@@ -84,101 +94,102 @@ impl Cosmos {
             "outboxd.http.port": "0",
         });
         let Value::Object(connector) = connector else {
-            unreachable!("an object is an object")
+            unreachable!("the JSON literal is an object")
         };
-        let mut setup = Setup::with(connector, Services::shared());
+        let mut setup = Setup::from_connector(connector, Services::shared());
         let levels = "info,outboxd::sent=debug".to_owned();
         setup.environment.push(("OUTBOXD_LOG".to_owned(), levels));
         setup
     }
 
     /// Waits until every event is marked as published.
-    pub async fn all_published(&self) {
+    pub async fn wait_until_published(&self) {
         eventually("every event is published", async || {
-            (self.pending().await == 0).then_some(())
+            (self.pending_count().await == 0).then_some(())
         })
         .await;
     }
 
-    /// How many events are not marked as published.
-    pub async fn pending(&self) -> usize {
+    /// Returns the number of events that are not marked as published.
+    pub async fn pending_count(&self) -> usize {
         let count = "documents?query=select+value+count(1)+from+c+where+c.Published+=+false";
-        let count = self.ask("GET", count, "").await;
-        count.parse().expect("a number")
+        let count = self.request("GET", count, "").await;
+        count.parse().expect("count should be a number")
     }
 
-    /// Puts documents into the container, many at a time.
-    pub async fn put(&self, documents: &[Value]) {
+    /// Inserts documents into the container in batches.
+    pub async fn insert_documents(&self, documents: &[Value]) {
         for documents in documents.chunks(5000) {
             let lines: Vec<String> = documents.iter().map(Value::to_string).collect();
-            self.put_text(&lines.join("\n")).await;
+            self.insert_json_lines(&lines.join("\n")).await;
         }
     }
 
-    /// The same, one a line.
-    pub async fn put_text(&self, documents: &str) {
-        self.ask("POST", "documents", documents).await;
+    /// Inserts documents given as JSON Lines.
+    pub async fn insert_json_lines(&self, documents: &str) {
+        self.request("POST", "documents", documents).await;
     }
 
-    async fn ask(&self, method: &str, path: &str, body: &str) -> String {
+    async fn request(&self, method: &str, path: &str, body: &str) -> String {
         let address = self
             .endpoint
             .trim_start_matches("http://")
             .trim_end_matches('/');
         let path = format!("/imitation/{path}");
-        let (code, said) = http::request(address, method, &path, body).await;
-        assert_eq!(code, 200, "{said}");
-        said
+        let (code, response) = http::request(address, method, &path, body).await;
+        assert_eq!(code, 200, "{response}");
+        response
     }
 
-    /// Tells the imitation something.
-    pub async fn order(&self, path: &str, order: Value) {
-        self.ask("POST", path, &order.to_string()).await;
+    /// Sends a control request to the mock.
+    pub async fn send_control(&self, path: &str, body: Value) {
+        self.request("POST", path, &body.to_string()).await;
     }
 
-    /// So many requests of this kind get this answer; with `after` they are carried out before.
-    pub async fn fault(&self, verb: &str, status: u16, count: usize, after: bool) {
-        let order = json!({"verb": verb, "status": status, "count": count, "after": after});
-        self.order("faults", order).await;
+    /// Makes the next `count` requests of type `verb` return `status`. If `after` is set, each
+    /// request is executed before it fails.
+    pub async fn inject_fault(&self, verb: &str, status: u16, count: usize, after: bool) {
+        let body = json!({"verb": verb, "status": status, "count": count, "after": after});
+        self.send_control("faults", body).await;
     }
 
-    /// Waits until no fault is left to strike.
-    pub async fn all_struck(&self) {
-        eventually("every fault has struck", async || {
-            (self.ask("GET", "faults", "").await == "[]").then_some(())
+    /// Waits until all injected faults have been triggered.
+    pub async fn wait_until_faults_triggered(&self) {
+        eventually("all faults are triggered", async || {
+            (self.request("GET", "faults", "").await == "[]").then_some(())
         })
         .await;
     }
 
-    pub async fn forget_faults(&self) {
-        self.ask("DELETE", "faults", "").await;
+    pub async fn clear_faults(&self) {
+        self.request("DELETE", "faults", "").await;
     }
 
-    /// The documents of events, as they are now.
+    /// Returns the current event documents.
     pub async fn events(&self) -> Vec<Value> {
-        let lines = self.ask("GET", "documents", "").await;
+        let lines = self.request("GET", "documents", "").await;
         let documents = lines
             .lines()
-            .map(|line| serde_json::from_str(line).expect("JSON"));
+            .map(|line| serde_json::from_str(line).expect("parse JSON"));
         documents
             .filter(|document: &Value| document["Type"] == "OutboxEvent")
             .collect()
     }
 
-    /// How many requests there were of each kind with each status, as `PATCH docs 200`.
-    pub async fn requests(&self) -> Value {
-        self.accounts().await["requests"].take()
+    /// Returns the request counts by type and status, with keys such as `PATCH docs 200`.
+    pub async fn request_counts(&self) -> Value {
+        self.request_stats().await["requests"].take()
     }
 
-    /// The requests, and what they cost (`charge`).
-    pub async fn accounts(&self) -> Value {
-        let said = self.ask("GET", "requests", "").await;
-        serde_json::from_str(&said).expect("JSON")
+    /// Returns the request counts and their total cost (`charge`).
+    pub async fn request_stats(&self) -> Value {
+        let response = self.request("GET", "requests", "").await;
+        serde_json::from_str(&response).expect("parse JSON")
     }
 }
 
-/// An event as the exercise has it, written later than those before it.
-pub fn event(order: &str, kind: &str, payload: &str) -> Value {
+/// Builds an event document in the example format, with a later timestamp than all previous ones.
+pub fn event_document(order: &str, kind: &str, payload: &str) -> Value {
     static MICROSECONDS: AtomicU64 = AtomicU64::new(0);
     const SECOND: u64 = 1_000_000;
     let now = MICROSECONDS.fetch_add(1, Ordering::Relaxed);
@@ -190,10 +201,10 @@ pub fn event(order: &str, kind: &str, payload: &str) -> Value {
     })
 }
 
-impl Drop for Cosmos {
+impl Drop for MockCosmos {
     fn drop(&mut self) {
-        signal(&self.process.id().to_string(), "TERM");
-        // It ends at once, or the run's end is not held up by it.
+        send_signal(&self.process.id().to_string(), "TERM");
+        // The mock exits promptly on SIGTERM; a failed wait must not block the end of the run.
         let _ = self.process.wait();
     }
 }

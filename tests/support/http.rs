@@ -1,15 +1,15 @@
-//! HTTP as the tests speak it: one request, one connection.
+//! A minimal HTTP client that opens one connection per request.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Status code and body of the answer. `body` is JSON; empty for none.
+/// Sends a request and returns the response's status code and body. `body` is JSON or empty.
 pub async fn request(address: &str, method: &str, path: &str, body: &str) -> (u16, String) {
-    request_with("", address, method, path, body).await
+    request_with_headers("", address, method, path, body).await
 }
 
-/// The same with more headers, each with a line end.
-pub async fn request_with(
+/// Like [`request`], but adds `headers`, each of which must end with CRLF.
+pub async fn request_with_headers(
     headers: &str,
     address: &str,
     method: &str,
@@ -17,15 +17,23 @@ pub async fn request_with(
     body: &str,
 ) -> (u16, String) {
     let mut stream = TcpStream::connect(address).await.expect("connect");
-    // By HTTP/1.0 the body ends with the connection.
+    // With HTTP/1.0, the response body ends when the connection closes.
     let request = format!(
         "{method} {path} HTTP/1.0\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    stream.write_all(request.as_bytes()).await.expect("ask");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    stream
+        .write_all(request.as_bytes())
+        .await
+        .expect("send the request");
+    let mut response = String::new();
+    stream
+        .read_to_string(&mut response)
+        .await
+        .expect("read the response");
+    let (head, body) = response
+        .split_once("\r\n\r\n")
+        .expect("response should have headers");
     let code = head.split(' ').nth(1).unwrap().parse().unwrap();
     (code, body.to_owned())
 }

@@ -1,18 +1,18 @@
-//! What the tests stand on: services, databases, the outboxd process, an independent consumer
-//! and a workload that knows what it wrote.
+//! Shared test support: services, databases, the outboxd process, consumers and workloads.
 
-// Each test binary and benchmark uses a part of this.
+// Each test binary and benchmark uses only part of this module.
 #![allow(dead_code, reason = "shared by several test binaries")]
 
 pub mod cluster;
+pub mod competing_reader;
 pub mod connect;
 pub mod cosmos;
 pub mod database;
 pub mod http;
 pub mod memory;
-pub mod missing;
-pub mod other_reader;
+pub mod missing_events;
 pub mod outboxd;
+pub mod pgbouncer;
 pub mod polled;
 pub mod prometheus;
 pub mod proxy;
@@ -26,39 +26,46 @@ pub mod workload;
 
 use std::time::{Duration, Instant};
 
-/// How long anything may take before a test gives up. Generous: a busy machine is no failure.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout for every wait in a test. It is generous so that tests pass on a busy machine.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A port for a program that cannot choose its own. No other test of this run gets it.
+/// Reserves a port for a program that cannot choose its own. No other test in this run gets the
+/// same port.
 pub fn free_port() -> u16 {
-    services::dev("free-port", &[]).parse().expect("a port")
+    services::run_dev_script("free-port", &[])
+        .parse()
+        .expect("parse the port")
 }
 
-/// Asks until the answer is there; panics with `what` after [`PATIENCE`].
-pub async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls `check` until it returns `Some`. Panics with `description` after [`WAIT_TIMEOUT`].
+pub async fn eventually<T>(description: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
-        if let Some(answer) = ask().await {
-            return answer;
+        if let Some(value) = check().await {
+            return value;
         }
-        let waited = started.elapsed();
-        assert!(waited < PATIENCE, "waited {PATIENCE:?} in vain: {what}");
-        // Each check costs CPU in the test, in outboxd or in a server, so a long wait checks less often.
-        tokio::time::sleep((waited / 20).clamp(PAUSE, 5 * PAUSE)).await;
+        let elapsed = started.elapsed();
+        assert!(
+            elapsed < WAIT_TIMEOUT,
+            "timed out after {WAIT_TIMEOUT:?} waiting until: {description}"
+        );
+        // Each check costs CPU in the test, outboxd or a server, so poll less often as time passes.
+        tokio::time::sleep((elapsed / 20).clamp(POLL_INTERVAL, 5 * POLL_INTERVAL)).await;
     }
 }
 
-/// The pause between two checks of a condition; nothing else ever waits for a time.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The interval between checks of a condition. Tests wait for conditions, never for a fixed time.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-async fn pause() {
-    tokio::time::sleep(PAUSE).await;
+async fn sleep_poll_interval() {
+    tokio::time::sleep(POLL_INTERVAL).await;
 }
 
-/// What comes first of each, in order: without what came again.
-pub fn first_copies<T: Ord + Clone>(all: impl IntoIterator<Item = T>) -> Vec<T> {
+/// Removes duplicates, keeping the first occurrence of each item in order.
+pub fn deduplicate<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut seen = std::collections::BTreeSet::new();
-    all.into_iter()
-        .filter(|one| seen.insert(one.clone()))
+    items
+        .into_iter()
+        .filter(|item| seen.insert(item.clone()))
         .collect()
 }

@@ -1,4 +1,4 @@
-//! The real binary as a child process.
+//! Runs the outboxd binary as a child process.
 
 use std::fs::File;
 use std::io::Read;
@@ -10,39 +10,39 @@ use serde_json::{Map, Value, json};
 
 use super::database::TestDatabase;
 use super::proxy::Proxy;
-use super::services::{Services, scratch, signal};
-use super::{PATIENCE, eventually, http};
+use super::services::{Services, scratch_dir, send_signal};
+use super::{WAIT_TIMEOUT, eventually, http};
 
-/// A configuration and where it lies; starts processes with it.
+/// A configuration and its working directory, used to launch outboxd processes.
 pub struct Setup {
-    folder: PathBuf,
+    dir: PathBuf,
     pub connector: Map<String, Value>,
     pub worker: Option<String>,
     pub arguments: Vec<String>,
-    /// A connector's file as it is, instead of `connector`.
+    /// An existing connector file to use instead of `connector`.
     pub file: Option<PathBuf>,
-    /// No connector's file at all: `environment` says everything.
-    pub environment_alone: bool,
-    /// Further connectors of the same process, by their names.
-    pub others: Vec<(String, Map<String, Value>)>,
-    /// Variables of the process, besides the tests' own.
+    /// Whether to pass no connector file and take the configuration from `environment`.
+    pub uses_environment_only: bool,
+    /// Additional connectors to run in the same process, with their names.
+    pub other_connectors: Vec<(String, Map<String, Value>)>,
+    /// Environment variables to set in addition to the inherited ones.
     pub environment: Vec<(String, String)>,
     services: Services,
 }
 
-const CONNECTOR: &str = "connector.json";
-const HURRY: &str = "OUTBOXD_TEST_HURRY";
-const OWN_BOOTSTRAP: &str = "producer.override.bootstrap.servers";
+const CONNECTOR_FILE: &str = "connector.json";
+const TIMER_SPEEDUP_VAR: &str = "OUTBOXD_TEST_HURRY";
+const BOOTSTRAP_OVERRIDE: &str = "producer.override.bootstrap.servers";
 
-/// The optimised program that `dev/check-memory` tests instead of the development build.
+/// Returns the release binary that `dev/check-memory` tests instead of the debug build, if any.
 pub fn release_binary() -> Option<PathBuf> {
     std::env::var_os("OUTBOXD_TEST_RELEASE_BINARY").map(PathBuf::from)
 }
 
 impl Setup {
-    /// The exercise's connector on this database, with topics named after it.
-    pub fn of(database: &TestDatabase) -> Self {
-        let mut setup = Self::bare(database);
+    /// Creates the example connector for `database`, with topics prefixed by the database name.
+    pub fn new(database: &TestDatabase) -> Self {
+        let mut setup = Self::minimal(database);
         for (key, value) in [
             ("table.include.list", "public.outbox"),
             ("transforms", "outbox"),
@@ -68,8 +68,8 @@ impl Setup {
         setup
     }
 
-    /// Only what reaches the database.
-    pub fn bare(database: &TestDatabase) -> Self {
+    /// Creates a connector with only the database connection and replication settings.
+    pub fn minimal(database: &TestDatabase) -> Self {
         let connector = json!({
             "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
             "database.hostname": "localhost",
@@ -83,25 +83,25 @@ impl Setup {
             "slot.name": database.name,
             "publication.name": database.name,
             "publication.autocreate.mode": "filtered",
-            // Any free one; `Outboxd::get` reads from the log which it is.
+            // Use any free port; `Outboxd::get` reads the actual port from the log.
             "outboxd.http.port": "0",
         });
         let Value::Object(connector) = connector else {
-            unreachable!("an object is an object")
+            unreachable!("the JSON literal is an object")
         };
-        Self::with(connector, database.services.clone())
+        Self::from_connector(connector, database.services.clone())
     }
 
-    /// A connector that says everything itself but for the brokers.
-    pub fn with(connector: Map<String, Value>, services: Services) -> Self {
+    /// Creates a setup from a connector configuration that is complete except for the brokers.
+    pub fn from_connector(connector: Map<String, Value>, services: Services) -> Self {
         Self {
-            folder: scratch("outboxd"),
+            dir: scratch_dir("outboxd"),
             connector,
             worker: None,
             arguments: Vec::new(),
             file: None,
-            environment_alone: false,
-            others: Vec::new(),
+            uses_environment_only: false,
+            other_connectors: Vec::new(),
             environment: Vec::new(),
             services,
         }
@@ -111,265 +111,297 @@ impl Setup {
         self.connector.insert(key.to_owned(), value.into());
     }
 
-    /// Runs with the intervals of production instead of the shortened ones.
-    pub fn use_real_timers(&mut self) {
-        self.environment.push((HURRY.to_owned(), "1".to_owned()));
+    /// Switches to polling and removes the options that apply only to WAL streaming.
+    pub fn use_polling(&mut self) {
+        self.connector.retain(|key, _| {
+            let prefixes = ["slot.", "publication.", "plugin.", "snapshot."];
+            !prefixes.iter().any(|prefix| key.starts_with(prefix))
+        });
+        self.set("outboxd.source.mode", "poll");
     }
 
-    /// Reaches PostgreSQL through the proxy; without TLS, so that the proxy sees messages.
-    pub fn database_behind(&mut self, proxy: &Proxy) {
+    /// Uses the production timer intervals instead of the shortened ones.
+    pub fn use_real_timers(&mut self) {
+        self.environment
+            .push((TIMER_SPEEDUP_VAR.to_owned(), "1".to_owned()));
+    }
+
+    /// Connects to PostgreSQL through `proxy`, without TLS so that the proxy can parse messages.
+    pub fn use_database_proxy(&mut self, proxy: &Proxy) {
         self.set("database.hostname", "127.0.0.1");
         self.set("database.port", &proxy.port().to_string());
         self.set("database.sslmode", "disable");
     }
 
-    /// Reaches Kafka through the proxy, see `OwnKafka::start_behind`.
-    pub fn kafka_behind(&mut self, proxy: &Proxy) {
-        self.kafka_at(&proxy.address());
+    /// Connects to Kafka through `proxy`; see `DedicatedKafka::start_behind_proxy`.
+    pub fn use_kafka_proxy(&mut self, proxy: &Proxy) {
+        self.set_kafka_address(&proxy.address());
     }
 
-    /// Reaches Kafka at another address than the test itself.
-    pub fn kafka_at(&mut self, address: &str) {
+    /// Connects to Kafka at a different address than the test's own clients use.
+    pub fn set_kafka_address(&mut self, address: &str) {
         self.services.kafka = address.to_owned();
     }
 
-    /// Says in the connector itself where Kafka is, for there are others with another.
-    pub fn with_own_kafka(mut self) -> Self {
+    /// Sets the bootstrap servers in the connector itself, so that other connectors can differ.
+    pub fn with_bootstrap_override(mut self) -> Self {
         let kafka = self.services.kafka.clone();
-        self.set(OWN_BOOTSTRAP, &kafka);
+        self.set(BOOTSTRAP_OVERRIDE, &kafka);
         self
     }
 
-    /// The connector's file, written.
-    pub fn file_of_connector(&self) -> PathBuf {
-        self.command(&["check"]);
-        self.folder.join(CONNECTOR)
+    /// Writes the connector file and returns its path.
+    pub fn write_connector_file(&self) -> PathBuf {
+        self.build_command(&["check"]);
+        self.dir.join(CONNECTOR_FILE)
     }
 
-    /// The command with all its files written.
-    fn command(&self, words: &[&str]) -> Command {
+    /// Writes the configuration files and builds the command line.
+    fn build_command(&self, subcommand: &[&str]) -> Command {
         let write = |file: &str, name: &str, connector: &Map<String, Value>| {
-            let path = self.folder.join(file);
+            let path = self.dir.join(file);
             let content = json!({"name": name, "config": connector});
-            std::fs::write(&path, content.to_string()).expect("write the connector's file");
+            std::fs::write(&path, content.to_string()).expect("write the connector file");
             path
         };
-        let connector = write(CONNECTOR, "test", &self.connector);
+        let connector = write(CONNECTOR_FILE, "test", &self.connector);
         let program = release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into());
         let mut command = Command::new(program);
-        command.args(["--log-format", "text"]).args(words);
-        if !self.environment_alone {
+        command.args(["--log-format", "text"]).args(subcommand);
+        if !self.uses_environment_only {
             command.arg(self.file.as_ref().unwrap_or(&connector));
         }
-        for (name, connector) in &self.others {
+        for (name, connector) in &self.other_connectors {
             command.arg(write(&format!("{name}.json"), name, connector));
         }
-        if !self.connector.contains_key(OWN_BOOTSTRAP) {
+        if !self.connector.contains_key(BOOTSTRAP_OVERRIDE) {
             let kafka = format!("bootstrap.servers={}", self.services.kafka);
             command.args(["--set", &kafka]);
         }
         if let Some(worker) = &self.worker {
-            let file = self.folder.join("worker.properties");
-            std::fs::write(&file, worker).expect("write the worker's file");
+            let file = self.dir.join("worker.properties");
+            std::fs::write(&file, worker).expect("write the worker file");
             command.arg("--worker").arg(file);
         }
         command.args(&self.arguments).stdin(Stdio::null());
-        // Periodic checks and retries come ten times sooner, so that no test waits for them.
-        command.env(HURRY, "10");
+        // Run periodic checks and retries ten times as often, so that tests do not wait for them.
+        command.env(TIMER_SPEEDUP_VAR, "10");
         command.envs(self.environment.iter().cloned());
         command
     }
 
-    /// Starts the process and does not wait for anything.
+    /// Spawns `outboxd run` without waiting for it to become ready.
     pub fn spawn(&self) -> Outboxd {
         self.spawn_command("run", &[])
     }
 
-    /// The same for any command.
+    /// Spawns the given command without waiting for it.
     pub fn spawn_command(&self, command: &str, arguments: &[&str]) -> Outboxd {
         let file = |name: &str| {
             File::options()
                 .create(true)
                 .append(true)
-                .open(self.folder.join(name))
+                .open(self.dir.join(name))
                 .unwrap()
         };
         let (output, log) = (file("stdout"), file("stderr"));
-        let logged_before = log.metadata().unwrap().len();
+        let log_offset = log.metadata().unwrap().len();
         let child = self
-            .command(&[command])
+            .build_command(&[command])
             .args(arguments)
             .stdout(output)
             .stderr(log)
             .spawn()
-            .expect("the binary starts");
+            .expect("start outboxd");
         Outboxd {
             child,
-            folder: self.folder.clone(),
-            logged_before,
+            dir: self.dir.clone(),
+            log_offset,
         }
     }
 
-    /// What all its processes have logged.
-    pub fn whole_log(&self) -> String {
-        let all = std::fs::read(self.folder.join("stderr")).expect("read the log");
-        String::from_utf8_lossy(&all).into_owned()
+    /// Returns the combined log of all processes spawned from this setup.
+    pub fn combined_log(&self) -> String {
+        let bytes = std::fs::read(self.dir.join("stderr")).expect("read the log");
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Starts the process and waits until it streams.
+    /// Spawns `outboxd run` and waits until it is streaming.
     pub async fn start(&self) -> Outboxd {
         let mut outboxd = self.spawn();
-        outboxd.says("Streaming ").await;
+        outboxd.wait_for_log("Streaming ").await;
         outboxd
     }
 
-    /// A relay with one event delivered, whose connector says itself where Kafka is.
-    pub async fn started_with_an_event() -> (TestDatabase, Self, Outboxd) {
+    /// Starts an instance with a bootstrap server override and waits until it delivers one event.
+    pub async fn start_with_one_event() -> (TestDatabase, Self, Outboxd) {
         let database = TestDatabase::with_outbox(Services::shared()).await;
-        let setup = Self::of(&database).with_own_kafka();
+        let setup = Self::new(&database).with_bootstrap_override();
         let outboxd = setup.start().await;
-        database.event("CLM-0", "{}").await;
-        database.all_confirmed().await;
+        database.insert_event("CLM-0", "{}").await;
+        database.wait_until_confirmed().await;
         (database, setup, outboxd)
     }
 
-    /// A relay that reaches PostgreSQL through a proxy, ready, with one event delivered.
-    pub async fn started_behind_a_proxy(database: &TestDatabase) -> (Proxy, Outboxd) {
-        let proxy = Proxy::to_postgres(database.services.pg_port).await;
-        let mut setup = Self::of(database);
-        setup.database_behind(&proxy);
+    /// Starts an instance that connects to PostgreSQL through a proxy, and waits until it has
+    /// delivered one event and is ready.
+    pub async fn start_behind_proxy(database: &TestDatabase) -> (Proxy, Outboxd) {
+        let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+        let mut setup = Self::new(database);
+        setup.use_database_proxy(&proxy);
         let outboxd = setup.start().await;
-        database.event("CLM-1", "{}").await;
-        database.all_confirmed().await;
-        outboxd.ready_becomes(200).await;
+        database.insert_event("CLM-1", "{}").await;
+        database.wait_until_confirmed().await;
+        outboxd.wait_for_ready_status(200).await;
         (proxy, outboxd)
     }
 
-    /// Runs another command than `run` to its end.
-    pub fn tell(&self, command: &str, arguments: &[&str]) -> Said {
-        self.order(&[command], arguments)
+    /// Runs a command other than `run` to completion.
+    pub fn run_command(&self, command: &str, arguments: &[&str]) -> CommandOutput {
+        self.run_subcommand(&[command], arguments)
     }
 
-    /// Runs a command that can have a second word.
-    pub fn order(&self, words: &[&str], arguments: &[&str]) -> Said {
-        let mut command = self.command(words);
-        let output = command.args(arguments).output().expect("the binary starts");
-        Said {
-            code: output.status.code().expect("it exits"),
-            output: String::from_utf8(output.stdout).unwrap(),
-            error: String::from_utf8(output.stderr).unwrap(),
-        }
+    /// Runs a command that consists of several words, such as `runbook NAME`, to completion.
+    pub fn run_subcommand(&self, subcommand: &[&str], arguments: &[&str]) -> CommandOutput {
+        let mut command = self.build_command(subcommand);
+        CommandOutput::from_output(command.args(arguments).output().expect("start outboxd"))
     }
 
-    /// Runs the process to its end, which must come by itself; exit code and standard error.
-    pub fn fails(&self) -> (i32, String) {
-        let mut command = self.command(&["run"]);
+    /// Runs `outboxd run`, which must exit on its own. Returns the exit code and standard error.
+    pub fn run_until_exit(&self) -> (i32, String) {
+        let mut command = self.build_command(&["run"]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("the binary starts");
+        let mut child = command.spawn().expect("start outboxd");
         let id = child.id().to_string();
-        let mut stderr = child.stderr.take().expect("a pipe");
-        let (done, ended) = std::sync::mpsc::channel::<()>();
-        // One that does not end is ended, so that the test fails with what it said.
-        let guard = std::thread::spawn(move || {
-            if ended
-                .recv_timeout(PATIENCE)
+        let mut stderr = child.stderr.take().expect("stderr should be piped");
+        let (done_tx, done_rx) = std::sync::mpsc::channel::<()>();
+        // Kill the process on timeout, so that the test fails and shows its output.
+        let watchdog = std::thread::spawn(move || {
+            if done_rx
+                .recv_timeout(WAIT_TIMEOUT)
                 .is_err_and(|error| error == RecvTimeoutError::Timeout)
             {
-                signal(&id, "KILL");
+                send_signal(&id, "KILL");
             }
         });
-        let mut said = String::new();
+        let mut output = String::new();
         stderr
-            .read_to_string(&mut said)
-            .expect("what it says is text");
-        let status = child.wait().expect("it ends");
-        drop(done);
-        guard.join().expect("the guard ends");
+            .read_to_string(&mut output)
+            .expect("stderr should be valid UTF-8");
+        let status = child.wait().expect("wait for outboxd");
+        drop(done_tx);
+        watchdog.join().expect("join the watchdog thread");
         let code = status
             .code()
-            .unwrap_or_else(|| panic!("it does not end by itself:\n{said}"));
-        (code, said)
+            .unwrap_or_else(|| panic!("outboxd did not exit on its own:\n{output}"));
+        (code, output)
     }
 }
 
-/// The lines of a log at WARN or ERROR, and what is no log line; all but what a first start says
-/// of the slot it made, what comes of other tests' slots on the same server, and that tests give
-/// connectors without their worker.
-pub fn complaints(log: &str) -> Vec<String> {
-    let is_complaint = |line: &&str| {
+/// Returns the WARN and ERROR lines of a log, and any lines that are not log entries.
+///
+/// Three expected warnings are ignored: slot creation on the first start, apparent standbys caused
+/// by other tests' slots on the same server, and the missing worker file.
+pub fn warnings_and_errors(log: &str) -> Vec<String> {
+    let is_unexpected = |line: &&str| {
         let level = line.split_whitespace().nth(1);
         !matches!(level, Some("INFO" | "DEBUG" | "TRACE"))
             && !line.contains("Created replication slot")
-            && !line.contains("The server seems to have standbys")
-            && !line.contains("name the worker's file with --worker")
+            && !line.contains("The server appears to have standbys")
+            && !line.contains("pass the worker file with --worker")
     };
     log.lines()
-        .filter(is_complaint)
+        .filter(is_unexpected)
         .map(str::to_owned)
         .collect()
 }
 
-/// What a command that ends by itself said.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
-pub struct Said {
+pub struct CommandOutput {
     pub code: i32,
-    pub output: String,
-    pub error: String,
+    pub stdout: String,
+    pub stderr: String,
 }
 
-impl Said {
-    /// The exit code, and words that its output has to contain.
-    #[track_caller]
-    pub fn expect(&self, code: i32, words: &[&str]) {
-        assert_eq!(self.code, code, "{self}");
-        for word in words {
-            assert!(self.output.contains(word), "{word} is missing in {self}");
+impl CommandOutput {
+    pub fn from_output(output: std::process::Output) -> Self {
+        Self {
+            code: output
+                .status
+                .code()
+                .expect("process should exit with a code"),
+            stdout: String::from_utf8(output.stdout).unwrap(),
+            stderr: String::from_utf8(output.stderr).unwrap(),
         }
     }
 
-    /// The statements that `check` prints below its findings.
-    pub fn remedy(&self) -> String {
-        let lines = self.output.lines().filter_map(|it| it.strip_prefix("    "));
-        let lines: Vec<&str> = lines.filter(|it| !it.starts_with("->")).collect();
+    /// Asserts that the command exited with `code` and that its stdout contains all of `fragments`.
+    #[track_caller]
+    pub fn assert_exit(&self, code: i32, fragments: &[&str]) {
+        assert_eq!(self.code, code, "{self}");
+        for fragment in fragments {
+            assert!(
+                self.stdout.contains(fragment),
+                "{fragment} not found in {self}"
+            );
+        }
+    }
+
+    /// Returns the suggested SQL statements that `check` prints below its findings.
+    pub fn suggested_sql(&self) -> String {
+        let lines = self
+            .stdout
+            .lines()
+            .filter_map(|line| line.strip_prefix("    "));
+        let lines: Vec<&str> = lines.filter(|line| !line.starts_with("->")).collect();
         lines.join("\n")
     }
 }
 
-impl std::fmt::Display for Said {
+impl std::fmt::Display for CommandOutput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "exit code {}\n{}{}", self.code, self.output, self.error)
+        write!(f, "exit code {}\n{}{}", self.code, self.stdout, self.stderr)
     }
 }
 
-/// A running outboxd; killed when dropped.
+/// A running outboxd process, which is killed when dropped.
 pub struct Outboxd {
     child: Child,
-    folder: PathBuf,
-    logged_before: u64,
+    dir: PathBuf,
+    log_offset: u64,
 }
 
 impl Outboxd {
-    /// What this process has logged.
+    /// Waits until exactly `events` events are in flight.
+    pub async fn wait_for_in_flight(&self, events: f64) {
+        eventually(&format!("{events} events are in flight"), async || {
+            (self.metric("outboxd_in_flight_events").await? == events).then_some(())
+        })
+        .await;
+    }
+
+    /// Returns the log of this process.
     pub fn log(&self) -> String {
-        let all = std::fs::read(self.folder.join("stderr")).expect("read the log");
-        let from = usize::try_from(self.logged_before).unwrap();
-        String::from_utf8_lossy(&all[from.min(all.len())..]).into_owned()
+        let bytes = std::fs::read(self.dir.join("stderr")).expect("read the log");
+        let from = usize::try_from(self.log_offset).unwrap();
+        String::from_utf8_lossy(&bytes[from.min(bytes.len())..]).into_owned()
     }
 
-    /// What was printed to standard output so far.
-    pub fn output(&self) -> String {
-        std::fs::read_to_string(self.folder.join("stdout")).expect("read the output")
+    /// Returns the standard output written so far.
+    pub fn stdout(&self) -> String {
+        std::fs::read_to_string(self.dir.join("stdout")).expect("read the output")
     }
 
-    /// Waits until the log contains `text`; fails at once when the process ends without.
-    pub async fn says(&mut self, text: &str) {
-        eventually(&format!("outboxd says '{text}'"), async || {
+    /// Waits until the log contains `text`. Panics immediately if the process exits first.
+    pub async fn wait_for_log(&mut self, text: &str) {
+        eventually(&format!("outboxd logs '{text}'"), async || {
             if self.log().contains(text) {
                 return Some(());
             }
             if let Some(status) = self.child.try_wait().unwrap() {
                 panic!(
-                    "outboxd ended with {status} and did not say '{text}':\n{}",
+                    "outboxd exited with {status} without logging '{text}':\n{}",
                     self.log()
                 );
             }
@@ -378,28 +410,31 @@ impl Outboxd {
         .await;
     }
 
-    /// Where metrics and health are answered, as the log says.
+    /// Returns the address of the metrics and health endpoints, if it has been logged.
     pub fn http_address(&self) -> Option<String> {
         let log = self.log();
         let (_, rest) = log.split_once("Metrics and health at http://")?;
         Some(rest.split_once(' ')?.0.to_owned())
     }
 
-    /// As [`Self::http_address`], once it is said.
-    pub async fn listens_at(&self) -> String {
-        eventually("outboxd listens", async || self.http_address()).await
+    /// Waits until [`Self::http_address`] is available and returns it.
+    pub async fn wait_for_http_address(&self) -> String {
+        eventually("outboxd logs its HTTP address", async || {
+            self.http_address()
+        })
+        .await
     }
 
-    /// Status code and body of a GET.
+    /// Sends a GET request and returns the status code and body.
     pub async fn get(&self, path: &str) -> (u16, String) {
-        let address = self.listens_at().await;
+        let address = self.wait_for_http_address().await;
         http::request(&address, "GET", path, "").await
     }
 
-    /// Waits until `/health/ready` answers with the code, and returns what it says. Liveness has
-    /// to be well all the time.
-    pub async fn ready_becomes(&self, expected: u16) -> String {
-        eventually(&format!("/health/ready answers {expected}"), async || {
+    /// Waits until `/health/ready` returns the `expected` status code, and returns the body. Panics
+    /// if the liveness check fails while waiting.
+    pub async fn wait_for_ready_status(&self, expected: u16) -> String {
+        eventually(&format!("/health/ready returns {expected}"), async || {
             let (live, body) = self.get("/health/live").await;
             assert_eq!(live, 200, "{body}");
             let (code, body) = self.get("/health/ready").await;
@@ -408,93 +443,102 @@ impl Outboxd {
         .await
     }
 
-    /// What it has said so far at WARN or ERROR.
-    pub fn complaints(&self) -> Vec<String> {
-        complaints(&self.log())
+    /// Returns the warnings and errors logged so far.
+    pub fn warnings_and_errors(&self) -> Vec<String> {
+        warnings_and_errors(&self.log())
     }
 
-    /// Those that are not about a broker that only answers late, as one does on a busy machine.
-    pub fn serious_complaints(&self) -> Vec<String> {
-        let mut complaints = self.complaints();
-        complaints.retain(|line| !line.contains("OperationTimedOut"));
-        complaints
+    /// Like [`Self::warnings_and_errors`], but ignores broker timeouts, which occur on a busy machine.
+    pub fn warnings_except_timeouts(&self) -> Vec<String> {
+        let mut lines = self.warnings_and_errors();
+        lines.retain(|line| !line.contains("OperationTimedOut"));
+        lines
     }
 
-    /// The value of a series of the first connector; `series` names the metric and further
-    /// labels, such as `outboxd_errors_total,class="retry"`.
+    /// Returns the value of a series for the `test` connector. `series` is the metric name followed
+    /// by any additional labels, such as `outboxd_errors_total,class="retry"`.
     pub async fn metric(&self, series: &str) -> Option<f64> {
-        self.metric_of("test", series).await
+        self.connector_metric("test", series).await
     }
 
-    /// As `metric`, of the connector with this name.
-    pub async fn metric_of(&self, connector: &str, series: &str) -> Option<f64> {
+    /// Like [`Self::metric`], but for the named connector.
+    pub async fn connector_metric(&self, connector: &str, series: &str) -> Option<f64> {
         let (metric, labels) = series.split_at(series.find(',').unwrap_or(series.len()));
         let prefix = format!("{metric}{{connector=\"{connector}\"{labels}}}");
         let (_, text) = self.get("/metrics").await;
         let line = text.lines().find_map(|line| line.strip_prefix(&prefix))?;
-        Some(line.trim().parse().expect("a number"))
+        Some(
+            line.trim()
+                .parse()
+                .expect("metric value should be a number"),
+        )
     }
 
-    /// The process's id.
-    pub fn id(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     pub fn signal(&self, name: &str) {
-        signal(&self.id().to_string(), name);
+        send_signal(&self.pid().to_string(), name);
     }
 
-    /// `PUT /connectors/test/VERB`, which has to be taken.
-    pub async fn order(&self, verb: &str) {
-        let path = format!("/connectors/test/{verb}");
-        let (code, said) = http::request(&self.listens_at().await, "PUT", &path, "").await;
-        assert_eq!(code, 202, "{said}");
+    /// Sends `PUT /connectors/test/ACTION` and asserts that the request is accepted.
+    pub async fn send_control(&self, action: &str) {
+        let path = format!("/connectors/test/{action}");
+        let (code, body) =
+            http::request(&self.wait_for_http_address().await, "PUT", &path, "").await;
+        assert_eq!(code, 202, "{body}");
     }
 
-    /// SIGTERM, and the exit code it led to.
+    /// Sends SIGTERM and returns the exit code.
     pub async fn stop(&mut self) -> i32 {
         self.signal("TERM");
-        self.exit_code().await
+        self.wait_for_exit().await
     }
 
-    /// Waits for the end.
-    pub async fn exit_code(&mut self) -> i32 {
-        eventually("outboxd ends", async || self.child.try_wait().unwrap())
+    /// Waits until the process exits and returns its exit code.
+    pub async fn wait_for_exit(&mut self) -> i32 {
+        eventually("outboxd exits", async || self.child.try_wait().unwrap())
             .await
             .code()
-            .expect("it ended by itself")
+            .expect("outboxd should not be killed by a signal")
     }
 
-    /// Waits for an end by a signal, as at a failpoint.
-    pub async fn dies(&mut self) {
-        let status = eventually("outboxd dies", async || self.child.try_wait().unwrap()).await;
-        assert_eq!(status.code(), None, "it ended by itself: {}", self.log());
+    /// Waits until the process is killed by a signal, for example at a failpoint.
+    pub async fn wait_for_crash(&mut self) {
+        let status = eventually("outboxd crashes", async || self.child.try_wait().unwrap()).await;
+        assert_eq!(
+            status.code(),
+            None,
+            "outboxd exited instead of crashing: {}",
+            self.log()
+        );
     }
 
-    /// How it ended, if it did.
-    pub fn has_ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("it is our child")
+    /// Returns the exit status if the process has exited.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("check the process status")
     }
 
-    /// SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill().expect("kill");
         self.child.wait().expect("wait");
     }
 
-    /// How many threads and open descriptors it has now.
-    pub fn threads_and_descriptors(&self) -> (usize, usize) {
+    /// Returns the current number of threads and open file descriptors.
+    pub fn thread_and_fd_counts(&self) -> (usize, usize) {
         let count = |kind: &str| {
             let entries = std::fs::read_dir(format!("/proc/{}/{kind}", self.child.id()));
-            entries.expect("it runs").count()
+            entries.expect("outboxd should be running").count()
         };
         (count("task"), count("fd"))
     }
 
-    /// The most memory it has had resident, in KiB (`VmHWM`).
+    /// Returns the peak resident memory in KiB (`VmHWM`).
     pub fn peak_memory_kib(&self) -> u64 {
-        let status =
-            std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))
+            .expect("outboxd should be running");
         let line = status
             .lines()
             .find(|line| line.starts_with("VmHWM:"))
@@ -506,7 +550,7 @@ impl Outboxd {
 impl Drop for Outboxd {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("--- outboxd's log\n{}", self.log());
+            eprintln!("--- outboxd log\n{}", self.log());
         }
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -1,4 +1,4 @@
-//! Outbox tables that are polled, and what came of their rows.
+//! Fixtures for polled outbox tables, and helpers to compare written and delivered rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,85 +7,80 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use super::database::{TestDatabase, connect_again};
+use super::database::{TestDatabase, connect_with_retry};
 use super::outboxd::Setup;
-use super::service_bus::Taken;
+use super::service_bus::AcceptedMessage;
 use super::services::Services;
 use super::topic::Record;
-use super::{eventually, first_copies};
+use super::{deduplicate, eventually};
 
-/// The exercise's tables, as users create them.
-const OUTBOX_MESSAGES: &str = include_str!("../../sql/outbox-messages.sql");
+/// The DDL of the example tables, as shipped to users.
+const OUTBOX_MESSAGES_DDL: &str = include_str!("../../sql/outbox-messages.sql");
 
-/// What an outbox that was made for the log needs besides.
-const MARKS: &str = "
+/// Adds the columns that polling needs to an outbox table designed for WAL streaming.
+const ADD_POLLING_COLUMNS: &str = "
     ALTER TABLE outbox ADD position bigint GENERATED ALWAYS AS IDENTITY UNIQUE, ADD processed_on_utc timestamptz,
         ADD attempts int NOT NULL DEFAULT 0, ADD last_error text;
     CREATE INDEX ON outbox (position) WHERE processed_on_utc IS NULL";
 
-/// A database with an outbox table that has a column for what is delivered.
-pub struct Polled {
+/// A database with an outbox table that tracks which rows are processed.
+pub struct PolledOutbox {
     pub database: TestDatabase,
     table: &'static str,
-    order: &'static str,
-    id: &'static str,
-    key: &'static str,
+    order_column: &'static str,
+    id_column: &'static str,
+    key_column: &'static str,
 }
 
-/// The ids of each key, in order.
+/// The ordered event IDs of each key.
 pub type Sequences = BTreeMap<String, Vec<String>>;
 
-impl Polled {
-    /// With the exercise's claims and their messages.
-    pub async fn claims(services: Services) -> Self {
+impl PolledOutbox {
+    /// Creates the example `claims` and `outbox_messages` tables.
+    pub async fn with_claims(services: Services) -> Self {
         let database = TestDatabase::empty(services).await;
-        database.execute(OUTBOX_MESSAGES).await;
+        database.execute(OUTBOX_MESSAGES_DDL).await;
         Self {
             database,
             table: "outbox_messages",
-            order: "id",
-            id: "message_id",
-            key: "partition_key",
+            order_column: "id",
+            id_column: "message_id",
+            key_column: "partition_key",
         }
     }
 
-    /// With the table that the log is read for, which a workload can write to.
-    pub async fn outbox(services: Services) -> Self {
+    /// Creates the WAL outbox table, adapted for polling, so that a workload can write to it.
+    pub async fn with_outbox(services: Services) -> Self {
         let database = TestDatabase::with_outbox(services).await;
-        database.execute(MARKS).await;
+        database.execute(ADD_POLLING_COLUMNS).await;
         Self {
             database,
             table: "outbox",
-            order: "position",
-            id: "id",
-            key: "aggregate_id",
+            order_column: "position",
+            id_column: "id",
+            key_column: "aggregate_id",
         }
     }
 
-    /// One of several instances that ask the table: `instances` is `single`, `keys` or `any`.
-    pub fn instance(&self, instances: &str) -> Setup {
+    /// Returns a setup for a polling instance. `instances` is `single`, `keys` or `any`.
+    pub fn instance_setup(&self, instances: &str) -> Setup {
         let mut setup = match self.table {
-            "outbox" => Setup::of(&self.database),
+            "outbox" => Setup::new(&self.database),
             table => {
-                let mut setup = Setup::bare(&self.database);
+                let mut setup = Setup::minimal(&self.database);
                 setup.set("table.include.list", &format!("public.{table}"));
                 setup
             }
         };
-        // They are for the log.
-        setup.connector.retain(|key, _| {
-            let of_the_log = ["slot.", "publication.", "plugin.", "snapshot."];
-            !of_the_log.iter().any(|begin| key.starts_with(begin))
-        });
-        setup.set("outboxd.source.mode", "poll");
+        setup.use_polling();
         setup.set("outboxd.poll.instances", instances);
         let levels = "info,outboxd::sent=debug".to_owned();
         setup.environment.push(("OUTBOXD_LOG".to_owned(), levels));
         setup
     }
 
-    /// A claim gets this status, and its message is written in the same transaction; the message's id.
-    pub async fn claim(&self, claim: &str, status: &str) -> String {
+    /// Sets a claim's status and writes its message in one transaction. Returns the message ID.
+    pub async fn write_claim(&self, claim: &str, status: &str) -> String {
         let id = uuid::Uuid::new_v4().to_string();
         let kind = status[..1].to_uppercase() + &status[1..];
         self.database
@@ -101,137 +96,152 @@ impl Polled {
         id
     }
 
-    /// How many rows are so.
+    /// Returns the number of rows that satisfy `condition`.
     pub async fn count(&self, condition: &str) -> usize {
         let sql = format!(
             "SELECT count(*)::text FROM {} WHERE {condition}",
             self.table
         );
-        let count = self.database.ask(&sql).await.expect("a number");
-        count.parse().expect("a number")
+        let count = self
+            .database
+            .query_text(&sql)
+            .await
+            .expect("count should not be NULL");
+        count.parse().expect("count should be a number")
     }
 
-    /// The number of the last row.
-    pub async fn last_row(&self) -> String {
-        let sql = format!("SELECT max({})::text FROM {}", self.order, self.table);
-        self.database.ask(&sql).await.expect("a row")
+    /// Returns the highest row number.
+    pub async fn last_row_number(&self) -> String {
+        let sql = format!(
+            "SELECT max({})::text FROM {}",
+            self.order_column, self.table
+        );
+        self.database
+            .query_text(&sql)
+            .await
+            .expect("table should not be empty")
     }
 
-    /// Waits until every row is marked as delivered.
-    pub async fn all_marked(&self) {
-        eventually("every row is marked", async || {
+    /// Waits until every row is marked as processed.
+    pub async fn wait_until_processed(&self) {
+        eventually("every row is marked as processed", async || {
             (self.count("processed_on_utc IS NULL").await == 0).then_some(())
         })
         .await;
     }
 
-    /// The ids of the rows that are marked as delivered.
-    pub async fn marked(&self) -> Vec<String> {
+    /// Returns the IDs of the rows that are marked as processed.
+    pub async fn processed_ids(&self) -> Vec<String> {
         let rows = self.rows("processed_on_utc IS NOT NULL").await;
         rows.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// What has to arrive.
-    pub async fn written(&self) -> Sequences {
-        sequences(self.rows("true").await)
+    /// Returns the sequences of all rows in the table, which are expected to be delivered.
+    pub async fn written_sequences(&self) -> Sequences {
+        group_by_key(self.rows("true").await)
     }
 
-    /// Key and id, in the table's order.
+    /// Returns the key and ID of the matching rows, in table order.
     async fn rows(&self, condition: &str) -> Vec<(String, String)> {
         let Self {
             table,
-            order,
-            id,
-            key,
+            order_column: order,
+            id_column: id,
+            key_column: key,
             ..
         } = self;
         let sql =
             format!("SELECT {key}, {id}::text FROM {table} WHERE {condition} ORDER BY {order}");
-        let rows = self.database.sql.query(&sql, &[]).await;
-        let rows = rows.expect("the table can be read");
+        let rows = self.database.client.query(&sql, &[]).await;
+        let rows = rows.expect("read the table");
         rows.iter().map(|row| (row.get(0), row.get(1))).collect()
     }
 }
 
-/// What arrived, without what came again.
-pub fn arrived<'a, T: 'a + Arrival>(all: impl IntoIterator<Item = &'a T>) -> Sequences {
-    sequences(first_copies(all.into_iter().map(Arrival::key_and_id)))
+/// Groups delivered messages into sequences by key, ignoring duplicates.
+pub fn delivered_sequences<'a, T: 'a + DeliveredMessage>(
+    messages: impl IntoIterator<Item = &'a T>,
+) -> Sequences {
+    group_by_key(deduplicate(
+        messages.into_iter().map(DeliveredMessage::key_and_id),
+    ))
 }
 
-/// Panics with the first differences, and not with thousands of ids.
+/// Asserts that the sequences are equal. Shows only the first difference, not thousands of IDs.
 #[track_caller]
-pub fn assert_same(arrived: &Sequences, written: &Sequences) {
-    let differs = |key: &&String| arrived.get(*key) != written.get(*key);
-    let keys = written.keys().chain(arrived.keys());
-    let wrong: Vec<_> = keys
+pub fn assert_sequences_eq(delivered: &Sequences, written: &Sequences) {
+    let differs = |key: &&String| delivered.get(*key) != written.get(*key);
+    let keys = written.keys().chain(delivered.keys());
+    let mismatches: Vec<_> = keys
         .filter(differs)
-        .map(|key| (key, arrived.get(key), written.get(key)))
+        .map(|key| (key, delivered.get(key), written.get(key)))
         .collect();
     assert!(
-        wrong.is_empty(),
-        "{} keys differ; what arrived of one, and what was written: {:?}",
-        wrong.len(),
-        wrong[0]
+        mismatches.is_empty(),
+        "{} keys differ; first difference (key, delivered, written): {:?}",
+        mismatches.len(),
+        mismatches[0]
     );
 }
 
-fn sequences(rows: Vec<(String, String)>) -> Sequences {
-    let mut sequences = Sequences::new();
+fn group_by_key(rows: Vec<(String, String)>) -> Sequences {
+    let mut grouped = Sequences::new();
     for (key, id) in rows {
-        sequences.entry(key).or_default().push(id);
+        grouped.entry(key).or_default().push(id);
     }
-    sequences
+    grouped
 }
 
-/// Something that a broker has.
-pub trait Arrival {
+/// A message delivered to a broker.
+pub trait DeliveredMessage {
     fn key_and_id(&self) -> (String, String);
 }
 
-impl Arrival for Taken {
+impl DeliveredMessage for AcceptedMessage {
     fn key_and_id(&self) -> (String, String) {
         (self.key.clone(), self.id.clone())
     }
 }
 
-impl Arrival for Record {
+impl DeliveredMessage for Record {
     fn key_and_id(&self) -> (String, String) {
         (self.key_text(), self.id())
     }
 }
 
-/// 500 events a second.
-const WRITE: &str = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+/// Inserts five events, which gives 500 events per second at [`WRITE_INTERVAL`].
+const INSERT_EVENTS: &str = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
     SELECT gen_random_uuid(), 'load', 'k' || floor(random() * 20), 'Counted', '{}' FROM generate_series(1, 5)";
-const BETWEEN_WRITES: Duration = Duration::from_millis(10);
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Events written all the time, whatever becomes of the server.
-pub struct Load {
+/// A background writer that inserts events continuously and reconnects if the server restarts.
+pub struct BackgroundLoad {
     stop: Arc<AtomicBool>,
     writer: JoinHandle<()>,
 }
 
-impl Load {
+impl BackgroundLoad {
     pub fn start(database: &TestDatabase) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let (port, name) = (database.services.pg_port, database.name.clone());
-        let is_over = Arc::clone(&stop);
+        let should_stop = Arc::clone(&stop);
         let writer = tokio::spawn(async move {
-            // What could not be written in time is written at once.
-            let mut times = tokio::time::interval(BETWEEN_WRITES);
-            while !is_over.load(Ordering::Relaxed) {
-                let session = connect_again(port, &name).await;
-                while !is_over.load(Ordering::Relaxed) && session.execute(WRITE, &[]).await.is_ok()
+            // Missed ticks fire immediately, so the writer catches up after a delay.
+            let mut ticker = tokio::time::interval(WRITE_INTERVAL);
+            while !should_stop.load(Ordering::Relaxed) {
+                let session = connect_with_retry(port, &name).await;
+                while !should_stop.load(Ordering::Relaxed)
+                    && session.execute(INSERT_EVENTS, &[]).await.is_ok()
                 {
-                    times.tick().await;
+                    ticker.tick().await;
                 }
             }
         });
         Self { stop, writer }
     }
 
-    pub async fn end(self) {
+    pub async fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.writer.await.expect("the writer works");
+        self.writer.await.expect("the writer should not panic");
     }
 }

@@ -1,42 +1,42 @@
-//! A real Prometheus that scrapes a running outboxd.
+//! Runs a Prometheus server that scrapes an outboxd instance.
 
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use super::services::scratch;
+use super::services::scratch_dir;
 use super::{eventually, free_port, http};
 
-/// Killed when dropped.
+/// A running Prometheus process, which is killed when dropped.
 pub struct Prometheus {
     child: Child,
     address: String,
 }
 
 impl Prometheus {
-    /// Scrapes this address every second, and judges by these rules as often.
+    /// Starts a server that scrapes `target` and evaluates `rules` every second.
     pub async fn start(target: &str, rules: &str) -> Self {
-        let folder = scratch("prometheus");
-        std::fs::write(folder.join("rules.yml"), rules).expect("write the rules");
+        let dir = scratch_dir("prometheus");
+        std::fs::write(dir.join("rules.yml"), rules).expect("write the rules");
         let config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
              rule_files: [rules.yml]\n\
              scrape_configs:\n  - job_name: outboxd\n    static_configs: [{{targets: ['{target}']}}]\n",
         );
-        let file = folder.join("prometheus.yml");
+        let file = dir.join("prometheus.yml");
         std::fs::write(&file, config).expect("write the configuration");
         let address = format!("127.0.0.1:{}", free_port());
         let child = Command::new("prometheus")
             .arg(format!("--config.file={}", file.display()))
             .arg(format!(
                 "--storage.tsdb.path={}",
-                folder.join("data").display()
+                dir.join("data").display()
             ))
             .arg(format!("--web.listen-address={address}"))
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("Prometheus runs; dev/install brings it");
+            .expect("start Prometheus (install it with dev/install)");
         let prometheus = Self { child, address };
         eventually("Prometheus is ready", async || {
             tokio::net::TcpStream::connect(&prometheus.address)
@@ -55,23 +55,23 @@ impl Prometheus {
         serde_json::from_str(&body).expect(path)
     }
 
-    /// How many series a query has now.
-    pub async fn count(&self, query: &str) -> usize {
+    /// Returns the number of series that a query currently returns.
+    pub async fn series_count(&self, query: &str) -> usize {
         let mut encoded = form_urlencoded::Serializer::new(String::new());
         let encoded = encoded.append_pair("query", query).finish();
-        let answer = self.get(&format!("/api/v1/query?{encoded}")).await;
-        answer["data"]["result"].as_array().map_or(0, Vec::len)
+        let response = self.get(&format!("/api/v1/query?{encoded}")).await;
+        response["data"]["result"].as_array().map_or(0, Vec::len)
     }
 
-    /// Waits until a query has an answer.
-    pub async fn answers(&self, query: &str) {
-        eventually(&format!("{query} has an answer"), async || {
-            (self.count(query).await > 0).then_some(())
+    /// Waits until a query returns at least one series.
+    pub async fn wait_for_series(&self, query: &str) {
+        eventually(&format!("{query} returns a series"), async || {
+            (self.series_count(query).await > 0).then_some(())
         })
         .await;
     }
 
-    /// All rules, with how they stand.
+    /// Returns all rules with their current state.
     pub async fn rules(&self) -> Vec<Value> {
         let rules = self.get("/api/v1/rules").await;
         let groups = rules["data"]["groups"].as_array().expect("groups");

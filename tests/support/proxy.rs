@@ -1,4 +1,4 @@
-//! A TCP proxy between outboxd and PostgreSQL or Kafka that breaks connections in chosen ways.
+//! A TCP proxy that injects network faults between outboxd and PostgreSQL or Kafka.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -12,25 +12,25 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// What a connection suffers, from now on until something else is set.
+/// A fault that applies to a connection until another one is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Fault {
-    /// Nothing: all bytes pass.
+    /// Forward all data.
     #[default]
     None,
-    /// Nothing passes in these directions; it passes later if the fault goes away. Both ends
-    /// can write until the buffers of the kernel are full.
+    /// Forward nothing in the given direction until the fault is cleared. Both ends can write until
+    /// the kernel buffers are full.
     Stalled(Direction),
-    /// The server's end is gone and nobody tells the client, as after a power cut of a
-    /// firewall: its writes succeed, and nothing ever comes. Lasts for the connection's life.
+    /// Close the server side without notifying the client, as when a firewall loses power. The
+    /// client's writes succeed, but it never receives data. This fault cannot be cleared.
     HalfOpen,
-    /// At most so many bytes a second pass in each direction.
+    /// Limit each direction to the given number of bytes per second.
     Throttled(u32),
-    /// Reset (RST) at both ends. As a fault of new connections: they are refused.
+    /// Reset (RST) both ends. New connections with this fault are rejected.
     Cut,
-    /// Reset after so many further bytes from the server and, unless they are all there will
-    /// be, in the middle of a message.
-    CutInside(usize),
+    /// Reset the connection after the given number of additional bytes from the server, delaying
+    /// the cut if necessary so that it falls in the middle of a message.
+    CutMidMessage(usize),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,74 +40,73 @@ pub enum Direction {
     Both,
 }
 
-/// How the server's bytes fall into messages, so that a cut can be in the middle of one.
+/// The message framing of the server's data, which is needed to cut in the middle of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Framing {
-    /// A type byte and a length that counts itself (protocol 3, from the server's first byte
-    /// on: without TLS).
+    /// A type byte followed by a length that includes itself (protocol version 3, without TLS).
     Postgres,
-    /// A length that does not count itself (without TLS).
+    /// A length that excludes itself (without TLS).
     Kafka,
 }
 
-/// Ends, and cuts everything, when dropped.
+/// A fault injection proxy. Dropping it stops the listener and resets all connections.
 pub struct Proxy {
     port: u16,
-    shared: Arc<Shared>,
-    accepting: JoinHandle<()>,
+    shared: Arc<ProxyState>,
+    accept_task: JoinHandle<()>,
 }
 
-struct Shared {
+struct ProxyState {
     framing: Framing,
     target: Mutex<Option<String>>,
-    /// Of connections still to come.
+    /// The fault applied to new connections.
     fault: Mutex<Fault>,
     links: Mutex<Vec<Link>>,
     accepted: AtomicUsize,
 }
 
-/// One connection through the proxy, in the order of their arrival.
+/// A handle to one proxied connection.
 #[derive(Clone)]
 pub struct Link {
     fault: watch::Sender<Fault>,
 }
 
 impl Proxy {
-    /// Listens on a free port. Refuses connections until it is told the target.
+    /// Listens on a free port. Connections are rejected until a target is set.
     pub async fn new(framing: Framing) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
-            .expect("a free port");
-        let port = listener.local_addr().expect("an address").port();
-        let shared = Arc::new(Shared {
+            .expect("bind a free port");
+        let port = listener.local_addr().expect("get the local address").port();
+        let shared = Arc::new(ProxyState {
             framing,
             target: Mutex::new(None),
             fault: Mutex::new(Fault::None),
             links: Mutex::new(Vec::new()),
             accepted: AtomicUsize::new(0),
         });
-        let accepting = tokio::spawn(accept(listener, Arc::clone(&shared)));
+        let accept_task = tokio::spawn(accept(listener, Arc::clone(&shared)));
         Self {
             port,
             shared,
-            accepting,
+            accept_task,
         }
     }
 
-    /// In front of a server at `host:port`.
-    pub async fn to(target: &str, framing: Framing) -> Self {
+    /// Creates a proxy for the server at `host:port`.
+    pub async fn with_target(target: &str, framing: Framing) -> Self {
         let proxy = Self::new(framing).await;
-        proxy.aim(target);
+        proxy.set_target(target);
         proxy
     }
 
-    /// In front of the PostgreSQL on this port.
-    pub async fn to_postgres(port: u16) -> Self {
-        Self::to(&format!("127.0.0.1:{port}"), Framing::Postgres).await
+    /// Creates a proxy for the PostgreSQL server on the given local port.
+    pub async fn with_postgres_target(port: u16) -> Self {
+        Self::with_target(&format!("127.0.0.1:{port}"), Framing::Postgres).await
     }
 
-    /// Connects to `host:port` from now on.
-    pub fn aim(&self, target: &str) {
+    /// Sets the `host:port` to which new connections are forwarded.
+    pub fn set_target(&self, target: &str) {
         *lock(&self.shared.target) = Some(target.to_owned());
     }
 
@@ -119,50 +118,50 @@ impl Proxy {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Sets the fault of every connection, those to come included.
-    pub fn set(&self, fault: Fault) {
-        self.set_new(fault);
+    /// Sets the fault for all existing and new connections.
+    pub fn set_fault(&self, fault: Fault) {
+        self.set_fault_for_new_connections(fault);
         for link in self.links() {
-            link.set(fault);
+            link.set_fault(fault);
         }
     }
 
-    /// Sets the fault of connections to come.
-    pub fn set_new(&self, fault: Fault) {
+    /// Sets the fault for new connections only.
+    pub fn set_fault_for_new_connections(&self, fault: Fault) {
         *lock(&self.shared.fault) = fault;
     }
 
-    /// Resets the connections there are; new ones are not touched.
+    /// Resets all existing connections. New connections are not affected.
     pub fn cut(&self) {
         for link in self.links() {
-            link.set(Fault::Cut);
+            link.set_fault(Fault::Cut);
         }
     }
 
-    /// The connections still open, oldest first.
+    /// Returns the open connections, oldest first.
     pub fn links(&self) -> Vec<Link> {
         let mut links = lock(&self.shared.links);
         links.retain(Link::is_open);
         links.clone()
     }
 
-    /// How many connections were ever accepted.
-    pub fn accepted(&self) -> usize {
+    /// Returns the total number of accepted connections.
+    pub fn accepted_count(&self) -> usize {
         self.shared.accepted.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.accepting.abort();
+        self.accept_task.abort();
         self.cut();
     }
 }
 
 impl Link {
     /// Sets the fault of this connection.
-    pub fn set(&self, fault: Fault) {
-        // Nobody listens any more when it has ended meanwhile.
+    pub fn set_fault(&self, fault: Fault) {
+        // Sending fails only if the connection has already closed.
         let _ = self.fault.send(fault);
     }
 
@@ -171,7 +170,7 @@ impl Link {
     }
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>) {
+async fn accept(listener: TcpListener, shared: Arc<ProxyState>) {
     loop {
         let (client, _) = listener.accept().await.expect("accept");
         let fault = *lock(&shared.fault);
@@ -183,8 +182,8 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// How a connection ended.
-enum End {
+/// The reason that forwarding stopped.
+enum CloseReason {
     Closed,
     Reset,
     HalfOpen,
@@ -196,9 +195,9 @@ async fn serve(
     mut fault: watch::Receiver<Fault>,
     framing: Framing,
 ) {
-    let refused = *fault.borrow() == Fault::Cut;
+    let is_rejected = *fault.borrow() == Fault::Cut;
     let server = match target {
-        Some(target) if !refused => TcpStream::connect(target).await.ok(),
+        Some(target) if !is_rejected => TcpStream::connect(target).await.ok(),
         _ => None,
     };
     let Some(mut server) = server else {
@@ -206,12 +205,12 @@ async fn serve(
         return;
     };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    match pass(&mut client, &mut server, &mut fault, framing).await {
-        End::Closed => {}
-        End::Reset => {
+    match forward(&mut client, &mut server, &mut fault, framing).await {
+        CloseReason::Closed => {}
+        CloseReason::Reset => {
             let _ = (client.set_zero_linger(), server.set_zero_linger());
         }
-        End::HalfOpen => {
+        CloseReason::HalfOpen => {
             drop(server);
             let _ = fault.wait_for(|fault| *fault == Fault::Cut).await;
             let _ = client.set_zero_linger();
@@ -219,65 +218,65 @@ async fn serve(
     }
 }
 
-async fn pass(
+async fn forward(
     client: &mut TcpStream,
     server: &mut TcpStream,
     fault: &mut watch::Receiver<Fault>,
     framing: Framing,
-) -> End {
+) -> CloseReason {
     let (from_client, to_client) = client.split();
     let (from_server, to_server) = server.split();
-    let mut upwards = Pump {
+    let mut upstream = Pump {
         direction: Direction::ToServer,
         fault: fault.clone(),
         frames: None,
     };
-    let mut downwards = Pump {
+    let mut downstream = Pump {
         direction: Direction::ToClient,
         fault: fault.clone(),
-        frames: Some(Frames::new(framing)),
+        frames: Some(FrameTracker::new(framing)),
     };
     let both = async {
         tokio::try_join!(
-            upwards.run(from_client, to_server),
-            downwards.run(from_server, to_client)
+            upstream.run(from_client, to_server),
+            downstream.run(from_server, to_client)
         )
     };
     let broken = fault.wait_for(|fault| matches!(fault, Fault::Cut | Fault::HalfOpen));
     tokio::select! {
         biased;
         fault = broken => match fault.as_deref() {
-            Ok(Fault::HalfOpen) => End::HalfOpen,
-            // The proxy is gone in case of an error.
-            _ => End::Reset,
+            Ok(Fault::HalfOpen) => CloseReason::HalfOpen,
+            // An error means that the proxy was dropped.
+            _ => CloseReason::Reset,
         },
-        ended = both => match ended {
-            Ok(_) => End::Closed,
-            Err(_) => End::Reset,
+        result = both => match result {
+            Ok(_) => CloseReason::Closed,
+            Err(_) => CloseReason::Reset,
         },
     }
 }
 
-/// Carries the bytes of one direction.
+/// A task that copies data in one direction.
 struct Pump {
     direction: Direction,
     fault: watch::Receiver<Fault>,
-    frames: Option<Frames>,
+    frames: Option<FrameTracker>,
 }
 
 impl Pump {
     async fn run(&mut self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
         let mut buffer = vec![0; 16 * 1024];
-        // Bytes of the server still to pass before a cut, and the fault they are counted for.
+        // The number of server bytes left to forward before a `CutMidMessage` fault triggers.
         let mut cut = None;
         loop {
-            let held = |fault: &Fault| matches!(fault, Fault::Stalled(which) if *which == self.direction || *which == Direction::Both);
-            let fault = match self.fault.wait_for(|fault| !held(fault)).await {
+            let is_stalled = |fault: &Fault| matches!(fault, Fault::Stalled(direction) if *direction == self.direction || *direction == Direction::Both);
+            let fault = match self.fault.wait_for(|fault| !is_stalled(fault)).await {
                 Ok(fault) => *fault,
                 Err(_) => return Err(io::ErrorKind::ConnectionReset.into()),
             };
             let limit = match fault {
-                // An eighth of a second's worth at a time.
+                // Read at most 1/8 s worth of data at a time.
                 Fault::Throttled(rate) => (rate as usize / 8).clamp(1, buffer.len()),
                 _ => buffer.len(),
             };
@@ -293,11 +292,11 @@ impl Pump {
                 return to.shutdown().await;
             }
             let mut bytes = &buffer[..size];
-            if let (Fault::CutInside(after), Some(frames)) = (fault, &mut self.frames) {
-                let left = cut.get_or_insert(after);
-                let (passing, is_last) = frames.until_inside(bytes, *left);
-                *left -= passing.min(*left);
-                bytes = &bytes[..passing];
+            if let (Fault::CutMidMessage(after), Some(frames)) = (fault, &mut self.frames) {
+                let remaining = cut.get_or_insert(after);
+                let (forwarded, is_last) = frames.find_cut(bytes, *remaining);
+                *remaining -= forwarded.min(*remaining);
+                bytes = &bytes[..forwarded];
                 if is_last {
                     to.write_all(bytes).await?;
                     return Err(io::ErrorKind::ConnectionReset.into());
@@ -317,26 +316,26 @@ impl Pump {
     }
 }
 
-/// Where in a message the bytes that have passed end.
-pub struct Frames {
+/// A tracker of message boundaries in the forwarded data.
+pub struct FrameTracker {
     framing: Framing,
-    /// The header of the message under way, as far as it has passed.
+    /// The header bytes of the current message seen so far.
     header: Vec<u8>,
-    /// Bytes of it still to come after its header.
-    body: usize,
+    /// The number of body bytes remaining in the current message.
+    body_remaining: usize,
 }
 
-impl Frames {
+impl FrameTracker {
     pub fn new(framing: Framing) -> Self {
         Self {
             framing,
             header: Vec::new(),
-            body: 0,
+            body_remaining: 0,
         }
     }
 
     fn is_boundary(&self) -> bool {
-        self.header.is_empty() && self.body == 0
+        self.header.is_empty() && self.body_remaining == 0
     }
 
     fn advance(&mut self, bytes: &[u8]) {
@@ -346,8 +345,8 @@ impl Frames {
     }
 
     fn step(&mut self, byte: u8) {
-        if self.body > 0 {
-            self.body -= 1;
+        if self.body_remaining > 0 {
+            self.body_remaining -= 1;
             return;
         }
         self.header.push(byte);
@@ -356,15 +355,15 @@ impl Frames {
             (Framing::Kafka, [a, b, c, d]) => u32::from_be_bytes([*a, *b, *c, *d]),
             _ => return,
         };
-        self.body = body as usize;
+        self.body_remaining = body as usize;
         self.header.clear();
     }
 
-    /// How many of `bytes` pass when the cut comes after `left` more, but not between two
-    /// messages; and whether it comes there.
-    pub fn until_inside(&mut self, bytes: &[u8], left: usize) -> (usize, bool) {
+    /// Finds the first offset at or after `remaining` that is inside a message. Returns the number
+    /// of bytes to forward and whether the connection must be cut after them.
+    pub fn find_cut(&mut self, bytes: &[u8], remaining: usize) -> (usize, bool) {
         for (index, byte) in bytes.iter().enumerate() {
-            if index >= left && !self.is_boundary() {
+            if index >= remaining && !self.is_boundary() {
                 return (index, true);
             }
             self.step(*byte);
@@ -374,5 +373,5 @@ impl Frames {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no test panics while it holds this")
+    mutex.lock().expect("the mutex should not be poisoned")
 }

@@ -1,5 +1,4 @@
-//! Somebody who follows a runbook: runs its commands as they stand there, one block after the
-//! other.
+//! Follows a runbook as an operator would, running its command blocks verbatim and in order.
 
 use std::collections::VecDeque;
 use std::os::unix::fs::PermissionsExt;
@@ -7,42 +6,47 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 use super::database::TestDatabase;
 use super::outboxd::{Outboxd, Setup};
-use super::services::{Services, dev_path, scratch};
+use super::services::{Services, dev_script_path, scratch_dir};
 
-/// Kafka's tools under the names they have in its distribution.
-const TOOLS: [&str; 4] = ["acls", "configs", "console-consumer", "topics"];
+/// The Kafka command-line tools that runbooks use, named as in the Kafka distribution.
+const KAFKA_TOOLS: [&str; 4] = ["acls", "configs", "console-consumer", "topics"];
 
-pub struct Runbook {
+pub struct RunbookRunner {
     name: &'static str,
     blocks: VecDeque<String>,
     variables: Vec<(String, String)>,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl Runbook {
-    /// Takes up what `outboxd runbook NAME` prints for a connector. Names that are not filled in are those
-    /// of docs/runbooks/README.md.
+impl RunbookRunner {
+    /// Loads the output of `outboxd runbook NAME` for a connector. The remaining variables are
+    /// defined as in docs/runbooks/README.md.
     pub fn open(name: &'static str, database: &TestDatabase, setup: &Setup) -> Self {
-        let printed = setup.order(&["runbook", name], &[]);
-        printed.expect(0, &["```sh"]);
-        let text = printed.output;
-        let folder = scratch("runbook");
+        let output = setup.run_subcommand(&["runbook", name], &[]);
+        output.assert_exit(0, &["```sh"]);
+        let text = output.stdout;
+        let dir = scratch_dir("runbook");
         let services = &database.services;
         let mut runbook = Self {
             name,
             blocks: blocks(&text),
             variables: Vec::new(),
-            folder,
+            dir,
         };
-        let path = std::env::var("PATH").expect("PATH");
-        let own = programs(&runbook.folder);
-        let file = setup.file_of_connector();
+        let path = std::env::var("PATH").expect("PATH should be set");
+        let bin_dir = create_bin_dir(&runbook.dir);
+        let file = setup.write_connector_file();
         for (name, value) in [
-            ("PATH", format!("{}:{path}", own.display())),
-            ("FILE", file.to_str().expect("a path").to_owned()),
+            ("PATH", format!("{}:{path}", bin_dir.display())),
+            (
+                "FILE",
+                file.to_str()
+                    .expect("path should be valid UTF-8")
+                    .to_owned(),
+            ),
             ("NAME", "test".to_owned()),
             ("SLOT", database.name.clone()),
             ("PUBLICATION", database.name.clone()),
@@ -54,79 +58,91 @@ impl Runbook {
             ("PGPASSWORD", "postgres".to_owned()),
             ("PGDATABASE", database.name.clone()),
         ] {
-            runbook.with(name, &value);
+            runbook.set_variable(name, &value);
         }
-        runbook.on(services);
+        runbook.set_server(services);
         runbook
     }
 
-    /// What a name in the commands stands for.
-    pub fn with(&mut self, name: &str, value: &str) {
+    /// Sets an environment variable for the commands.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.push((name.to_owned(), value.to_owned()));
     }
 
-    /// The database server that is asked.
-    pub fn on(&mut self, services: &Services) {
-        self.with("PGPORT", &services.pg_port.to_string());
+    /// Sets the database server that the commands connect to.
+    pub fn set_server(&mut self, services: &Services) {
+        self.set_variable("PGPORT", &services.pg_port.to_string());
     }
 
-    /// The process that the commands are about.
-    pub async fn about(&mut self, outboxd: &Outboxd) {
-        let address = outboxd.listens_at().await;
-        self.with("OUTBOXD", &format!("http://{address}"));
-        self.with("PID", &outboxd.id().to_string());
+    /// Sets the outboxd instance that the commands operate on.
+    pub async fn set_instance(&mut self, outboxd: &Outboxd) {
+        let address = outboxd.wait_for_http_address().await;
+        self.set_variable("OUTBOXD", &format!("http://{address}"));
+        self.set_variable("PID", &outboxd.pid().to_string());
     }
 
-    /// Runs the next block, which has these words; every command of it has to succeed. What they
-    /// print.
+    /// Runs the next block, which must contain `fragment`, and returns its stdout. Panics if
+    /// any command fails.
     #[track_caller]
-    pub fn follow(&mut self, words: &str) -> String {
+    pub fn run_next(&mut self, fragment: &str) -> String {
         let name = self.name;
         let block = self.blocks.pop_front();
-        let block = block.unwrap_or_else(|| panic!("{name} ends before '{words}'"));
-        assert!(block.contains(words), "{name}: '{words}' is not in {block}");
+        let block = block.unwrap_or_else(|| panic!("{name}: no block left for '{fragment}'"));
+        assert!(
+            block.contains(fragment),
+            "{name}: '{fragment}' not found in {block}"
+        );
         let output = self.run(&block);
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{name}: {block}\n{said}{errors}");
-        said
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{name}: {block}\n{stdout}{stderr}");
+        stdout
     }
 
     fn run(&self, block: &str) -> Output {
         Command::new("bash")
             .args(["-euo", "pipefail", "-c", block])
-            .current_dir(&self.folder)
+            .current_dir(&self.dir)
             .envs(self.variables.iter().cloned())
             .output()
-            .expect("bash runs")
+            .expect("run bash")
     }
 
-    /// Types each line of the next block by itself, and each has to fail. The block stays the next one.
+    /// Runs each line of the next block separately and asserts that it fails. Keeps the block.
     #[track_caller]
-    pub fn refuses(&self, words: &str) {
-        let block = self.blocks.front().expect("a block");
-        assert!(block.contains(words), "'{words}' is not in {block}");
+    pub fn assert_each_line_fails(&self, fragment: &str) {
+        let block = self
+            .blocks
+            .front()
+            .expect("runbook should have another block");
+        assert!(
+            block.contains(fragment),
+            "'{fragment}' not found in {block}"
+        );
         for line in block.lines() {
             let output = self.run(line);
             assert!(!output.status.success(), "{line}: {output:?}");
         }
     }
 
-    /// Runs the next block as above, again and again until these words are in what it prints: other
-    /// tests write to the same server, and what is confirmed follows a moment later.
+    /// Runs the next block repeatedly until it prints all the expected text. Retries are needed
+    /// because other tests write to the same server and the confirmed LSN lags slightly.
     #[track_caller]
-    pub fn follow_and_see(&mut self, words: &str, seen: &[&str]) {
-        let deadline = Instant::now() + PATIENCE;
+    pub fn run_next_until(&mut self, fragment: &str, expected_output: &[&str]) {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let block = self.blocks.front().cloned();
-            let said = self.follow(words);
-            let Some(missing) = seen.iter().find(|expected| !said.contains(**expected)) else {
+            let stdout = self.run_next(fragment);
+            let Some(missing) = expected_output
+                .iter()
+                .find(|expected| !stdout.contains(**expected))
+            else {
                 return;
             };
             let name = self.name;
             assert!(
                 Instant::now() < deadline,
-                "{name}: no '{missing}' in {said}"
+                "{name}: '{missing}' not found in {stdout}"
             );
             self.blocks.extend(block);
             self.blocks.rotate_right(1);
@@ -134,44 +150,51 @@ impl Runbook {
         }
     }
 
-    /// Leaves out the next block.
-    pub fn pass_over(&mut self, words: &str) {
+    /// Skips the next block, which must contain `fragment`.
+    pub fn skip_next(&mut self, fragment: &str) {
         let block = self.blocks.pop_front();
-        assert!(block.is_some_and(|block| block.contains(words)), "{words}");
+        assert!(
+            block.is_some_and(|block| block.contains(fragment)),
+            "{fragment}"
+        );
     }
 
-    /// The page has no further command.
-    pub fn ends(self) {
-        let left = self.blocks;
-        assert!(left.is_empty(), "{} goes on: {left:?}", self.name);
+    /// Asserts that no blocks remain.
+    pub fn assert_finished(self) {
+        let remaining = self.blocks;
+        assert!(
+            remaining.is_empty(),
+            "{} has remaining blocks: {remaining:?}",
+            self.name
+        );
     }
 }
 
-/// A folder with the programs that the commands name.
-pub fn programs(folder: &Path) -> PathBuf {
-    let folder = folder.join("bin");
-    std::fs::create_dir(&folder).expect("a folder for programs");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_outboxd"), folder.join("outboxd"))
-        .expect("a link to the binary");
-    let kafka_tool = dev_path("kafka-tool");
-    for tool in TOOLS {
-        let file = folder.join(format!("kafka-{tool}.sh"));
+/// Creates a `bin` directory with the programs that the commands invoke, and returns its path.
+pub fn create_bin_dir(dir: &Path) -> PathBuf {
+    let dir = dir.join("bin");
+    std::fs::create_dir(&dir).expect("create the bin directory");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_outboxd"), dir.join("outboxd"))
+        .expect("create a symlink to the binary");
+    let kafka_tool = dev_script_path("kafka-tool");
+    for tool in KAFKA_TOOLS {
+        let file = dir.join(format!("kafka-{tool}.sh"));
         let script = format!("#!/bin/sh\nexec {} {tool} \"$@\"\n", kafka_tool.display());
         std::fs::write(&file, script).expect("write a script");
         let permissions = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(&file, permissions).expect("make it a program");
+        std::fs::set_permissions(&file, permissions).expect("make the script executable");
     }
-    folder
+    dir
 }
 
-/// What stands between ```` ```sh ```` and ```` ``` ````, without the indentation of a list.
+/// Extracts the ```` ```sh ```` code blocks, removing any list indentation.
 fn blocks(text: &str) -> VecDeque<String> {
     let mut blocks = VecDeque::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         if line.trim() == "```sh" {
-            let inside = lines.by_ref().take_while(|line| line.trim() != "```");
-            blocks.push_back(inside.map(str::trim_start).collect::<Vec<_>>().join("\n"));
+            let body = lines.by_ref().take_while(|line| line.trim() != "```");
+            blocks.push_back(body.map(str::trim_start).collect::<Vec<_>>().join("\n"));
         }
     }
     blocks

@@ -1,4 +1,4 @@
-//! An imitation of Azure Service Bus (`tests/servicebus`), and what came to it.
+//! Runs the Azure Service Bus mock (`tests/servicebus`) and reads the messages it accepted.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -9,82 +9,95 @@ use std::sync::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use super::outboxd::Setup;
-use super::services::{dev, dev_path, scratch, signal};
+use super::services::{dev_script_path, run_dev_script, scratch_dir, send_signal};
 use super::{eventually, http};
 
-pub struct ServiceBus {
+pub struct MockServiceBus {
     process: Child,
-    pub connection: String,
-    control: String,
-    log: Mutex<Log>,
-    /// The authority that signed its certificate, where it speaks TLS.
-    pub authority: Option<String>,
+    pub connection_string: String,
+    control_address: String,
+    log: Mutex<AcceptedLog>,
+    /// The path of the CA certificate, if TLS is enabled.
+    pub ca_file: Option<String>,
 }
 
-/// The imitation's log, as far as it is read.
-struct Log {
+/// An incremental reader of the mock's log of accepted messages.
+struct AcceptedLog {
     file: BufReader<File>,
-    /// The last one can be on its way.
+    /// The last line read, which may be incomplete.
     line: Vec<u8>,
-    taken: Vec<Taken>,
+    accepted: Vec<AcceptedMessage>,
 }
 
-/// A message that the service took, in its order.
+/// A message accepted by the mock.
 #[derive(Debug, Clone)]
-pub struct Taken {
+pub struct AcceptedMessage {
     pub entity: String,
     pub id: String,
     pub key: String,
     pub body: Value,
-    /// Dropped by duplicate detection.
+    /// Whether duplicate detection dropped the message.
     pub is_duplicate: bool,
-    /// How many messages came in the same transfer.
-    pub together: u64,
+    /// The number of messages in the same transfer.
+    pub batch_size: u64,
 }
 
-impl ServiceBus {
-    /// With these options of `dev/servicebus run`.
+impl MockServiceBus {
+    /// Starts the mock with the given `dev/servicebus run` options.
     pub fn start(options: &[&str]) -> Self {
-        let log = scratch("servicebus").join("accepted.jsonl");
-        let mut process = Command::new(dev_path("servicebus"))
+        let log = scratch_dir("servicebus").join("accepted.jsonl");
+        let mut process = Command::new(dev_script_path("servicebus"))
             .args(["run", "--quiet", "--log"])
             .arg(&log)
             .args(options)
             .stdout(Stdio::piped())
             .spawn()
-            .expect("dev/servicebus runs");
-        let mut lines = BufReader::new(process.stdout.take().expect("a pipe")).lines();
+            .expect("run dev/servicebus");
+        let mut lines =
+            BufReader::new(process.stdout.take().expect("stdout should be piped")).lines();
         let mut line = |name: &str| {
-            let line = lines.next().expect("the imitation starts").expect("text");
+            let line = lines
+                .next()
+                .expect("the mock should start")
+                .expect("read a line");
             line.strip_prefix(name).expect(name).to_owned()
         };
-        let connection = line("");
-        let control = line("control: http://");
+        let connection_string = line("");
+        let control_address = line("control: http://");
         line("log: ");
-        let authority = options.contains(&"--tls").then(|| line("ca: "));
+        let ca_file = options.contains(&"--tls").then(|| line("ca: "));
         Self {
             process,
-            connection,
-            control,
-            log: Mutex::new(Log {
-                file: BufReader::new(File::open(log).expect("the imitation's log")),
+            connection_string,
+            control_address,
+            log: Mutex::new(AcceptedLog {
+                file: BufReader::new(File::open(log).expect("open the mock's log")),
                 line: Vec::new(),
-                taken: Vec::new(),
+                accepted: Vec::new(),
             }),
-            authority,
+            ca_file,
         }
     }
 
-    /// Lets the connector send here.
-    pub fn receives_from(&self, setup: &mut Setup) {
+    /// Configures the connector to send to the mock.
+    pub fn configure_sink(&self, setup: &mut Setup) {
         setup.set("outboxd.sink.type", "servicebus");
-        setup.set("outboxd.servicebus.connection.string", &self.connection);
+        setup.set(
+            "outboxd.servicebus.connection.string",
+            &self.connection_string,
+        );
     }
 
-    /// Lets the connector send here with the token in this file, which needs `--tls` and `--jwt`.
-    pub fn receives_by_token(&self, setup: &mut Setup, token: &Path) {
-        let (_, rest) = self.connection.split_once("sb://").expect("an endpoint");
-        let (address, _) = rest.split_once(';').expect("more than an endpoint");
+    /// Configures the connector to send to the mock, authenticating with the token in a file. The
+    /// mock must be started with `--tls` and `--jwt`.
+    pub fn configure_sink_with_token(&self, setup: &mut Setup, token: &Path) {
+        let (_, rest) = self
+            .connection_string
+            .split_once("sb://")
+            .expect("connection string should have an endpoint");
+        let (address, _) = rest
+            .split_once(';')
+            .expect("connection string should have a key");
         for (key, value) in [
             ("outboxd.sink.type", "servicebus"),
             ("outboxd.servicebus.namespace", address),
@@ -93,112 +106,122 @@ impl ServiceBus {
         ] {
             setup.set(key, value);
         }
-        let authority = self.authority.clone().expect("TLS");
-        let variable = ("SSL_CERT_FILE".to_owned(), authority);
+        let ca_file = self.ca_file.clone().expect("TLS should be enabled");
+        let variable = ("SSL_CERT_FILE".to_owned(), ca_file);
         setup.environment.push(variable);
     }
 
-    /// Where the settings of queues and topics are told.
+    /// Returns the port of the management API, which serves queue and topic settings.
     pub fn management_port(&self) -> &str {
-        self.control.rsplit(':').next().expect("a port")
+        self.control_address
+            .rsplit(':')
+            .next()
+            .expect("address should have a port")
     }
 
-    /// Tells the control port something.
-    pub async fn order(&self, path: &str, order: &Value) {
-        let order = order.to_string();
-        let (code, said) = http::request(&self.control, "POST", path, &order).await;
-        assert_eq!(code, 200, "{said}");
+    /// Sends a request to the mock's control port.
+    pub async fn send_control(&self, path: &str, body: &Value) {
+        let body = body.to_string();
+        let (code, response) = http::request(&self.control_address, "POST", path, &body).await;
+        assert_eq!(code, 200, "{response}");
     }
 
-    /// So many transfers meet this fault, after some others.
-    pub async fn fault(&self, fault: &str, count: usize, skip: usize) {
-        let order = json!({"fault": fault, "count": count, "skip": skip});
-        self.order("/faults", &order).await;
+    /// Injects `fault` into `count` transfers, after letting `skip` transfers through.
+    pub async fn inject_fault(&self, fault: &str, count: usize, skip: usize) {
+        let body = json!({"fault": fault, "count": count, "skip": skip});
+        self.send_control("/faults", &body).await;
     }
 
-    /// How many faults have not struck yet.
-    pub async fn faults_left(&self) -> usize {
-        let (_, said) = http::request(&self.control, "GET", "/faults", "").await;
-        let left: Vec<Value> = serde_json::from_str(&said).expect("JSON");
-        left.len()
+    /// Returns the number of injected faults that have not been triggered yet.
+    pub async fn pending_fault_count(&self) -> usize {
+        let (_, response) = http::request(&self.control_address, "GET", "/faults", "").await;
+        let remaining: Vec<Value> = serde_json::from_str(&response).expect("parse JSON");
+        remaining.len()
     }
 
-    /// Ends all connections, and misbehaves in this way until [`Self::mend`]. Returns when that has
-    /// happened so often.
-    pub async fn suffers(&self, fault: &str, times: u64) {
-        const MANY: u64 = 1_000_000;
-        let order = json!({"fault": fault, "count": MANY});
-        self.order("/faults", &order).await;
-        // Only now, or there could be another connection before it is refused.
-        self.order("/close", &json!({"abrupt": true})).await;
-        eventually(&format!("{fault} strikes {times} times"), async || {
-            let (_, said) = http::request(&self.control, "GET", "/faults", "").await;
-            let orders: Vec<Value> = serde_json::from_str(&said).expect("JSON");
-            let left = orders.iter().filter_map(|order| order["count"].as_u64());
-            (MANY - left.min().expect("an order") >= times).then_some(())
+    /// Injects `fault` until [`Self::clear_faults`] is called, and closes all connections. Returns once the
+    /// fault has been triggered `times` times.
+    pub async fn inject_persistent_fault(&self, fault: &str, times: u64) {
+        const FAULT_COUNT: u64 = 1_000_000;
+        let body = json!({"fault": fault, "count": FAULT_COUNT});
+        self.send_control("/faults", &body).await;
+        // Close after injecting the fault, or the client could reconnect before it takes effect.
+        self.send_control("/close", &json!({"abrupt": true})).await;
+        eventually(&format!("{fault} is triggered {times} times"), async || {
+            let (_, response) = http::request(&self.control_address, "GET", "/faults", "").await;
+            let faults: Vec<Value> = serde_json::from_str(&response).expect("parse JSON");
+            let remaining = faults.iter().filter_map(|body| body["count"].as_u64());
+            (FAULT_COUNT - remaining.min().expect("the fault should be active") >= times)
+                .then_some(())
         })
         .await;
     }
 
-    /// Ends all connections, and takes none until [`Self::mend`].
-    pub async fn goes_away(&self) {
-        self.suffers("refuse-connection", 0).await;
+    /// Closes all connections and rejects new ones until [`Self::clear_faults`] is called.
+    pub async fn make_unavailable(&self) {
+        self.inject_persistent_fault("refuse-connection", 0).await;
     }
 
-    /// No fault strikes any more.
-    pub async fn mend(&self) {
-        let (code, said) = http::request(&self.control, "DELETE", "/faults", "").await;
-        assert_eq!(code, 200, "{said}");
+    /// Clears all injected faults.
+    pub async fn clear_faults(&self) {
+        let (code, response) = http::request(&self.control_address, "DELETE", "/faults", "").await;
+        assert_eq!(code, 200, "{response}");
     }
 
-    /// How many messages were taken so far.
-    pub fn count(&self) -> usize {
-        self.log().taken.len()
+    /// Returns the number of messages accepted so far.
+    pub fn accepted_count(&self) -> usize {
+        self.log().accepted.len()
     }
 
-    pub fn taken(&self) -> Vec<Taken> {
-        self.log().taken.clone()
+    pub fn accepted(&self) -> Vec<AcceptedMessage> {
+        self.log().accepted.clone()
     }
 
-    fn log(&self) -> MutexGuard<'_, Log> {
-        let mut log = self.log.lock().expect("no panic");
-        let Log { file, line, taken } = &mut *log;
+    fn log(&self) -> MutexGuard<'_, AcceptedLog> {
+        let mut log = self.log.lock().expect("the mutex should not be poisoned");
+        let AcceptedLog {
+            file,
+            line,
+            accepted,
+        } = &mut *log;
         while file.read_until(b'\n', line).expect("read the log") > 0 && line.ends_with(b"\n") {
-            taken.push(Taken::of_log(str::from_utf8(line).expect("text")));
+            accepted.push(AcceptedMessage::from_log_line(
+                str::from_utf8(line).expect("log should be valid UTF-8"),
+            ));
             line.clear();
         }
         log
     }
 
-    /// So many messages as Microsoft's client reads them from a queue, or a topic's subscription.
-    pub fn read(&self, entity: &str, count: usize, options: &[&str]) -> Vec<Value> {
+    /// Receives up to `count` messages from a queue or subscription, using Microsoft's client.
+    pub fn receive(&self, entity: &str, count: usize, options: &[&str]) -> Vec<Value> {
         let count = count.to_string();
-        let mut arguments = vec!["receive", &self.connection, entity, "--max", &count];
+        let mut arguments = vec!["receive", &self.connection_string, entity, "--max", &count];
         arguments.extend(["--wait", "20"]);
-        if let Some(authority) = &self.authority {
-            arguments.extend(["--ca", authority]);
+        if let Some(ca_file) = &self.ca_file {
+            arguments.extend(["--ca", ca_file]);
         }
         arguments.extend(options);
-        let read = dev("servicebus", &arguments);
-        let lines = read.lines();
+        let output = run_dev_script("servicebus", &arguments);
+        let lines = output.lines();
         lines
-            .map(|line| serde_json::from_str(line).expect("JSON"))
+            .map(|line| serde_json::from_str(line).expect("parse JSON"))
             .collect()
     }
 }
 
-impl Drop for ServiceBus {
+impl Drop for MockServiceBus {
     fn drop(&mut self) {
-        signal(&self.process.id().to_string(), "TERM");
-        // It ends at once, or the run's end is not held up by it.
+        send_signal(&self.process.id().to_string(), "TERM");
+        // The mock exits promptly on SIGTERM; a failed wait must not block the end of the run.
         let _ = self.process.wait();
     }
 }
 
-impl Taken {
-    /// From a line of the log that the imitation keeps.
-    pub fn of_log(line: &str) -> Self {
-        let line: Value = serde_json::from_str(line).expect("JSON");
+impl AcceptedMessage {
+    /// Parses a line of the mock's log.
+    pub fn from_log_line(line: &str) -> Self {
+        let line: Value = serde_json::from_str(line).expect("parse JSON");
         let message = &line["message"];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let body = text(&message["body"]["data"][0]);
@@ -207,8 +230,10 @@ impl Taken {
             id: text(&message["properties"]["message-id"]),
             key: text(&message["properties"]["group-id"]),
             body: serde_json::from_str(&body).unwrap_or(Value::String(body)),
-            is_duplicate: line["duplicate"].as_bool().expect("a boolean"),
-            together: line["batch"]["count"].as_u64().unwrap_or(1),
+            is_duplicate: line["duplicate"]
+                .as_bool()
+                .expect("duplicate should be a boolean"),
+            batch_size: line["batch"]["count"].as_u64().unwrap_or(1),
         }
     }
 }

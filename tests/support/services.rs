@@ -1,5 +1,7 @@
-//! PostgreSQL and Kafka. All tests share one broker, and each test process borrows a database server
-//! from a pool. A test that stops, halts or reconfigures a server starts its own.
+//! The PostgreSQL and Kafka servers used by the tests.
+//!
+//! All tests share one broker, and each test process borrows a database server from a pool. A test
+//! that stops, suspends or reconfigures a server starts a dedicated one.
 
 mod pool;
 mod standby;
@@ -9,15 +11,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::proxy::Proxy;
-use super::{PATIENCE, database, eventually};
+use super::{WAIT_TIMEOUT, database, eventually};
 
-/// The services every test shares.
+/// The addresses of the services that a test uses.
 #[derive(Clone, Debug)]
 pub struct Services {
     pub pg_port: u16,
-    /// The authority that signed the server's certificate.
+    /// The CA certificate that signed the PostgreSQL server's certificate.
     pub pg_ca: PathBuf,
-    /// `host:port`
+    /// The broker address, as `host:port`.
     pub kafka: String,
 }
 
@@ -27,233 +29,233 @@ impl Services {
         Self {
             pg_port: server.port,
             pg_ca: server.ca.clone(),
-            kafka: variable("OUTBOXD_TEST_KAFKA"),
+            kafka: required_env("OUTBOXD_TEST_KAFKA"),
         }
     }
 
-    /// Whether the broker is the one that all tests share.
+    /// Returns whether the broker is the shared one.
     pub fn has_shared_kafka(&self) -> bool {
-        self.kafka == variable("OUTBOXD_TEST_KAFKA")
+        self.kafka == required_env("OUTBOXD_TEST_KAFKA")
     }
 
-    /// The same broker with another database server.
-    pub fn with_postgres(mut self, postgres: &OwnPostgres) -> Self {
+    /// Replaces the database server.
+    pub fn with_postgres(mut self, postgres: &DedicatedPostgres) -> Self {
         self.pg_port = postgres.port();
-        self.pg_ca = postgres.certificates().join("ca.pem");
+        self.pg_ca = postgres.certificates_dir().join("ca.pem");
         self
     }
 
-    /// The same database server with another broker.
-    pub fn with_kafka(mut self, kafka: &OwnKafka) -> Self {
+    /// Replaces the broker.
+    pub fn with_kafka(mut self, kafka: &DedicatedKafka) -> Self {
         self.kafka = kafka.address();
         self
     }
 }
 
-/// The major version of PostgreSQL that this run is for.
+/// Returns the PostgreSQL major version under test.
 pub fn postgres_version() -> u32 {
-    let version = variable("OUTBOXD_TEST_PG_VERSION");
-    version.parse().expect("a major version")
+    let version = required_env("OUTBOXD_TEST_PG_VERSION");
+    version.parse().expect("parse the major version")
 }
 
-fn variable(name: &str) -> String {
+fn required_env(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| {
-        panic!("{name} is not set: these tests need services; run them with `make it T=name`, or put `dev/with-services` before the command")
+        panic!("{name} is not set: these tests need services; run them with `make it T=name`, or prefix the command with `dev/with-services`")
     })
 }
 
-/// A folder for this run's files, below the one that goes away with the services.
-pub fn scratch(name: &str) -> PathBuf {
-    let folder = Path::new(&variable("OUTBOXD_TEST_DIR"))
+/// Creates a unique temporary directory, which is removed when the services are stopped.
+pub fn scratch_dir(name: &str) -> PathBuf {
+    let dir = Path::new(&required_env("OUTBOXD_TEST_DIR"))
         .join(format!("{name}-{}", uuid::Uuid::new_v4().simple()));
-    std::fs::create_dir_all(&folder).expect("a folder for the test");
-    folder
+    std::fs::create_dir_all(&dir).expect("create the scratch directory");
+    dir
 }
 
-/// A broker for one test, which may halt or stop it.
-pub struct OwnKafka {
-    folder: PathBuf,
+/// A broker dedicated to one test, which may suspend or stop it.
+pub struct DedicatedKafka {
+    dir: PathBuf,
     port: u16,
-    /// What it was started with.
+    /// The arguments that the broker was started with.
     arguments: Vec<String>,
 }
 
-impl OwnKafka {
+impl DedicatedKafka {
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// One that may stand for up to a minute without being shut out by its controller; what
-    /// comes of that has a test of its own.
-    pub fn start_to_halt() -> Self {
+    /// Starts a broker that can be suspended for up to a minute without being fenced by its
+    /// controller. Fencing is covered by a separate test.
+    pub fn start_suspendable() -> Self {
         Self::start_with(&["--prop", "broker.session.timeout.ms=60000"])
     }
 
-    /// With further arguments of `dev/kafka start`, such as `--prop name=value`.
+    /// Starts a broker with additional `dev/kafka start` arguments, such as `--prop name=value`.
     pub fn start_with(arguments: &[&str]) -> Self {
-        Self::start_in(scratch("kafka"), arguments)
+        Self::start_in(scratch_dir("kafka"), arguments)
     }
 
-    /// In this folder, which may hold ports that are chosen already.
-    pub fn start_in(folder: PathBuf, arguments: &[&str]) -> Self {
+    /// Starts a broker in the given directory, which may contain preassigned ports.
+    pub fn start_in(dir: PathBuf, arguments: &[&str]) -> Self {
         let mut kafka = Self {
-            folder,
+            dir,
             port: 0,
             arguments: arguments.iter().map(|text| (*text).to_owned()).collect(),
         };
-        kafka.port = kafka.start_again();
+        kafka.port = kafka.restart();
         kafka
     }
 
-    /// Ends the broker: cleanly, or with `kill` as by a crash.
+    /// Stops the broker gracefully, or simulates a crash if `kill` is set.
     pub fn stop(&self, kill: bool) {
-        let stop = ["stop", self.folder.to_str().unwrap(), "kill"];
-        dev("kafka", &stop[..2 + usize::from(kill)]);
+        let stop = ["stop", self.dir.to_str().unwrap(), "kill"];
+        run_dev_script("kafka", &stop[..2 + usize::from(kill)]);
     }
 
-    /// Starts the broker that was ended on the same data and port; returns the port.
-    pub fn start_again(&self) -> u16 {
-        let start = ["start", self.folder.to_str().unwrap()];
+    /// Restarts a stopped broker with the same data and port. Returns the port.
+    pub fn restart(&self) -> u16 {
+        let start = ["start", self.dir.to_str().unwrap()];
         let arguments: Vec<&str> = self.arguments.iter().map(String::as_str).collect();
-        let port = dev("kafka", &[&start, arguments.as_slice()].concat());
-        port.parse().expect("a port")
+        let port = run_dev_script("kafka", &[&start, arguments.as_slice()].concat());
+        port.parse().expect("parse the port")
     }
 
-    /// Whoever comes through the proxy is told the proxy's address as the broker's own, so that
-    /// all its connections go through it; [`Self::address`] goes past it.
-    pub fn start_behind(proxy: &Proxy) -> Self {
+    /// Starts a broker that advertises the proxy's address to clients that connect through it, so
+    /// that all their connections are proxied. [`Self::address`] bypasses the proxy.
+    pub fn start_behind_proxy(proxy: &Proxy) -> Self {
         let kafka = Self::start_with(&["--proxy", &proxy.port().to_string()]);
-        proxy.aim(&kafka.second_address());
+        proxy.set_target(&kafka.second_address());
         kafka
     }
 
-    /// Of its second listener, which is there for a proxy, or for other settings.
+    /// Returns the address of the second listener, used for a proxy or for different settings.
     pub fn second_address(&self) -> String {
-        let port = std::fs::read_to_string(self.folder.join("proxied-port"));
-        format!("127.0.0.1:{}", port.expect("the second port").trim())
+        let port = std::fs::read_to_string(self.dir.join("proxied-port"));
+        format!("127.0.0.1:{}", port.expect("read the second port").trim())
     }
 
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Runs one of Kafka's own tools against this broker.
-    pub fn tool(&self, name: &str, arguments: &[&str]) {
+    /// Runs one of Kafka's command-line tools against this broker.
+    pub fn run_tool(&self, name: &str, arguments: &[&str]) {
         let address = self.address();
-        let begin = [name, "--bootstrap-server", &address];
-        dev("kafka-tool", &[&begin, arguments].concat());
+        let prefix = [name, "--bootstrap-server", &address];
+        run_dev_script("kafka-tool", &[&prefix, arguments].concat());
     }
 
-    /// Halts the broker where it stands (SIGSTOP): connections stay open and nothing answers.
-    /// Returns when all its threads stand: on a busy machine some go on for a while.
-    pub fn halt(&self) {
+    /// Suspends the broker with SIGSTOP, so connections stay open but get no response. Waits until
+    /// all threads have stopped, which can take a while on a busy machine.
+    pub fn suspend(&self) {
         let pid = self.pid();
-        signal(&pid, "STOP");
-        let deadline = Instant::now() + PATIENCE;
-        while !stands(&pid) {
-            assert!(Instant::now() < deadline, "the broker does not halt");
+        send_signal(&pid, "STOP");
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        while !is_stopped(&pid) {
+            assert!(Instant::now() < deadline, "timed out suspending the broker");
             std::thread::park_timeout(Duration::from_millis(1));
         }
     }
 
-    /// Lets a halted broker go on.
-    pub fn go_on(&self) {
-        signal(&self.pid(), "CONT");
+    /// Resumes a suspended broker.
+    pub fn resume(&self) {
+        send_signal(&self.pid(), "CONT");
     }
 
-    /// The broker's process id.
-    pub fn process(&self) -> u32 {
-        self.pid().parse().expect("a number")
+    /// Returns the broker's process ID.
+    pub fn process_id(&self) -> u32 {
+        self.pid().parse().expect("parse the PID")
     }
 
     fn pid(&self) -> String {
-        std::fs::read_to_string(self.folder.join("pid"))
-            .expect("the broker's pid")
+        std::fs::read_to_string(self.dir.join("pid"))
+            .expect("read the broker's PID file")
             .trim()
             .to_owned()
     }
 }
 
-impl Drop for OwnKafka {
+impl Drop for DedicatedKafka {
     fn drop(&mut self) {
         self.stop(true);
     }
 }
 
-/// A database server for one test, which may stop it or change who may log in and how.
-/// Declare it before the databases on it, so that it outlives them.
-pub struct OwnPostgres {
-    folder: PathBuf,
+/// A PostgreSQL server dedicated to one test, which may stop it or change its authentication rules.
+/// Declare it before its databases, so that it is dropped after them.
+pub struct DedicatedPostgres {
+    dir: PathBuf,
     port: u16,
 }
 
-impl OwnPostgres {
-    /// Of the run's version, like everything that has no reason for another one.
+impl DedicatedPostgres {
+    /// Starts a server of the version under test.
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// `settings` are `name=value`, and hold until the next start.
+    /// Starts a server with `name=value` settings, which apply until the next restart.
     pub fn start_with(settings: &[&str]) -> Self {
         Self::start_version(postgres_version(), settings)
     }
 
-    /// `version` is the major one, 14 to 18.
+    /// Starts a server of the given major version, 14 to 18.
     pub fn start_version(version: u32, settings: &[&str]) -> Self {
         let version = version.to_string();
-        Self::start_as(scratch("pg"), &["--version", &version, "--"], settings)
+        Self::start_with_arguments(scratch_dir("pg"), &["--version", &version, "--"], settings)
     }
 
-    /// With the data that are in this folder.
-    fn start_in(folder: PathBuf, settings: &[&str]) -> Self {
-        Self::start_as(folder, &["--"], settings)
+    /// Starts a server on the existing data in the given directory.
+    fn start_in(dir: PathBuf, settings: &[&str]) -> Self {
+        Self::start_with_arguments(dir, &["--"], settings)
     }
 
-    fn start_as(folder: PathBuf, arguments: &[&str], settings: &[&str]) -> Self {
-        let port = dev_postgres(&folder, arguments, settings);
-        Self { folder, port }
+    fn start_with_arguments(dir: PathBuf, arguments: &[&str], settings: &[&str]) -> Self {
+        let port = start_postgres(&dir, arguments, settings);
+        Self { dir, port }
     }
 
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The cluster.
-    pub fn data(&self) -> PathBuf {
-        self.folder.join("data")
+    /// Returns the data directory.
+    pub fn data_dir(&self) -> PathBuf {
+        self.dir.join("data")
     }
 
-    /// The folder with `ca.pem`, `other-ca.pem`, `client.pem` and `client.key`.
-    pub fn certificates(&self) -> PathBuf {
-        self.folder.join("certs")
+    /// Returns the directory with `ca.pem`, `other-ca.pem`, `client.pem` and `client.key`.
+    pub fn certificates_dir(&self) -> PathBuf {
+        self.dir.join("certs")
     }
 
-    /// `mode` is `fast`, `immediate` or `kill`. Returns when the server is gone.
+    /// Stops the server and waits for it to exit. `mode` is `fast`, `immediate` or `kill`.
     pub fn stop(&self, mode: &str) {
-        dev("postgres", &["stop", self.folder.to_str().unwrap(), mode]);
+        run_dev_script("postgres", &["stop", self.dir.to_str().unwrap(), mode]);
     }
 
-    /// Starts the stopped server on the same data and port.
-    pub fn start_again(&self, settings: &[&str]) {
-        dev_postgres(&self.folder, &["--"], settings);
+    /// Restarts a stopped server with the same data and port.
+    pub fn restart(&self, settings: &[&str]) {
+        start_postgres(&self.dir, &["--"], settings);
     }
 
-    /// Halts the server and all its sessions where they stand (SIGSTOP).
-    pub fn halt(&self) {
+    /// Suspends the server and all its backends with SIGSTOP.
+    pub fn suspend(&self) {
         self.signal_all("STOP");
     }
 
-    /// Lets a halted server go on.
-    pub fn go_on(&self) {
+    /// Resumes a suspended server.
+    pub fn resume(&self) {
         self.signal_all("CONT");
     }
 
     fn signal_all(&self, name: &str) {
         let pid = self.pid();
-        signal(&pid, name);
+        send_signal(&pid, name);
         let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
-        let children = children.expect("the server runs");
-        // Any of them may have ended meanwhile.
+        let children = children.expect("the server should be running");
+        // Ignore errors, because a child process may already have exited.
         let _ = Command::new("kill")
             .arg(format!("-{name}"))
             .args(children.split_whitespace())
@@ -261,98 +263,105 @@ impl OwnPostgres {
             .status();
     }
 
-    /// Makes the server one in recovery: read-only, as a replica that nobody sends anything to.
+    /// Restarts the server in recovery mode, as a read-only standby without a primary.
     pub fn become_standby(&self) {
         self.stop("fast");
-        std::fs::write(self.folder.join("data/standby.signal"), "").expect("write standby.signal");
-        self.start_again(&[]);
+        std::fs::write(self.dir.join("data/standby.signal"), "").expect("write standby.signal");
+        self.restart(&[]);
     }
 
-    /// Puts these lines before those of pg_hba.conf that let everybody in by SCRAM, instead of
-    /// what an earlier call put there. Returns when they hold.
-    pub async fn hba(&self, lines: &[&str]) {
-        let before = self.loaded_at().await;
+    /// Rewrites pg_hba.conf with `lines` ahead of the default SCRAM rule, replacing any lines from
+    /// an earlier call. Waits until the server has reloaded the file.
+    pub async fn set_hba_rules(&self, lines: &[&str]) {
+        let before = self.config_load_time().await;
         let content = format!(
             "{}\nlocal all all trust\nhost all all all scram-sha-256\n",
             lines.join("\n")
         );
-        std::fs::write(self.folder.join("data/pg_hba.conf"), content).expect("write pg_hba.conf");
-        signal(&self.pid(), "HUP");
-        eventually("the server reads pg_hba.conf again", async || {
-            (self.loaded_at().await != before).then_some(())
+        std::fs::write(self.dir.join("data/pg_hba.conf"), content).expect("write pg_hba.conf");
+        send_signal(&self.pid(), "HUP");
+        eventually("the server reloads pg_hba.conf", async || {
+            (self.config_load_time().await != before).then_some(())
         })
         .await;
     }
 
-    /// When the settings that hold for a new session were read.
-    async fn loaded_at(&self) -> String {
+    /// Returns the time at which the configuration was last loaded, as seen by a new session.
+    async fn config_load_time(&self) -> String {
         let session = database::connect(self.port, "postgres").await;
         let row = session
             .query_one("SELECT pg_conf_load_time()::text", &[])
             .await
-            .expect("the time of the last reload");
+            .expect("query the configuration load time");
         row.get(0)
     }
 
-    /// The postmaster's process id.
+    /// Returns the postmaster's process ID.
     pub fn pid(&self) -> String {
-        let file = std::fs::read_to_string(self.folder.join("data/postmaster.pid"));
-        let file = file.expect("the server runs");
-        file.lines().next().expect("a pid").trim().to_owned()
+        let file = std::fs::read_to_string(self.dir.join("data/postmaster.pid"));
+        let file = file.expect("the server should be running");
+        file.lines()
+            .next()
+            .expect("postmaster.pid should contain a PID")
+            .trim()
+            .to_owned()
     }
 
-    /// What the server has logged.
+    /// Returns the server log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.join("log")).expect("the server's log")
+        std::fs::read_to_string(self.dir.join("log")).expect("read the server log")
     }
 }
 
-impl Drop for OwnPostgres {
+impl Drop for DedicatedPostgres {
     fn drop(&mut self) {
         self.stop("kill");
     }
 }
 
-fn dev_postgres(folder: &Path, arguments: &[&str], settings: &[&str]) -> u16 {
-    let mut all = vec!["start", folder.to_str().unwrap()];
-    all.extend(arguments);
+fn start_postgres(dir: &Path, arguments: &[&str], settings: &[&str]) -> u16 {
+    let mut command = vec!["start", dir.to_str().unwrap()];
+    command.extend(arguments);
     for setting in settings {
-        all.extend(["-c", setting]);
+        command.extend(["-c", setting]);
     }
-    dev("postgres", &all).parse().expect("a port")
+    run_dev_script("postgres", &command)
+        .parse()
+        .expect("parse the port")
 }
 
-/// Whether all threads of the process are stopped.
-fn stands(pid: &str) -> bool {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process lives");
+/// Returns whether all threads of the process are stopped.
+fn is_stopped(pid: &str) -> bool {
+    let threads =
+        std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process should be running");
     threads.flatten().all(|thread| {
-        // One that has just ended does nothing any more.
+        // A thread that has just exited counts as stopped.
         std::fs::read_to_string(thread.path().join("status"))
             .map_or(true, |status| status.contains("\nState:\tT"))
     })
 }
 
-/// Sends a signal by its name.
-pub fn signal(pid: &str, name: &str) {
+/// Sends the named signal to a process.
+pub fn send_signal(pid: &str, name: &str) {
     let status = Command::new("kill")
         .args([&format!("-{name}"), pid])
         .status()
-        .expect("kill runs");
+        .expect("run kill");
     assert!(status.success(), "kill -{name} {pid}");
 }
 
-/// One of the scripts in `dev/`.
-pub fn dev_path(script: &str) -> PathBuf {
-    Path::new(&variable("OUTBOXD_TEST_DEV")).join(script)
+/// Returns the path of a script in `dev/`.
+pub fn dev_script_path(script: &str) -> PathBuf {
+    Path::new(&required_env("OUTBOXD_TEST_DEV")).join(script)
 }
 
-/// Runs one of the scripts in `dev/` and returns what it printed.
-pub fn dev(script: &str, arguments: &[&str]) -> String {
-    let path = dev_path(script);
+/// Runs a script in `dev/` and returns its standard output.
+pub fn run_dev_script(script: &str, arguments: &[&str]) -> String {
+    let path = dev_script_path(script);
     let output = Command::new(&path)
         .args(arguments)
         .output()
-        .expect("the script runs");
+        .expect("run the script");
     assert!(
         output.status.success(),
         "{} {arguments:?}: {}",

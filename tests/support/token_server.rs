@@ -1,5 +1,6 @@
-//! A server that gives access tokens as Entra and managed identities do, and the key by which a
-//! broker knows them.
+//! A mock token endpoint for Microsoft Entra ID and managed identities.
+//!
+//! It also provides the key set with which a broker validates the tokens.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,77 +13,87 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::services::scratch;
+use super::services::scratch_dir;
 
-/// What a client has to know to be given a token.
+/// The secret that a client must present to obtain a token.
 pub const SECRET: &str = "s3cret";
-/// Whom tokens are for.
+/// The audience of the issued tokens.
 pub const AUDIENCE: &str = "https://claims.servicebus.windows.net";
 
 const ISSUER: &str = "https://login.example";
 
 pub struct TokenServer {
     pub address: String,
-    folder: PathBuf,
-    state: Arc<Mutex<State>>,
+    dir: PathBuf,
+    state: Arc<Mutex<TokenState>>,
 }
 
-struct State {
+struct TokenState {
     lifetime: Duration,
     is_down: bool,
-    /// How many tokens were given.
-    given: usize,
+    /// The number of tokens issued.
+    issued: usize,
 }
 
 impl TokenServer {
-    /// Gives tokens that last so long.
+    /// Starts a server that issues tokens with the given lifetime.
     pub async fn start(lifetime: Duration) -> Self {
-        let folder = scratch("tokens");
-        openssl(&folder, &["genrsa", "-out", "key.pem", "2048"]);
-        let modulus = openssl(&folder, &["rsa", "-in", "key.pem", "-noout", "-modulus"]);
-        let modulus = String::from_utf8(modulus).expect("text");
-        let modulus = modulus.trim().strip_prefix("Modulus=").expect("a modulus");
+        let dir = scratch_dir("tokens");
+        run_openssl(&dir, &["genrsa", "-out", "key.pem", "2048"]);
+        let modulus = run_openssl(&dir, &["rsa", "-in", "key.pem", "-noout", "-modulus"]);
+        let modulus = String::from_utf8(modulus).expect("output should be valid UTF-8");
+        let modulus = modulus
+            .trim()
+            .strip_prefix("Modulus=")
+            .expect("output should start with Modulus=");
         let bytes: Vec<u8> = (0..modulus.len())
             .step_by(2)
-            .map(|at| u8::from_str_radix(&modulus[at..at + 2], 16).expect("hex"))
+            .map(|at| {
+                u8::from_str_radix(&modulus[at..at + 2], 16).expect("modulus should be hexadecimal")
+            })
             .collect();
         let key = json!({"kty": "RSA", "kid": "test", "use": "sig", "alg": "RS256", "e": "AQAB",
             "n": URL_SAFE_NO_PAD.encode(bytes)});
         let keys = json!({"keys": [key]}).to_string();
-        std::fs::write(folder.join("jwks.json"), keys).expect("write the key set");
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        std::fs::write(dir.join("jwks.json"), keys).expect("write the key set");
+        let listener = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("bind a free port");
         let server = Self {
-            address: format!("http://{}", listener.local_addr().expect("an address")),
-            folder: folder.clone(),
-            state: Arc::new(Mutex::new(State {
+            address: format!(
+                "http://{}",
+                listener.local_addr().expect("get the local address")
+            ),
+            dir: dir.clone(),
+            state: Arc::new(Mutex::new(TokenState {
                 lifetime,
                 is_down: false,
-                given: 0,
+                issued: 0,
             })),
         };
         let state = Arc::clone(&server.state);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, folder.clone(), Arc::clone(&state)));
+                tokio::spawn(handle_request(stream, dir.clone(), Arc::clone(&state)));
             }
         });
         server
     }
 
-    /// Closes every connection, or answers again.
-    pub fn is_down(&self, is_down: bool) {
+    /// Sets whether the server closes every connection without responding.
+    pub fn set_down(&self, is_down: bool) {
         self.state.lock().unwrap().is_down = is_down;
     }
 
-    /// How many tokens were given.
-    pub fn given(&self) -> usize {
-        self.state.lock().unwrap().given
+    /// Returns the number of tokens issued.
+    pub fn issued_count(&self) -> usize {
+        self.state.lock().unwrap().issued
     }
 
-    /// Arguments for a broker whose second listener takes these tokens, and wants to see a new one
-    /// before the one that it has seen expires.
+    /// Returns the arguments for a broker whose second listener accepts these tokens and requires
+    /// re-authentication before a token expires.
     pub fn broker_arguments(&self) -> Vec<String> {
-        let keys = format!("file://{}", self.folder.join("jwks.json").display());
+        let keys = format!("file://{}", self.dir.join("jwks.json").display());
         let package = "org.apache.kafka.common.security.oauthbearer";
         let listener = "listener.name.proxied";
         let settings = [
@@ -106,7 +117,7 @@ impl TokenServer {
     }
 }
 
-async fn answer(mut stream: TcpStream, folder: PathBuf, state: Arc<Mutex<State>>) {
+async fn handle_request(mut stream: TcpStream, dir: PathBuf, state: Arc<Mutex<TokenState>>) {
     let mut request = String::new();
     let mut buffer = [0; 4096];
     loop {
@@ -120,7 +131,7 @@ async fn answer(mut stream: TcpStream, folder: PathBuf, state: Arc<Mutex<State>>
         let length = head.lines().find_map(|line| {
             let (name, value) = line.split_once(':')?;
             let is_length = name.eq_ignore_ascii_case("content-length");
-            is_length.then(|| value.trim().parse::<usize>().expect("a length"))
+            is_length.then(|| value.trim().parse::<usize>().expect("parse Content-Length"))
         });
         if body.len() >= length.unwrap_or(0) {
             break;
@@ -133,103 +144,107 @@ async fn answer(mut stream: TcpStream, folder: PathBuf, state: Arc<Mutex<State>>
         }
         state.lifetime
     };
-    let (head, body) = request.split_once("\r\n\r\n").expect("a head");
-    let (status, said) = match permitted(head, body) {
+    let (head, body) = request
+        .split_once("\r\n\r\n")
+        .expect("request should have headers");
+    let (status, payload) = match authorize(head, body) {
         None => {
             let description = "AADSTS7000215: Invalid client secret provided.\r\nTrace ID: 1";
-            let said = json!({"error": "invalid_client", "error_description": description});
-            ("401 Unauthorized", said)
+            let payload = json!({"error": "invalid_client", "error_description": description});
+            ("401 Unauthorized", payload)
         }
-        Some(shape) => {
-            state.lock().unwrap().given += 1;
+        Some(format) => {
+            state.lock().unwrap().issued += 1;
             let seconds = lifetime.as_secs();
-            let token = token(&folder, lifetime);
-            let said = match shape {
-                Shape::Entra => json!({"access_token": token, "expires_in": seconds}),
-                Shape::Machine => {
+            let token = create_token(&dir, lifetime);
+            let payload = match format {
+                ResponseFormat::Entra => json!({"access_token": token, "expires_in": seconds}),
+                ResponseFormat::VirtualMachine => {
                     json!({"access_token": token, "expires_in": seconds.to_string()})
                 }
-                Shape::AppService => {
-                    let end = now() + seconds;
-                    json!({"access_token": token, "expires_on": end.to_string()})
+                ResponseFormat::AppService => {
+                    let expires_at = now() + seconds;
+                    json!({"access_token": token, "expires_on": expires_at.to_string()})
                 }
             };
-            ("200 OK", said)
+            ("200 OK", payload)
         }
     };
-    let said = said.to_string();
-    let answer = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{said}",
-        said.len()
+    let payload = payload.to_string();
+    let response = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{payload}",
+        payload.len()
     );
-    let _ = stream.write_all(answer.as_bytes()).await;
+    let _ = stream.write_all(response.as_bytes()).await;
 }
 
-enum Shape {
+enum ResponseFormat {
     Entra,
-    Machine,
+    VirtualMachine,
     AppService,
 }
 
-/// In which shape the answer comes, if whoever asks knows what has to be known there.
-fn permitted(head: &str, body: &str) -> Option<Shape> {
+/// Returns the response format for the requested endpoint, or `None` if the request is invalid.
+fn authorize(head: &str, body: &str) -> Option<ResponseFormat> {
     let path = head.split(' ').nth(1)?;
-    let header = |wanted: &str| {
+    let header = |expected_name: &str| {
         head.lines().find_map(|line| {
             let (name, value) = line.split_once(": ")?;
-            name.eq_ignore_ascii_case(wanted).then_some(value.trim())
+            name.eq_ignore_ascii_case(expected_name)
+                .then_some(value.trim())
         })
     };
-    let asks_for = |resource: &str| path.contains(resource);
+    let path_contains = |resource: &str| path.contains(resource);
     let resource = "resource=https%3A%2F%2Fclaims.servicebus.windows.net";
     let scope = "scope=https%3A%2F%2Fclaims.servicebus.windows.net%2F.default";
     if path.starts_with("/tenant/oauth2/v2.0/token") {
-        let knows = body.contains(&format!("client_secret={SECRET}"))
+        let has_secret = body.contains(&format!("client_secret={SECRET}"))
             || body.contains(&format!("client_assertion={SECRET}"));
-        return (knows && body.contains(scope) && body.contains("client_id=client"))
-            .then_some(Shape::Entra);
+        return (has_secret && body.contains(scope) && body.contains("client_id=client"))
+            .then_some(ResponseFormat::Entra);
     }
     if path.starts_with("/metadata/identity/oauth2/token") {
-        return (header("Metadata") == Some("true") && asks_for(resource))
-            .then_some(Shape::Machine);
+        return (header("Metadata") == Some("true") && path_contains(resource))
+            .then_some(ResponseFormat::VirtualMachine);
     }
     if path.starts_with("/msi/token") {
-        return (header("X-IDENTITY-HEADER") == Some(SECRET) && asks_for(resource))
-            .then_some(Shape::AppService);
+        return (header("X-IDENTITY-HEADER") == Some(SECRET) && path_contains(resource))
+            .then_some(ResponseFormat::AppService);
     }
     if path.starts_with("/oauth") {
         let pair = STANDARD.encode(format!("client:{SECRET}"));
         let expected = format!("Basic {pair}");
-        return (header("Authorization") == Some(&expected)).then_some(Shape::Entra);
+        return (header("Authorization") == Some(&expected)).then_some(ResponseFormat::Entra);
     }
     None
 }
 
 fn now() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.expect("after 1970").as_secs()
+    now.expect("time should be after the Unix epoch").as_secs()
 }
 
-fn token(folder: &Path, lifetime: Duration) -> String {
-    let part = |value: serde_json::Value| URL_SAFE_NO_PAD.encode(value.to_string());
-    let header = part(json!({"alg": "RS256", "kid": "test", "typ": "JWT"}));
-    let end = now() + lifetime.as_secs();
-    let claims =
-        part(json!({"sub": "relay", "iss": ISSUER, "aud": AUDIENCE, "iat": now(), "exp": end}));
+fn create_token(dir: &Path, lifetime: Duration) -> String {
+    let encode = |value: serde_json::Value| URL_SAFE_NO_PAD.encode(value.to_string());
+    let header = encode(json!({"alg": "RS256", "kid": "test", "typ": "JWT"}));
+    let expires_at = now() + lifetime.as_secs();
+    let claims = encode(
+        json!({"sub": "relay", "iss": ISSUER, "aud": AUDIENCE, "iat": now(), "exp": expires_at}),
+    );
     let file = format!("unsigned-{}", uuid::Uuid::new_v4().simple());
-    std::fs::write(folder.join(&file), format!("{header}.{claims}")).expect("write the token");
+    std::fs::write(dir.join(&file), format!("{header}.{claims}")).expect("write the token");
     let sign = ["dgst", "-sha256", "-sign", "key.pem", &file];
-    let signature = URL_SAFE_NO_PAD.encode(openssl(folder, &sign));
+    let signature = URL_SAFE_NO_PAD.encode(run_openssl(dir, &sign));
     format!("{header}.{claims}.{signature}")
 }
 
-fn openssl(folder: &Path, arguments: &[&str]) -> Vec<u8> {
+fn run_openssl(dir: &Path, arguments: &[&str]) -> Vec<u8> {
     let output = Command::new("openssl")
         .args(arguments)
-        .current_dir(folder)
+        .current_dir(dir)
         .output()
-        .expect("openssl runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "openssl {arguments:?}: {said}");
+        .expect("run openssl");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "openssl {arguments:?}: {stderr}");
     output.stdout
 }

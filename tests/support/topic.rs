@@ -1,4 +1,4 @@
-//! An independent consumer: reads whole topics from the beginning.
+//! Kafka helpers that read, write and administer topics independently of outboxd.
 
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,9 @@ use rdkafka::message::{Headers, Message, ToBytes};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::{PATIENCE, PAUSE};
+use super::{POLL_INTERVAL, WAIT_TIMEOUT};
 
-/// A record as it lies in Kafka.
+/// A record read from Kafka.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     pub topic: String,
@@ -24,43 +24,48 @@ pub struct Record {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: Option<i64>,
 }
 
 impl Record {
-    /// The header `id` as text.
+    /// Returns the `id` header as text.
     pub fn id(&self) -> String {
-        self.header("id").expect("a header id")
+        self.header("id").expect("record should have an id header")
     }
 
     pub fn header(&self, name: &str) -> Option<String> {
-        let (_, value) = self.headers.iter().find(|(found, _)| found == name)?;
-        Some(String::from_utf8(value.clone()?).expect("text"))
+        let (_, value) = self
+            .headers
+            .iter()
+            .find(|(header_name, _)| header_name == name)?;
+        Some(String::from_utf8(value.clone()?).expect("header should be valid UTF-8"))
     }
 
     pub fn key_text(&self) -> String {
-        String::from_utf8(self.key.clone().expect("a key")).expect("text")
+        String::from_utf8(self.key.clone().expect("record should have a key"))
+            .expect("key should be UTF-8")
     }
 
     pub fn value_text(&self) -> String {
-        String::from_utf8(self.value.clone().expect("a value")).expect("text")
+        String::from_utf8(self.value.clone().expect("record should have a value"))
+            .expect("value should be UTF-8")
     }
 }
 
-/// Reads a topic until `enough` says so.
+/// Reads a topic from the beginning until `is_done` returns true.
 pub fn read_until(
     kafka: &str,
     topic: &str,
-    mut enough: impl FnMut(&[Record]) -> bool,
+    mut is_done: impl FnMut(&[Record]) -> bool,
 ) -> Vec<Record> {
-    let mut reader = Reader::open(kafka, topic);
-    let deadline = Instant::now() + PATIENCE;
+    let mut reader = TopicReader::open(kafka, topic);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut records = Vec::new();
-    while !enough(&records) {
+    while !is_done(&records) {
         assert!(
             Instant::now() < deadline,
-            "read {} records of {topic}, and waited {PATIENCE:?} in vain for the rest",
+            "read {} records of {topic}, then timed out after {WAIT_TIMEOUT:?}",
             records.len()
         );
         records.extend(reader.next(Duration::from_millis(200)));
@@ -68,12 +73,12 @@ pub fn read_until(
     records
 }
 
-/// Reads everything the topic holds now.
+/// Reads all records currently in the topic.
 pub fn read_all(kafka: &str, topic: &str) -> Vec<Record> {
-    let mut reader = Reader::open(kafka, topic);
-    let total = usize::try_from(reader.end()).unwrap();
+    let mut reader = TopicReader::open(kafka, topic);
+    let total = usize::try_from(reader.end_offset_sum()).unwrap();
     let mut records = Vec::with_capacity(total);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while records.len() < total {
         assert!(
             Instant::now() < deadline,
@@ -85,25 +90,25 @@ pub fn read_all(kafka: &str, topic: &str) -> Vec<Record> {
     records
 }
 
-/// How many records the topic holds now.
+/// Returns the number of records in the topic.
 pub fn count(kafka: &str, topic: &str) -> i64 {
-    Reader::open(kafka, topic).end()
+    TopicReader::open(kafka, topic).end_offset_sum()
 }
 
-/// How many partitions a topic has.
+/// Returns the number of partitions of the topic.
 pub fn partitions(kafka: &str, topic: &str) -> usize {
-    Reader::open(kafka, topic).partitions.len()
+    TopicReader::open(kafka, topic).partitions.len()
 }
 
-/// Reads one topic's partitions from their beginning.
-pub struct Reader {
+/// A consumer that reads all partitions of one topic from the beginning.
+pub struct TopicReader {
     topic: String,
     consumer: BaseConsumer,
     partitions: Vec<i32>,
 }
 
-impl Reader {
-    /// Waits until the topic exists.
+impl TopicReader {
+    /// Creates a reader, waiting until the topic exists.
     pub fn open(kafka: &str, topic: &str) -> Self {
         let consumer: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", kafka)
@@ -112,13 +117,13 @@ impl Reader {
             .set("allow.auto.create.topics", "false")
             .set("fetch.wait.max.ms", "50")
             .create()
-            .expect("a consumer");
-        let deadline = Instant::now() + PATIENCE;
+            .expect("create a consumer");
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let partitions = loop {
-            let found = consumer
-                .fetch_metadata(Some(topic), PATIENCE)
-                .expect("metadata");
-            let partitions: Vec<i32> = found.topics()[0]
+            let metadata = consumer
+                .fetch_metadata(Some(topic), WAIT_TIMEOUT)
+                .expect("fetch metadata");
+            let partitions: Vec<i32> = metadata.topics()[0]
                 .partitions()
                 .iter()
                 .map(|p| p.id())
@@ -128,9 +133,9 @@ impl Reader {
             }
             assert!(
                 Instant::now() < deadline,
-                "topic {topic} does not come into being"
+                "timed out waiting for topic {topic} to exist"
             );
-            std::thread::park_timeout(PAUSE);
+            std::thread::park_timeout(POLL_INTERVAL);
         };
         let mut assignment = TopicPartitionList::new();
         for partition in &partitions {
@@ -146,11 +151,11 @@ impl Reader {
         }
     }
 
-    /// The sum of the partitions' ends. Asks again where the client does not know a partition's
-    /// leader yet, as just after a broker was away.
-    pub fn end(&self) -> i64 {
-        let deadline = Instant::now() + PATIENCE;
-        let end_of = |partition: &i32| loop {
+    /// Returns the sum of the partitions' end offsets. Retries while a partition's leader is
+    /// unknown, as happens just after a broker outage.
+    pub fn end_offset_sum(&self) -> i64 {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let end_offset = |partition: &i32| loop {
             match self
                 .consumer
                 .fetch_watermarks(&self.topic, *partition, Duration::from_secs(5))
@@ -158,16 +163,16 @@ impl Reader {
                 Ok((_, end)) => return end,
                 Err(error) => assert!(Instant::now() < deadline, "{}: {error}", self.topic),
             }
-            std::thread::park_timeout(PAUSE);
+            std::thread::park_timeout(POLL_INTERVAL);
         };
-        self.partitions.iter().map(end_of).sum()
+        self.partitions.iter().map(end_offset).sum()
     }
 
-    /// The next record, if one comes in time.
+    /// Returns the next record, or `None` if none arrives within `timeout`.
     pub fn next(&mut self, timeout: Duration) -> Option<Record> {
         let message = match self.consumer.poll(timeout)? {
             Ok(message) => message,
-            // Just after a broker was away; the client connects again by itself.
+            // These occur just after a broker outage; the client reconnects automatically.
             Err(KafkaError::MessageConsumption(
                 RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::BrokerTransportFailure,
             )) => return None,
@@ -195,136 +200,150 @@ fn admin(kafka: &str) -> AdminClient<DefaultClientContext> {
     ClientConfig::new()
         .set("bootstrap.servers", kafka)
         .create()
-        .expect("an admin client")
+        .expect("create an admin client")
 }
 
-/// Makes a topic with this many partitions.
+/// Creates a topic with the given number of partitions.
 pub async fn create(kafka: &str, topic: &str, partitions: i32) {
     create_replicated(kafka, topic, partitions, 1).await;
 }
 
-/// Makes a topic with this many partitions, each on so many brokers.
-pub async fn create_replicated(kafka: &str, topic: &str, partitions: i32, brokers: i32) {
-    let replication = TopicReplication::Fixed(brokers);
-    make(kafka, NewTopic::new(topic, partitions, replication)).await;
+/// Creates a topic with the given number of partitions and replication factor.
+pub async fn create_replicated(kafka: &str, topic: &str, partitions: i32, replication_factor: i32) {
+    let replication = TopicReplication::Fixed(replication_factor);
+    create_topic(kafka, NewTopic::new(topic, partitions, replication)).await;
 }
 
-/// Writes a record, as a producer with an id. Brokers that have just started give out none for a moment.
+/// Writes a record with an idempotent producer. A broker that has just started briefly cannot
+/// assign producer IDs.
 pub fn write(kafka: &str, topic: &str, value: &str) {
     write_record(kafka, BaseRecord::<(), str>::to(topic).payload(value));
 }
 
-/// Writes a record as above.
+/// Like [`write()`], but writes the given record.
 pub fn write_record<K: ToBytes + ?Sized>(kafka: &str, record: BaseRecord<'_, K, str>) {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", kafka);
     config.set("enable.idempotence", "true");
-    let producer: BaseProducer = config.create().expect("a producer");
+    let producer: BaseProducer = config.create().expect("create a producer");
     let sent = producer.send(record).map_err(|(error, _)| error);
-    sent.expect("room for a record");
-    producer.flush(PATIENCE).expect("the record is written");
+    sent.expect("enqueue the record");
+    producer.flush(WAIT_TIMEOUT).expect("flush the producer");
 }
 
-/// Makes a topic of one partition that takes no more bytes at once.
-pub async fn create_small(kafka: &str, topic: &str, max_message_bytes: &str) {
-    create_set(kafka, topic, 1, &[("max.message.bytes", max_message_bytes)]).await;
+/// Creates a single-partition topic with the given `max.message.bytes`.
+pub async fn create_with_max_message_bytes(kafka: &str, topic: &str, max_message_bytes: &str) {
+    create_with_config(kafka, topic, 1, &[("max.message.bytes", max_message_bytes)]).await;
 }
 
-/// Makes a topic of one partition, on so many brokers, with these settings.
-pub async fn create_set(kafka: &str, topic: &str, brokers: i32, settings: &[(&str, &str)]) {
-    let mut topic = NewTopic::new(topic, 1, TopicReplication::Fixed(brokers));
+/// Creates a single-partition topic with the given replication factor and settings.
+pub async fn create_with_config(
+    kafka: &str,
+    topic: &str,
+    replication_factor: i32,
+    settings: &[(&str, &str)],
+) {
+    let mut topic = NewTopic::new(topic, 1, TopicReplication::Fixed(replication_factor));
     for (name, value) in settings {
         topic = topic.set(name, value);
     }
-    make(kafka, topic).await;
+    create_topic(kafka, topic).await;
 }
 
-/// Changes one of a topic's settings. Returns when the broker knows it, which is a while after the
-/// controller has taken it.
-pub async fn set(kafka: &str, topic: &str, name: &str, value: &str) {
+/// Changes a topic setting and waits until the broker reports it, which happens some time after the
+/// controller accepts it.
+pub async fn set_config(kafka: &str, topic: &str, name: &str, value: &str) {
     let admin = admin(kafka);
     let specifier = ResourceSpecifier::Topic(topic);
     let change = AlterConfig::new(specifier).set(name, value);
     let results = admin
         .alter_configs(&[change], &AdminOptions::new())
         .await
-        .expect("an answer");
+        .expect("admin request should succeed");
     for result in results {
-        result.expect("the topic is altered");
+        result.expect("alter the topic");
     }
-    // No async closure: the future has to be Send for every lifetime.
-    let deadline = Instant::now() + PATIENCE;
+    // Avoid an async closure here, because the future must be `Send` for every lifetime.
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let described = admin.describe_configs([&specifier], &AdminOptions::new());
-        let described = described.await.expect("an answer").remove(0);
-        let resource = described.expect("the topic is described");
-        let known = resource.get(name).and_then(|entry| entry.value.as_deref());
-        if known == Some(value) {
+        let described = described
+            .await
+            .expect("admin request should succeed")
+            .remove(0);
+        let resource = described.expect("describe the topic");
+        let current = resource.get(name).and_then(|entry| entry.value.as_deref());
+        if current == Some(value) {
             break;
         }
-        assert!(Instant::now() < deadline, "{name} is still {known:?}");
-        super::pause().await;
+        assert!(Instant::now() < deadline, "{name} is still {current:?}");
+        super::sleep_poll_interval().await;
     }
 }
 
-async fn make(kafka: &str, topic: NewTopic<'_>) {
+async fn create_topic(kafka: &str, topic: NewTopic<'_>) {
     let results = admin(kafka)
         .create_topics(&[topic], &AdminOptions::new())
         .await
-        .expect("an answer");
+        .expect("admin request should succeed");
     for result in results {
-        result.expect("the topic is created");
+        result.expect("create the topic");
     }
 }
 
 /// Removes all records of the first partition, as retention does.
-pub async fn empty(kafka: &str, topic: &str) {
+pub async fn delete_all_records(kafka: &str, topic: &str) {
     let mut ends = rdkafka::TopicPartitionList::new();
     ends.add_partition_offset(topic, 0, rdkafka::Offset::End)
-        .expect("a partition");
+        .expect("add the partition");
     let admin = admin(kafka);
     admin
         .delete_records(&ends, &AdminOptions::new())
         .await
-        .expect("an answer");
+        .expect("admin request should succeed");
 }
 
 pub async fn delete(kafka: &str, topic: &str) {
     let results = admin(kafka)
         .delete_topics(&[topic], &AdminOptions::new())
         .await
-        .expect("an answer");
+        .expect("admin request should succeed");
     for result in results {
-        result.expect("the topic is deleted");
+        result.expect("delete the topic");
     }
 }
 
 /// Deletes the topics whose names start with `prefix`.
 pub async fn delete_with_prefix(kafka: &str, prefix: &str) {
     let admin = admin(kafka);
-    let all = admin.inner().fetch_metadata(None, PATIENCE);
-    let all = all.expect("metadata");
-    let names = all.topics().iter().map(|topic| topic.name());
+    let metadata = admin.inner().fetch_metadata(None, WAIT_TIMEOUT);
+    let metadata = metadata.expect("fetch metadata");
+    let names = metadata.topics().iter().map(|topic| topic.name());
     let names: Vec<&str> = names.filter(|name| name.starts_with(prefix)).collect();
     if !names.is_empty() {
         let options = AdminOptions::new();
         let deleted = admin.delete_topics(&names, &options).await;
-        deleted.expect("an answer");
+        deleted.expect("admin request should succeed");
     }
 }
 
-/// Whether the topic exists; the question does not make it.
+/// Returns whether the topic exists, without triggering automatic creation.
 pub fn exists(kafka: &str, topic: &str) -> bool {
-    all(kafka).iter().any(|found| found == topic)
+    list(kafka).iter().any(|name| name == topic)
 }
 
-/// The names of all topics.
-pub fn all(kafka: &str) -> Vec<String> {
+/// Returns the names of all topics.
+pub fn list(kafka: &str) -> Vec<String> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", kafka)
         .create()
-        .expect("a consumer");
-    let all = consumer.fetch_metadata(None, PATIENCE).expect("metadata");
-    let names = all.topics().iter().map(|found| found.name().to_owned());
+        .expect("create a consumer");
+    let metadata = consumer
+        .fetch_metadata(None, WAIT_TIMEOUT)
+        .expect("fetch metadata");
+    let names = metadata
+        .topics()
+        .iter()
+        .map(|topic| topic.name().to_owned());
     names.collect()
 }

@@ -1,8 +1,9 @@
-//! Writers that know what they wrote: each key has a counter, taken under a row lock in the
-//! event's own transaction and carried in its payload, so that the order of a key's events in
-//! the log is the order of its numbers.
+//! A concurrent write workload whose delivery order can be verified.
+//!
+//! Each key has a counter, which is incremented under a row lock in the event's transaction and
+//! stored in the payload. The events of a key therefore appear in the WAL in counter order.
 
-pub mod rough;
+pub mod mixed;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
@@ -16,13 +17,13 @@ use tokio::task::JoinHandle;
 use tokio_postgres::{Client, SimpleQueryMessage, Transaction};
 use uuid::Uuid;
 
-use super::database::{TestDatabase, connect_again};
+use super::database::{TestDatabase, connect_with_retry};
 use super::topic::{self, Record};
 
-const KEYS: usize = 256;
+const KEY_COUNT: usize = 256;
 
-/// Prepared once a session, so that the server's time goes into writing.
-const STATEMENTS: &str = "
+/// Statements prepared once per session, so that the server spends its time on writes.
+const PREPARE_STATEMENTS: &str = "
     PREPARE take (text) AS UPDATE counters SET n = n + 1 WHERE key = $1 RETURNING key, n;
     PREPARE event (text, uuid) AS
     WITH next AS (UPDATE counters SET n = n + 1 WHERE key = $1 RETURNING n)
@@ -33,18 +34,20 @@ const STATEMENTS: &str = "
     INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
     SELECT $2, 'load', $1, 'Counted', jsonb_build_object('n', n, 'filling', repeat('f', $3)) FROM next";
 
-type Outcome<T> = Result<T, tokio_postgres::Error>;
+type PgResult<T> = Result<T, tokio_postgres::Error>;
 
-/// Transactions going on until [`Self::end`], as fast as the server takes them: 1 to 50 rows,
-/// half of them at most 3, written by single statements or by COPY; some with a savepoint rolled
-/// back, some rolled back whole. A writer whose session ends opens another one.
+/// Writers that run transactions as fast as possible until [`Self::finish`] is called.
+///
+/// Each transaction writes 1 to 50 rows (at most 3 in half of the cases), using INSERT or COPY.
+/// Some roll back to a savepoint and some roll back entirely. A writer reconnects if its session
+/// closes.
 pub struct Workload {
     stop: Arc<AtomicBool>,
     counts: Arc<Counts>,
     writers: Vec<JoinHandle<()>>,
 }
 
-/// As far as the writers were told.
+/// Counts of the commits that were acknowledged to the writers.
 #[derive(Default)]
 struct Counts {
     transactions: AtomicUsize,
@@ -56,28 +59,33 @@ impl Workload {
         Self::start_seeded(database, writers, 0).await
     }
 
-    /// The same seed makes the same transactions, as long as no session ends.
+    /// Starts a workload whose transactions are determined by `seed`, unless a session closes.
     pub async fn start_seeded(database: &TestDatabase, writers: u64, seed: u64) -> Self {
-        Self::start_as(database, writers, seed, Manner::Plain).await
+        Self::start_with_profile(database, writers, seed, Profile::FullSpeed).await
     }
 
-    /// At a moderate rate, with everything else that stands in a real database's log: large
-    /// events, logical messages, and changes of the table's shape.
-    pub async fn start_rough(database: &TestDatabase, writers: u64, seed: u64) -> Self {
-        Self::start_as(database, writers, seed, Manner::Rough).await
+    /// Starts a rate-limited workload that also produces the other WAL contents of a real database:
+    /// large events, logical messages and schema changes.
+    pub async fn start_mixed(database: &TestDatabase, writers: u64, seed: u64) -> Self {
+        Self::start_with_profile(database, writers, seed, Profile::Mixed).await
     }
 
-    /// At the rate of a rough one, and with nothing else in the log.
-    pub async fn start_calm(database: &TestDatabase, writers: u64) -> Self {
-        Self::start_as(database, writers, 0, Manner::Calm).await
+    /// Starts a rate-limited workload that writes only ordinary events.
+    pub async fn start_throttled(database: &TestDatabase, writers: u64) -> Self {
+        Self::start_with_profile(database, writers, 0, Profile::Throttled).await
     }
 
-    async fn start_as(database: &TestDatabase, writers: u64, seed: u64, manner: Manner) -> Self {
+    async fn start_with_profile(
+        database: &TestDatabase,
+        writers: u64,
+        seed: u64,
+        profile: Profile,
+    ) -> Self {
         database
             .execute(&format!(
                 "CREATE TABLE counters (key text PRIMARY KEY, n bigint NOT NULL);
                  INSERT INTO counters SELECT 'k' || i, 0 FROM generate_series(0, {}) AS i",
-                KEYS - 1
+                KEY_COUNT - 1
             ))
             .await;
         let stop = Arc::new(AtomicBool::new(false));
@@ -88,8 +96,8 @@ impl Workload {
                 let writer = Writer {
                     port: database.services.pg_port,
                     database: database.name.clone(),
-                    random: seeds.fork(),
-                    manner,
+                    rng: seeds.fork(),
+                    profile,
                     counts: Arc::clone(&counts),
                 };
                 tokio::spawn(writer.write_until(Arc::clone(&stop)))
@@ -102,116 +110,118 @@ impl Workload {
         }
     }
 
-    /// How many events were committed so far, as far as the writers were told.
-    pub fn committed(&self) -> usize {
+    /// Returns the number of events whose commit has been acknowledged so far.
+    pub fn committed_events(&self) -> usize {
         self.counts.events.load(Ordering::Relaxed)
     }
 
-    /// How many transactions with events were committed so far.
-    pub fn transactions(&self) -> usize {
+    /// Returns the number of transactions with events committed so far.
+    pub fn committed_transactions(&self) -> usize {
         self.counts.transactions.load(Ordering::Relaxed)
     }
 
-    /// Ends the writers, waits until everything is delivered, and judges the topic: how many
-    /// events were committed, and what became of them.
-    pub async fn judge(self, database: &TestDatabase) -> (usize, Verdict) {
-        let (written, records) = self.delivered(database).await;
-        (written.len(), judge(&written, &records))
+    /// Stops the writers, waits for delivery and verifies the topic. Returns the number of
+    /// committed events and the result of the verification.
+    pub async fn finish_and_verify(self, database: &TestDatabase) -> (usize, Anomalies) {
+        let (written, records) = self.finish_and_read(database).await;
+        (written.len(), verify_delivery(&written, &records))
     }
 
-    /// Ends the writers, waits until everything is delivered: the ids of all committed events,
-    /// and what the topic holds.
-    pub async fn delivered(self, database: &TestDatabase) -> (HashSet<String>, Vec<Record>) {
-        let committed = self.end(database).await;
-        database.all_confirmed().await;
+    /// Stops the writers and waits for delivery. Returns the IDs of all committed events and the
+    /// records in the topic.
+    pub async fn finish_and_read(self, database: &TestDatabase) -> (HashSet<String>, Vec<Record>) {
+        let committed = self.finish(database).await;
+        database.wait_until_confirmed().await;
         let topic = format!("{}.load.events", database.name);
         (committed, topic::read_all(&database.services.kafka, &topic))
     }
 
-    /// Ends the writers; the ids of all committed events. The table says which these are, since
-    /// a writer whose session ended does not know of its last transaction.
-    pub async fn end(self, database: &TestDatabase) -> HashSet<String> {
+    /// Stops the writers and returns the IDs of all committed events. The IDs are read from the
+    /// table, because a writer that loses its session cannot know the result of its last commit.
+    pub async fn finish(self, database: &TestDatabase) -> HashSet<String> {
         self.stop.store(true, Ordering::Relaxed);
         for writer in self.writers {
-            writer.await.expect("the writer works");
+            writer.await.expect("the writer should not panic");
         }
-        let session = database.session().await;
+        let session = database.open_session().await;
         let rows = session
             .query(
                 "SELECT id::text FROM outbox WHERE aggregate_type = 'load'",
                 &[],
             )
             .await
-            .expect("the table can be read");
+            .expect("read the table");
         rows.iter().map(|row| row.get(0)).collect()
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Manner {
-    /// As fast as the server takes it.
-    Plain,
-    /// See [`Workload::start_calm`].
-    Calm,
-    /// See [`Workload::start_rough`].
-    Rough,
+enum Profile {
+    /// Write as fast as possible.
+    FullSpeed,
+    /// See [`Workload::start_throttled`].
+    Throttled,
+    /// See [`Workload::start_mixed`].
+    Mixed,
 }
 
-/// The longest a writer rests between two transactions of a rough or a calm workload.
-const LONGEST_REST: Duration = Duration::from_millis(30);
+/// The maximum delay between two transactions of a rate-limited writer.
+const MAX_DELAY: Duration = Duration::from_millis(30);
 
 struct Writer {
     port: u16,
     database: String,
-    random: fastrand::Rng,
-    manner: Manner,
+    rng: fastrand::Rng,
+    profile: Profile,
     counts: Arc<Counts>,
 }
 
 impl Writer {
     async fn write_until(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
-            let mut session = connect_again(self.port, &self.database).await;
-            if session.batch_execute(STATEMENTS).await.is_err() {
+            let mut session = connect_with_retry(self.port, &self.database).await;
+            if session.batch_execute(PREPARE_STATEMENTS).await.is_err() {
                 continue;
             }
             while !stop.load(Ordering::Relaxed) {
-                // A session that ended is replaced; what it was doing counts if it committed.
-                if self.transaction(&mut session).await.is_err() && session.is_closed() {
+                // Reconnect if the session closed. Its last transaction counts if it committed.
+                if self.run_transaction(&mut session).await.is_err() && session.is_closed() {
                     break;
                 }
-                if self.manner != Manner::Plain {
-                    tokio::time::sleep(LONGEST_REST.mul_f64(self.random.f64())).await;
+                if self.profile != Profile::FullSpeed {
+                    tokio::time::sleep(MAX_DELAY.mul_f64(self.rng.f64())).await;
                 }
             }
         }
     }
 
-    async fn transaction(&mut self, session: &mut Client) -> Outcome<()> {
-        let random = &mut self.random;
-        let mut keys: Vec<usize> = (0..rows(random)).map(|_| random.usize(..KEYS)).collect();
-        // Locks are taken in one order, so that writers never wait for each other in a circle.
+    async fn run_transaction(&mut self, session: &mut Client) -> PgResult<()> {
+        let rng = &mut self.rng;
+        let mut keys: Vec<usize> = (0..random_row_count(rng))
+            .map(|_| rng.usize(..KEY_COUNT))
+            .collect();
+        // Acquire locks in a consistent order to avoid deadlocks.
         keys.sort_unstable();
         let transaction = session.transaction().await?;
-        if self.manner == Manner::Rough {
-            rough::before(&transaction, random).await?;
+        if self.profile == Profile::Mixed {
+            mixed::maybe_add_noise(&transaction, rng).await?;
         }
-        if random.u8(..) < 32 {
-            copy(&transaction, &keys, random).await?;
+        if rng.u8(..) < 32 {
+            copy(&transaction, &keys, rng).await?;
         } else {
-            // In two steps, so that other writers' rows come in between.
+            // Insert in two steps, so that the rows interleave with those of other writers.
             let (first, second) = keys.split_at(keys.len() / 2);
             if !first.is_empty() {
-                insert(&transaction, first, self.manner, random).await?;
+                insert(&transaction, first, self.profile, rng).await?;
             }
-            insert(&transaction, second, self.manner, random).await?;
+            insert(&transaction, second, self.profile, rng).await?;
         }
-        if random.u8(..) < 16 {
+        if rng.u8(..) < 16 {
             transaction.batch_execute("SAVEPOINT s").await?;
-            insert(&transaction, &keys[keys.len() - 1..], self.manner, random).await?;
+            insert(&transaction, &keys[keys.len() - 1..], self.profile, rng).await?;
             transaction.batch_execute("ROLLBACK TO s").await?;
         }
-        if random.u8(..) < 16 {
+        if rng.u8(..) < 16 {
             transaction.rollback().await?;
         } else {
             transaction.commit().await?;
@@ -222,44 +232,44 @@ impl Writer {
     }
 }
 
-/// 1 to 50, and in half of all cases at most 3.
-fn rows(random: &mut fastrand::Rng) -> usize {
-    if random.bool() {
-        random.usize(1..=3)
+/// Returns a random row count from 1 to 50, which is at most 3 in half of the cases.
+fn random_row_count(rng: &mut fastrand::Rng) -> usize {
+    if rng.bool() {
+        rng.usize(1..=3)
     } else {
-        // From 3 up, the larger the less often.
-        (3.0 * 17_f64.powf(random.f64())) as usize
+        // At least 3, with larger counts being less likely.
+        (3.0 * 17_f64.powf(rng.f64())) as usize
     }
     .min(50)
 }
 
-fn id(random: &mut fastrand::Rng) -> Uuid {
-    Uuid::from_u128(random.u128(..))
+fn random_id(rng: &mut fastrand::Rng) -> Uuid {
+    Uuid::from_u128(rng.u128(..))
 }
 
 async fn insert(
     transaction: &Transaction<'_>,
     keys: &[usize],
-    manner: Manner,
-    random: &mut fastrand::Rng,
-) -> Outcome<()> {
+    profile: Profile,
+    rng: &mut fastrand::Rng,
+) -> PgResult<()> {
     let mut sql = String::new();
     for key in keys {
-        let filling = match manner {
-            Manner::Plain | Manner::Calm => 0,
-            Manner::Rough => rough::filling(random),
+        let padding = match profile {
+            Profile::FullSpeed | Profile::Throttled => 0,
+            Profile::Mixed => mixed::random_padding(rng),
         };
-        rough::add_event(&mut sql, *key, id(random), filling);
+        mixed::add_event(&mut sql, *key, random_id(rng), padding);
     }
     transaction.batch_execute(&sql).await
 }
 
-/// The same by COPY: first all numbers under their locks, then all rows at once.
+/// Writes events with COPY: first increments all counters, then copies all rows in one batch.
 async fn copy(
     transaction: &Transaction<'_>,
     keys: &[usize],
-    random: &mut fastrand::Rng,
-) -> Outcome<()> {
+    rng: &mut fastrand::Rng,
+) -> PgResult<()> {
     let mut numbers = String::new();
     for key in keys {
         let _ = write!(numbers, "EXECUTE take('k{key}');");
@@ -268,7 +278,7 @@ async fn copy(
     for message in transaction.simple_query(&numbers).await? {
         if let SimpleQueryMessage::Row(row) = message {
             let (key, number) = (row.get(0).unwrap(), row.get(1).unwrap());
-            let id = id(random);
+            let id = random_id(rng);
             let _ = writeln!(rows, "{id}\tload\t{key}\tCounted\t{{\"n\": {number}}}");
         }
     }
@@ -281,59 +291,60 @@ async fn copy(
     Ok(())
 }
 
-/// What a topic shows of a workload.
+/// The delivery anomalies found by comparing a topic with the committed events.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
-    /// Committed, but not in the topic.
+pub struct Anomalies {
+    /// Events that were committed but are not in the topic.
     pub missing: usize,
-    /// In the topic, but never committed.
-    pub invented: usize,
-    /// Copies beyond the first.
+    /// Events that are in the topic but were never committed.
+    pub unexpected: usize,
+    /// Additional copies of an event.
     pub duplicates: usize,
     /// Events whose first copy comes after a later event of the same key.
     pub out_of_order: usize,
 }
 
-impl Verdict {
-    /// Judges a topic of one partition, read in order. `committed` is the number of committed
-    /// events, and `place` an event's sequence and its number there, from 1 on; none of one that
-    /// was not committed.
-    pub fn of(
+impl Anomalies {
+    /// Verifies the records of a single-partition topic, read in order. `committed` is the number
+    /// of committed events. `locate` returns an event's sequence name and its 1-based position in
+    /// that sequence, or `None` if the event was not committed.
+    pub fn detect(
         committed: usize,
         records: &[Record],
-        place: impl Fn(&Record) -> Option<(String, u64)>,
+        locate: impl Fn(&Record) -> Option<(String, u64)>,
     ) -> Self {
-        let mut verdict = Self::default();
+        let mut anomalies = Self::default();
         let mut seen = HashSet::new();
         let mut last: HashMap<String, u64> = HashMap::new();
         for record in records {
             if !seen.insert(record.id()) {
-                verdict.duplicates += 1;
+                anomalies.duplicates += 1;
                 continue;
             }
-            let Some((sequence, number)) = place(record) else {
-                verdict.invented += 1;
+            let Some((sequence, number)) = locate(record) else {
+                anomalies.unexpected += 1;
                 continue;
             };
             let last = last.entry(sequence).or_default();
             if number <= *last {
-                verdict.out_of_order += 1;
+                anomalies.out_of_order += 1;
             }
             *last = number.max(*last);
         }
-        verdict.missing = committed + verdict.invented - seen.len();
-        verdict
+        anomalies.missing = committed + anomalies.unexpected - seen.len();
+        anomalies
     }
 }
 
-/// Compares the topic with the ids that were committed, and with the numbers its events carry.
-pub fn judge(committed: &HashSet<String>, records: &[Record]) -> Verdict {
-    Verdict::of(committed.len(), records, |record| {
+/// Verifies a topic against the committed IDs and the counter values in the event payloads.
+pub fn verify_delivery(committed: &HashSet<String>, records: &[Record]) -> Anomalies {
+    Anomalies::detect(committed.len(), records, |record| {
         if !committed.contains(&record.id()) {
             return None;
         }
-        let value: serde_json::Value = serde_json::from_str(&record.value_text()).expect("JSON");
-        let number = value["n"].as_u64().expect("a number");
+        let value: serde_json::Value =
+            serde_json::from_str(&record.value_text()).expect("parse JSON");
+        let number = value["n"].as_u64().expect("payload should have a counter");
         Some((record.key_text(), number))
     })
 }

@@ -1,92 +1,99 @@
-//! A replication slot that Debezium read.
+//! Takeover from a Debezium connector that reads a PostgreSQL replication slot.
 
 use serde_json::json;
 
-use super::{setting_offset, stop_debezium};
-use crate::cli::{Exit, complain, say, succeed};
+use super::{set_offset_command, stop_instructions};
+use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::{Config, OffsetStore};
 use crate::model::Lsn;
-use crate::relay::{Adoption, FoundOffset};
+use crate::relay::{Adoption, OffsetLookup};
 
 pub(super) fn adopt(config: &Config) -> Exit {
-    let adoption = match succeed(Adoption::look(config)) {
+    let adoption = match try_block_on(Adoption::inspect(config)) {
         Ok(adoption) => adoption,
         Err(exit) => return exit,
     };
     if adoption.is_active() {
-        return complain(&still_read(config, &adoption), Exit::Preflight);
+        return print_error(&slot_in_use_message(config, &adoption), Exit::Preflight);
     }
-    say(&stand(config, &adoption));
-    let is_safe = super::judge(
-        &against(config, &adoption),
-        "Never let both run: the slot is for one reader.",
+    print_line(&format_summary(config, &adoption));
+    let exit = super::print_verdict(
+        &takeover_blockers(config, &adoption),
+        "Never run both at the same time: a slot supports only one consumer.",
     );
     let file = config.file.display().to_string();
-    say(&steps(config, &file, adoption.confirmed()));
-    is_safe
+    print_line(&format_steps(config, &file, adoption.confirmed()));
+    exit
 }
 
-fn still_read(config: &Config, adoption: &Adoption) -> String {
+fn slot_in_use_message(config: &Config, adoption: &Adoption) -> String {
     let holder = adoption.slot.as_ref().and_then(|slot| slot.holder.as_ref());
-    let who = match holder {
-        Some(holder) => format!("the server process {}", holder.pid),
+    let process = match holder {
+        Some(holder) => format!("server process {}", holder.pid),
         None => "a server process".to_owned(),
     };
-    let paused = match config.offsets {
+    let pause_note = match config.offsets {
         OffsetStore::Topic(_) => {
-            "\n\nA connector that is only paused can keep its slot, and its offsets cannot be set on the way back."
+            "\n\nPausing is not enough: a paused connector can keep its slot, and its offsets cannot be set for a rollback."
         }
         OffsetStore::File(_) | OffsetStore::Elsewhere(_) => "",
     };
     format!(
-        "replication slot {} is read by {who}: stop its reader first, then call this again\n\n{}{paused}",
+        "replication slot {} is in use by {process}; stop the slot's consumer, then rerun this command\n\n{}{pause_note}",
         config.source.slot,
-        stop_debezium(config)
+        stop_instructions(config)
     )
 }
 
-/// What there is, in a few lines.
-fn stand(config: &Config, adoption: &Adoption) -> String {
+/// Summarises Debezium's offset, the slot's position and the expected duplicates.
+fn format_summary(config: &Config, adoption: &Adoption) -> String {
     let source = &config.source;
-    let offset = super::describe(config, &adoption.offset, |it| it.processed.to_string());
+    let offset = super::describe_offset(config, &adoption.offset, |offset| {
+        offset.processed.to_string()
+    });
     let slot = match (&adoption.slot, adoption.confirmed()) {
         (None, _) => "does not exist".to_owned(),
         (Some(_), None) => "has no position yet".to_owned(),
-        (Some(_), Some(confirmed)) => format!("confirmed up to {confirmed}, read by nobody"),
+        (Some(_), Some(confirmed)) => format!("confirmed up to {confirmed}, inactive"),
     };
-    let repeats = match (&adoption.offset, adoption.confirmed()) {
-        (FoundOffset::There(offset), Some(confirmed)) if offset.is_behind(confirmed) => {
-            "none: the slot is past Debezium's offset, so outboxd or somebody else has read it since".to_owned()
+    let duplicates = match (&adoption.offset, adoption.confirmed()) {
+        (OffsetLookup::There(offset), Some(confirmed)) if offset.is_behind(confirmed) => {
+            "none: the slot is past Debezium's offset, so outboxd or another consumer has advanced it".to_owned()
         }
-        _ => super::repeats(adoption.repeats),
+        _ => super::describe_duplicates(adoption.repeats),
     };
     format!(
-        "connector {}, database {} at {}\n\nDebezium's offset  {offset}\nslot {:<13} {slot}\nrepeats            {repeats}\n",
+        "connector {}, database {} at {}\n\nDebezium's offset  {offset}\nslot {:<13} {slot}\nduplicates         {duplicates}\n",
         config.name, source.database, adoption.server, source.slot
     )
 }
 
-/// What makes it unsafe.
-fn against(config: &Config, adoption: &Adoption) -> Vec<String> {
-    let mut against = Vec::new();
+/// Returns the reasons why taking over is unsafe.
+fn takeover_blockers(config: &Config, adoption: &Adoption) -> Vec<String> {
+    let mut blockers = Vec::new();
     if adoption.slot.is_none() {
-        against.push(format!(
-            "The slot {} does not exist, so what Debezium has not delivered is not known to anybody; a new slot begins now (snapshot.mode).",
+        blockers.push(format!(
+            "Slot {} does not exist, so outboxd cannot determine which events Debezium has not delivered. A new \
+             slot would start at the current WAL position (see snapshot.mode).",
             config.source.slot
         ));
     }
     let (offset, obstacles) = (&adoption.offset, &adoption.obstacles);
-    against.extend(super::against(offset, |it| it.in_snapshot, obstacles));
-    against
+    blockers.extend(super::common_blockers(
+        offset,
+        |offset| offset.in_snapshot,
+        obstacles,
+    ));
+    blockers
 }
 
-/// The way there and back.
-fn steps(config: &Config, file: &str, confirmed: Option<Lsn>) -> String {
-    let there = format!(
-        "There\n  1. Debezium is stopped, and stays so.\n  2. outboxd check {file}\n  3. outboxd run {file}\n"
+/// Returns the takeover and rollback instructions.
+fn format_steps(config: &Config, file: &str, confirmed: Option<Lsn>) -> String {
+    let takeover = format!(
+        "To take over\n  1. Keep Debezium stopped.\n  2. outboxd check {file}\n  3. outboxd run {file}\n"
     );
     let name = &config.name;
-    let back = match (&config.offsets, confirmed) {
+    let rollback = match (&config.offsets, confirmed) {
         (OffsetStore::Topic(_), Some(confirmed)) => {
             let lsn = confirmed.offset();
             let offset = json!({
@@ -94,24 +101,29 @@ fn steps(config: &Config, file: &str, confirmed: Option<Lsn>) -> String {
             });
             let partition = json!({"server": config.topic_prefix});
             format!(
-                "  3. Set Debezium's offset to where the slot stands (now {confirmed}); its old one is before the log that the\n     server still has, and it would refuse to start.\n\n{}\n\n  4. curl -X PUT http://CONNECT:8083/connectors/{name}/resume\n",
-                setting_offset(name, &partition, &offset)
+                "  3. Set Debezium's offset to the slot's position (now {confirmed}). The old offset precedes the \
+                 oldest\n     WAL on the server, so Debezium would fail to start.\n\n{}\n\n  \
+                 4. curl -X PUT http://CONNECT:8083/connectors/{name}/resume\n",
+                set_offset_command(name, &partition, &offset)
             )
         }
         (OffsetStore::Topic(_), None) => {
-            "  3. Set Debezium's offset to where the slot stands by then.\n".to_owned()
+            "  3. Set Debezium's offset to the slot's final position.\n".to_owned()
         }
         (store, _) => {
-            let place = match store {
+            let location = match store {
                 OffsetStore::File(path) => path.display().to_string(),
-                _ => "the store of its offsets".to_owned(),
+                _ => "Debezium's offset store".to_owned(),
             };
             format!(
-                "  3. Move {place} away: that offset is before the log that the server still has.\n  4. Start Debezium with snapshot.mode=no_data: without an offset it goes on where the slot stands. Any other mode\n     would send again what is in the table.\n"
+                "  3. Move {location} aside: the stored offset precedes the oldest WAL on the server.\n  \
+                 4. Start Debezium with snapshot.mode=no_data: without an offset, it resumes from the slot's \
+                 position. Any\n     other mode would resend the rows in the table.\n"
             )
         }
     };
     format!(
-        "{there}\nBack\n  1. Stop outboxd with SIGTERM: what it has sent is confirmed then.\n  2. outboxd adopt {file}, for the position that is reached by then.\n{back}"
+        "{takeover}\nTo roll back\n  1. Stop outboxd with SIGTERM so that it confirms the delivered events.\n  \
+         2. Run outboxd adopt {file} again to get the final position.\n{rollback}"
     )
 }

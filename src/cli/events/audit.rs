@@ -1,148 +1,151 @@
+//! `outboxd audit`: compares outbox tables with topics and reports missing events.
+
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
 use clap::Args;
 
-use super::replay::{events, send};
-use super::wanted::{Besides, Wanted};
-use crate::cli::sources::Sources;
-use crate::cli::{Exit, complain, say, succeed};
+use super::filter::{EventFilterArgs, FilterOptions};
+use super::replay::{format_event_count, send};
+use crate::cli::config_args::ConfigArgs;
+use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::AnyConfig;
 use crate::relay::{self, Counts, MissingEvent};
 
 /// `outboxd audit`
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Audit {
-    /// The connector's configuration, as for run.
+pub(in crate::cli) struct AuditArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
     #[command(flatten)]
-    wanted: Wanted,
+    filter: EventFilterArgs,
     #[command(flatten)]
-    besides: Besides,
-    /// Send the missing events, after they are shown.
+    filter_options: FilterOptions,
+    /// Send the missing events after listing them.
     #[arg(long)]
     send: bool,
-    /// How many missing events to show.
+    /// Maximum number of missing events to show.
     #[arg(short = 'n', value_name = "EVENTS", default_value_t = 20)]
-    most: usize,
-    /// Write the ids of all missing events there, one a line.
+    limit: usize,
+    /// Write the ids of all missing events to FILE, one per line.
     #[arg(long, value_name = "FILE")]
     ids_to: Option<PathBuf>,
 }
 
-impl Audit {
+impl AuditArgs {
     pub(in crate::cli) fn execute(self) -> Exit {
         let config = match self.sources.load(self.connector.clone()) {
             Ok(loaded) => loaded.config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        succeed(self.audit(&config)).unwrap_or_else(|exit| exit)
+        try_block_on(self.audit(&config)).unwrap_or_else(|exit| exit)
     }
 
     async fn audit(&self, config: &AnyConfig) -> anyhow::Result<Exit> {
-        let mut ids = match &self.ids_to {
-            Some(path) => Some(Ids::create(path)?),
+        let mut id_writer = match &self.ids_to {
+            Some(path) => Some(IdWriter::create(path)?),
             None => None,
         };
-        let mut first = Vec::new();
-        let mut tell = |event: MissingEvent| {
-            if let Some(ids) = &mut ids {
-                ids.write(&event.id);
+        let mut listed_events = Vec::new();
+        let mut on_missing = |event: MissingEvent| {
+            if let Some(id_writer) = &mut id_writer {
+                id_writer.write(&event.id);
             }
-            if first.len() < self.most {
-                first.push(event);
+            if listed_events.len() < self.limit {
+                listed_events.push(event);
             }
         };
-        let selection = self.wanted.selection(&self.besides);
-        let audited = relay::Audit::run(config, &selection, &mut tell);
-        let audited = Box::pin(audited).await?;
-        if let Some(ids) = ids {
-            ids.finish()?;
+        let selection = self.filter.selection(&self.filter_options);
+        let audit = relay::Audit::run(config, &selection, &mut on_missing);
+        let audit = Box::pin(audit).await?;
+        if let Some(id_writer) = id_writer {
+            id_writer.finish()?;
         }
-        let counts = audited.counts.clone();
+        let counts = audit.counts.clone();
         if counts.is_empty() {
-            let what = "no row of the outbox meets that, so there is nothing to compare; where rows are deleted at once, outboxd status says what is still to be sent";
-            return Ok(complain(&what, Exit::Clean));
+            let message = "no matching outbox rows to compare; if rows are deleted immediately, \
+                           use outboxd status to see pending events";
+            return Ok(print_error(&message, Exit::Clean));
         }
-        let topics = audited.topics.iter();
+        let topics = audit.topics.iter();
         let topics: Vec<String> = topics
             .map(|(topic, exists)| match exists {
                 true => topic.clone(),
-                false => format!("{topic} (there is no such topic)"),
+                false => format!("{topic} (topic does not exist)"),
             })
             .collect();
-        say(&in_words(&counts, &topics, self.wanted.is_all()));
-        for event in &first {
-            say(&missing_in_words(event));
+        print_line(&format_counts(&counts, &topics, self.filter.is_all()));
+        for event in &listed_events {
+            print_line(&format_missing_event(event));
         }
-        let rest = counts.missing - first.len() as u64;
-        if rest > 0 {
-            say(&format_args!(
-                "  and {} more; --ids-to FILE writes the ids of all",
-                events(rest)
+        let remaining = counts.missing - listed_events.len() as u64;
+        if remaining > 0 {
+            print_line(&format_args!(
+                "  and {} more; use --ids-to FILE to write all ids",
+                format_event_count(remaining)
             ));
         }
-        // Sending mends neither of these.
-        let otherwise = match counts.dead + counts.same_id {
+        // Sending does not fix dead rows or duplicate ids.
+        let exit_if_sent = match counts.dead + counts.same_id {
             0 => Exit::Clean,
             _ => Exit::Failed,
         };
         if counts.missing == 0 {
-            return Ok(otherwise);
+            return Ok(exit_if_sent);
         }
         if !self.send {
-            say(&"\nNothing was sent. With --send the missing events are, and no others.");
+            print_line(&"\nNothing was sent. Use --send to send only the missing events.");
             return Ok(Exit::Failed);
         }
-        let sent = send(config, audited.into_missing(), "sent");
-        Ok(match Box::pin(sent).await? {
-            Exit::Clean => otherwise,
+        let send_future = send(config, audit.into_missing(), "sent");
+        Ok(match Box::pin(send_future).await? {
+            Exit::Clean => exit_if_sent,
             exit => exit,
         })
     }
 }
 
-/// The file with the missing events' ids.
-struct Ids {
+/// Writer for the `--ids-to` file.
+struct IdWriter {
     path: PathBuf,
     file: BufWriter<File>,
-    failed: Option<std::io::Error>,
+    error: Option<std::io::Error>,
 }
 
-impl Ids {
+impl IdWriter {
     fn create(path: &PathBuf) -> anyhow::Result<Self> {
-        let file = File::create(path).map_err(|error| cannot_write(path, &error))?;
+        let file = File::create(path).map_err(|error| write_error(path, &error))?;
         Ok(Self {
             path: path.clone(),
             file: BufWriter::new(file),
-            failed: None,
+            error: None,
         })
     }
 
     fn write(&mut self, id: &str) {
-        if self.failed.is_none() {
-            self.failed = writeln!(self.file, "{id}").err();
+        if self.error.is_none() {
+            self.error = writeln!(self.file, "{id}").err();
         }
     }
 
     fn finish(mut self) -> anyhow::Result<()> {
-        let flushed = self.file.flush().err();
-        match self.failed.or(flushed) {
-            Some(error) => Err(cannot_write(&self.path, &error)),
+        let flush_error = self.file.flush().err();
+        match self.error.or(flush_error) {
+            Some(error) => Err(write_error(&self.path, &error)),
             None => Ok(()),
         }
     }
 }
 
-fn cannot_write(path: &std::path::Path, error: &std::io::Error) -> anyhow::Error {
+fn write_error(path: &std::path::Path, error: &std::io::Error) -> anyhow::Error {
     anyhow::anyhow!("--ids-to {}: {error}", path.display())
 }
 
-fn in_words(counts: &Counts, topics: &[String], is_all: bool) -> String {
+fn format_counts(counts: &Counts, topics: &[String], is_all: bool) -> String {
     let Counts {
         delivered,
         repeated,
@@ -158,80 +161,86 @@ fn in_words(counts: &Counts, topics: &[String], is_all: bool) -> String {
         without_id,
     } = counts;
     let mut lines = vec![match topics {
-        [] => "No event of the tables can be in a topic.".to_owned(),
-        topics => format!("Looked into {}.", topics.join(", ")),
+        [] => "None of the events in the tables are routed to a topic.".to_owned(),
+        topics => format!("Searched {}.", topics.join(", ")),
     }];
-    let mut line = |name: &str, count: u64, more: String| {
-        lines.push(format!("{name:<14} {count}{more}"));
+    let mut push_line = |name: &str, count: u64, suffix: String| {
+        lines.push(format!("{name:<14} {count}{suffix}"));
     };
-    let of_these = |count: &u64, what: &str| match count {
+    let format_subset = |count: &u64, description: &str| match count {
         0 => String::new(),
-        count => format!(", {count} of them {what}"),
+        count => format!(", {count} of them {description}"),
     };
-    line(
+    push_line(
         "delivered",
         *delivered,
-        of_these(repeated, "more than once"),
+        format_subset(repeated, "more than once"),
     );
-    line("waiting", *waiting, String::new());
-    line("missing", *missing, of_these(unsendable, "cannot be sent"));
-    for (name, count, what) in [
+    push_line("pending", *waiting, String::new());
+    push_line(
+        "missing",
+        *missing,
+        format_subset(unsendable, "cannot be sent"),
+    );
+    for (name, count, description) in [
         (
             "dead",
             dead,
-            "they were refused too often; outboxd dead list says why",
+            "rejected too many times; run outboxd dead list for details",
         ),
         (
-            "same id",
+            "duplicate id",
             same_id,
-            "rows that cannot be told from another; audit one table at a time, with --set table.include.list=TABLE",
+            "rows that share an id with another row; audit one table at a time with --set table.include.list=TABLE",
         ),
         (
             "dead letters",
             dead_letters,
-            "they are in the dead-letter topic",
+            "events found in the dead-letter topic",
         ),
         (
-            "not known",
+            "unknown",
             removed,
-            "their topics have removed the records of that time; outboxd replay sends events without comparing",
+            "older than the topic's retention period; use outboxd replay to resend them unconditionally",
         ),
         (
-            "left out",
+            "excluded",
             left_out,
-            "the configuration sends no record for them",
+            "the configuration produces no record for these rows",
         ),
     ] {
         if *count > 0 {
-            line(name, *count, format!(": {what}"));
+            push_line(name, *count, format!(": {description}"));
         }
     }
-    // With a choice of rows, the others' records are unknown, too.
+    // With a filter, the records of all unselected rows would be counted here too.
     if is_all && *unknown > 0 {
-        let what = ": records whose row is deleted, or that others wrote";
-        line("without a row", *unknown, what.to_owned());
+        let description = ": records from deleted rows or other producers";
+        push_line("without a row", *unknown, description.to_owned());
     }
     if is_all && *without_id > 0 {
-        line(
+        push_line(
             "without an id",
             *without_id,
-            ": records that others wrote".to_owned(),
+            ": records from other producers".to_owned(),
         );
     }
     lines.join("\n")
 }
 
-fn missing_in_words(event: &MissingEvent) -> String {
+fn format_missing_event(event: &MissingEvent) -> String {
     let MissingEvent {
         id,
         table,
-        written,
+        written: written_at,
         topic,
     } = event;
-    let written = written.as_ref();
-    let written = written.map_or(String::new(), |written| format!(", written {written}"));
+    let written_at = written_at.as_ref();
+    let written_at = written_at.map_or(String::new(), |written_at| {
+        format!(", written {written_at}")
+    });
     match topic {
-        Ok(topic) => format!("  {id} of {table}{written}, for {topic}"),
-        Err(why) => format!("  {id} of {table}{written}, cannot be sent: {why}"),
+        Ok(topic) => format!("  {id} in {table}{written_at}, for {topic}"),
+        Err(reason) => format!("  {id} in {table}{written_at}, cannot be sent: {reason}"),
     }
 }

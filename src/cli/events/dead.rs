@@ -1,92 +1,99 @@
+//! `outboxd dead`: lists, retries and discards the dead rows of a polled outbox.
+
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::records::on_a_line;
-use crate::cli::sources::Sources;
-use crate::cli::{Exit, complain, say, succeed};
-use crate::relay::{FoundTable, PolledConfig, PolledDatabase, PolledTables, RelayError};
-use crate::source::postgres::{DeadRow, DeadSelection};
+use super::BLOCKED_CHANGE_FIX;
+use super::records::escape_line;
+use crate::cli::config_args::ConfigArgs;
+use crate::cli::{Exit, print_error, print_line, try_block_on};
+use crate::config::{PollConfig, RelayMode};
+use crate::relay::{PolledOutboxes, RelayError};
+use crate::source::poll::{DeadRow, DeadSelection, PollSession, TableMapping};
 
 /// `outboxd dead`
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Dead {
+pub(in crate::cli) struct DeadArgs {
     #[command(subcommand)]
-    order: Order,
+    command: DeadCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Order {
-    /// Show dead rows: id, key, why and how often they were refused, and when they were written.
-    List(List),
-    /// Let rows be tried again, as if they had never been refused.
+enum DeadCommand {
+    /// List dead rows with their id, key, last error, attempt count and creation time.
+    List(ListArgs),
+    /// Reset the attempt count of rows so that they are retried.
     ///
-    /// A running outboxd sees it within 10 s. Exit code 0: done; 1: there is no such row; 2: the
-    /// configuration is wrong.
-    Retry(Retry),
-    /// Leave rows out, for good.
+    /// A running outboxd picks up the change within 10 s.
     ///
-    /// They are marked as if they were delivered, with the reason in the column for errors; where
-    /// delivered rows are deleted (outboxd.poll.keep.days=0), they are deleted. Later rows of their keys
-    /// go on within 10 s. Exit codes as for retry.
-    Discard(Discard),
+    /// Exit codes: 0 success; 1 row not found; 2 invalid configuration.
+    Retry(RetryArgs),
+    /// Discard rows permanently, without sending them.
+    ///
+    /// The rows are marked as processed, and the reason is stored in the error column. With
+    /// outboxd.poll.keep.days=0, the rows are deleted instead. Later rows with the same key are
+    /// unblocked within 10 s.
+    ///
+    /// Exit codes: 0 success; 1 row not found; 2 invalid configuration.
+    Discard(DiscardArgs),
 }
 
-/// Where the tables are.
+/// Arguments that locate the connector configuration.
 #[derive(Debug, Args)]
-struct Connector {
-    /// The connector's configuration, as for run.
+struct ConnectorArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
 }
 
 #[derive(Debug, Args)]
-struct List {
+struct ListArgs {
     #[command(flatten)]
-    connector: Connector,
-    /// How many rows of each table to show.
+    connector: ConnectorArgs,
+    /// Maximum number of rows to show per table.
     #[arg(short = 'n', value_name = "ROWS", default_value_t = 20)]
-    most: usize,
-    /// Print one JSON object a line.
+    limit: usize,
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, Args)]
-struct Retry {
+struct RetryArgs {
     #[command(flatten)]
-    connector: Connector,
+    connector: ConnectorArgs,
     #[command(flatten)]
-    which: Which,
+    filter: RowFilter,
 }
 
 #[derive(Debug, Args)]
-struct Discard {
+struct DiscardArgs {
     #[command(flatten)]
-    connector: Connector,
+    connector: ConnectorArgs,
     #[command(flatten)]
-    which: Which,
-    /// Why they may be left out, for the log and the column for errors.
+    filter: RowFilter,
+    /// Reason for discarding the rows, recorded in the log and the error column.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reason: String,
 }
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-struct Which {
-    /// The event with this id, dead or not, if it is not delivered; may be given many times.
+struct RowFilter {
+    /// Select the undelivered event with this id, even if it is not dead. Can be repeated.
     #[arg(long = "id", value_name = "ID")]
     ids: Vec<String>,
-    /// Every dead row.
+    /// Select all dead rows.
     #[arg(long)]
     all: bool,
 }
 
-impl Which {
+impl RowFilter {
     fn selection(&self) -> DeadSelection {
         match self.all {
             true => DeadSelection::All,
@@ -95,82 +102,93 @@ impl Which {
     }
 }
 
-impl Dead {
+impl DeadArgs {
     pub(in crate::cli) fn execute(self) -> Exit {
-        let connector = match &self.order {
-            Order::List(List { connector, .. })
-            | Order::Retry(Retry { connector, .. })
-            | Order::Discard(Discard { connector, .. }) => connector,
+        let connector = match &self.command {
+            DeadCommand::List(ListArgs { connector, .. })
+            | DeadCommand::Retry(RetryArgs { connector, .. })
+            | DeadCommand::Discard(DiscardArgs { connector, .. }) => connector,
         };
         let config = match connector.sources.load(connector.connector.clone()) {
             Ok(loaded) => loaded.config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        let Some(polled) = PolledConfig::of(&config) else {
-            let what = "the log is read for this connector (outboxd.source.mode=log), and there no row is ever dead: an event that cannot be sent holds up what comes after it, and `outboxd skip` leaves it out";
-            return complain(&what, Exit::Usage);
+        let poll_config = match config.mode() {
+            RelayMode::Poll(poll_config) => poll_config,
+            RelayMode::Log(_) => {
+                let message = "this connector reads the WAL (outboxd.source.mode=log), which has no dead rows; an \
+                               event that cannot be sent blocks all later events until you skip it with `outboxd skip`";
+                return print_error(&message, Exit::Usage);
+            }
+            RelayMode::Cdc(_) => {
+                let message = format!(
+                    "this connector reads change tables, which have no dead rows. {BLOCKED_CHANGE_FIX}"
+                );
+                return print_error(&message, Exit::Usage);
+            }
         };
-        succeed(self.follow(polled)).unwrap_or_else(|exit| exit)
+        try_block_on(self.dispatch(poll_config)).unwrap_or_else(|exit| exit)
     }
 
-    async fn follow(&self, config: PolledConfig<'_>) -> Result<Exit, RelayError> {
-        let (database, looked) = PolledTables::open(config).await?;
-        let tables = looked.tables.as_slice();
-        match &self.order {
-            Order::List(order) => list(&database, tables, order).await,
-            Order::Retry(Retry { which, .. }) => retry(&database, tables, which).await,
-            Order::Discard(Discard { which, reason, .. }) => {
-                discard(&database, tables, which, reason).await
+    async fn dispatch(&self, config: PollConfig<'_>) -> Result<Exit, RelayError> {
+        let outboxes = PolledOutboxes::open(config).await?;
+        let (session, tables) = (&*outboxes.session, outboxes.tables.as_slice());
+        match &self.command {
+            DeadCommand::List(args) => list(session, tables, args).await,
+            DeadCommand::Retry(RetryArgs { filter, .. }) => retry(session, tables, filter).await,
+            DeadCommand::Discard(DiscardArgs { filter, reason, .. }) => {
+                discard(session, tables, filter, reason).await
             }
         }
     }
 }
 
 async fn list(
-    database: &PolledDatabase,
-    tables: &[FoundTable],
-    order: &List,
+    session: &dyn PollSession,
+    tables: &[TableMapping],
+    args: &ListArgs,
 ) -> Result<Exit, RelayError> {
-    let mut any = false;
-    for FoundTable { queue, id, .. } in tables {
-        let table = &queue.relation().table;
-        // One more than is shown says that there are more.
+    let mut has_rows = false;
+    for mapping in tables {
+        let table = mapping.name();
+        // Fetch one extra row to detect whether the list is truncated.
         let all = DeadSelection::All;
-        let rows = database.dead_rows(queue, id, &all, order.most.saturating_add(1));
+        let rows = session.dead_rows(mapping, &all, args.limit.saturating_add(1));
         let rows = rows.await?;
-        for row in rows.iter().take(order.most) {
-            say(&match order.json {
-                true => in_json(&table.to_string(), row).to_string(),
-                false => in_words(&table.to_string(), row),
+        for row in rows.iter().take(args.limit) {
+            print_line(&match args.json {
+                true => row_to_json(&table.to_string(), row).to_string(),
+                false => format_row(&table.to_string(), row),
             });
         }
-        if rows.len() > order.most {
-            complain(
-                &format_args!("there are more in {table}; -n shows them"),
+        if rows.len() > args.limit {
+            print_error(
+                &format_args!("{table} has more dead rows; use -n to show them"),
                 Exit::Clean,
             );
         }
-        any |= !rows.is_empty();
+        has_rows |= !rows.is_empty();
     }
-    if !any {
-        complain(&"no row is dead", Exit::Clean);
+    if !has_rows {
+        print_error(&"no dead rows", Exit::Clean);
     }
     Ok(Exit::Clean)
 }
 
-fn in_words(table: &str, row: &DeadRow) -> String {
-    let or = |text: &Option<String>, other: &str| text.clone().unwrap_or(other.to_owned());
+fn format_row(table: &str, row: &DeadRow) -> String {
+    let or_default =
+        |text: &Option<String>, default: &str| text.clone().unwrap_or(default.to_owned());
     format!(
-        "{} in {table}\n   key      {}\n   refused  {} times\n   because  {}\n   written  {}\n",
+        "{} in {table}\n   key      {}\n   attempts {}\n   error    {}\n   written  {}\n",
         row.id,
-        or(&row.key, "(null)"),
+        or_default(&row.key, "(null)"),
         row.attempts.unwrap_or_default(),
-        on_a_line(&or(&row.error, "only the log has it")),
-        or(&row.written, "not known"),
+        escape_line(&or_default(&row.error, "see the log")),
+        or_default(&row.written, "unknown"),
     )
 }
 
-fn in_json(table: &str, row: &DeadRow) -> serde_json::Value {
+fn row_to_json(table: &str, row: &DeadRow) -> serde_json::Value {
     json!({
         "table": table,
         "id": row.id,
@@ -182,60 +200,67 @@ fn in_json(table: &str, row: &DeadRow) -> serde_json::Value {
 }
 
 async fn retry(
-    database: &PolledDatabase,
-    tables: &[FoundTable],
-    which: &Which,
+    session: &dyn PollSession,
+    tables: &[TableMapping],
+    filter: &RowFilter,
 ) -> Result<Exit, RelayError> {
-    let mut done = Vec::new();
-    for FoundTable { queue, id, .. } in tables {
-        let rows = database.retry(queue, id, &which.selection()).await?;
+    let mut affected_rows = Vec::new();
+    for mapping in tables {
+        let rows = session.retry(mapping, &filter.selection()).await?;
         for row in &rows {
-            let table = &queue.relation().table;
-            tracing::info!("The event {} of {table} is tried again.", row.id);
+            let table = mapping.name();
+            tracing::info!("Event {} in {table} will be retried.", row.id);
         }
-        done.extend(rows);
+        affected_rows.extend(rows);
     }
-    Ok(told(&done, which, "tried again"))
+    Ok(report_affected(&affected_rows, filter, "queued for retry"))
 }
 
 async fn discard(
-    database: &PolledDatabase,
-    tables: &[FoundTable],
-    which: &Which,
+    session: &dyn PollSession,
+    tables: &[TableMapping],
+    filter: &RowFilter,
     reason: &str,
 ) -> Result<Exit, RelayError> {
-    let mut done = Vec::new();
-    for FoundTable { queue, id, .. } in tables {
-        let chosen = which.selection();
-        let rows = database.discard(queue, id, &chosen, reason).await?;
+    let mut affected_rows = Vec::new();
+    for mapping in tables {
+        let selection = filter.selection();
+        let rows = session.discard(mapping, &selection, reason).await?;
         for row in &rows {
             tracing::warn!(
-                "The event {} of {} is discarded, and is never sent: {reason}",
+                "Event {} in {} was discarded and will never be sent: {reason}",
                 row.id,
-                queue.relation().table
+                mapping.name()
             );
         }
-        done.extend(rows);
+        affected_rows.extend(rows);
     }
-    Ok(told(&done, which, "discarded"))
+    Ok(report_affected(&affected_rows, filter, "discarded"))
 }
 
-/// Says what was done, and what was asked for and is not there.
-fn told(done: &[DeadRow], which: &Which, what: &str) -> Exit {
-    let is_there = |id: &&String| done.iter().any(|row| row.id.eq_ignore_ascii_case(id));
-    let missing: Vec<&str> = which
+/// Prints the number of affected rows and any requested ids that were not found.
+fn report_affected(affected_rows: &[DeadRow], filter: &RowFilter, action: &str) -> Exit {
+    let is_affected = |id: &&String| {
+        affected_rows
+            .iter()
+            .any(|row| row.id.eq_ignore_ascii_case(id))
+    };
+    let missing_ids: Vec<&str> = filter
         .ids
         .iter()
-        .filter(|id| !is_there(id))
+        .filter(|id| !is_affected(id))
         .map(String::as_str)
         .collect();
-    say(&match done.len() {
-        1 => format!("1 row is {what}."),
-        rows => format!("{rows} rows are {what}."),
+    print_line(&match affected_rows.len() {
+        1 => format!("1 row {action}."),
+        rows => format!("{rows} rows {action}."),
     });
-    if !missing.is_empty() {
-        let what = format!("no row with this id waits: {}", missing.join(", "));
-        return complain(&what, Exit::Failed);
+    if !missing_ids.is_empty() {
+        let action = format!(
+            "no undelivered row with this id: {}",
+            missing_ids.join(", ")
+        );
+        return print_error(&action, Exit::Failed);
     }
     Exit::Clean
 }

@@ -1,118 +1,129 @@
+//! `outboxd find`: traces events from their rows to their topic, partition and offset.
+
 use std::path::PathBuf;
 
 use clap::Args;
 
-use super::moment::{self, moment_parser};
-use crate::cli::sources::Sources;
-use crate::cli::{Exit, complain, say, succeed};
+use super::timestamp::{self, timestamp_parser};
+use crate::cli::config_args::ConfigArgs;
+use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::AnyConfig;
 use crate::relay::{Absence, RelayError, Selection, Whereabouts, WrittenRow};
 
 /// `outboxd find`
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Find {
-    /// The connector's configuration, as for run.
+pub(in crate::cli) struct FindArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
-    /// The event's id; several may be given.
+    /// Ids of the events to find.
     #[arg(value_name = "ID")]
     ids: Vec<String>,
     #[command(flatten)]
-    sources: Sources,
-    /// Events of this aggregate, by the record's key, instead; may be given many times.
+    sources: ConfigArgs,
+    /// Find events by aggregate (record key) instead of by id. Can be repeated.
     #[arg(long = "aggregate", value_name = "KEY", conflicts_with = "ids")]
     aggregates: Vec<String>,
-    /// Only events whose rows are not older than this, as for replay.
-    #[arg(long, value_name = "TIME", value_parser = moment_parser())]
+    /// Only find events written at or after this time. See `outboxd replay` for the format.
+    #[arg(long, value_name = "TIME", value_parser = timestamp_parser())]
     since: Option<String>,
-    /// Looks into this topic, too; may be given many times. Without rows nothing tells where events went.
+    /// Also search this topic. Required if the rows have been deleted. Can be repeated.
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
-    /// How many events to show, the last ones.
+    /// Maximum number of events to show. The most recent events are shown.
     #[arg(short = 'n', value_name = "EVENTS", default_value_t = 20)]
-    most: usize,
+    limit: usize,
 }
 
-impl Find {
+impl FindArgs {
     pub(in crate::cli) fn execute(mut self) -> Exit {
-        // With a configuration that is found by itself an id stands alone.
+        // A single positional argument is an id; the configuration is then located automatically.
         if self.ids.is_empty() && self.aggregates.is_empty() {
             let Some(id) = self.connector.take() else {
-                let what = "which event? Name its ID, or --aggregate KEY";
-                return complain(&what, Exit::Usage);
+                let message = "no event specified: pass an ID or --aggregate KEY";
+                return print_error(&message, Exit::Usage);
             };
             self.ids = vec![id.to_string_lossy().into_owned()];
         }
         let config = match self.sources.load(self.connector.clone()) {
             Ok(loaded) => loaded.config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        succeed(self.find(&config)).unwrap_or_else(|exit| exit)
+        try_block_on(self.find(&config)).unwrap_or_else(|exit| exit)
     }
 
     async fn find(&self, config: &AnyConfig) -> Result<Exit, RelayError> {
-        let wanted = Selection {
+        let selection = Selection {
             ids: self.ids.clone(),
             aggregates: self.aggregates.clone(),
             since: self.since.clone(),
             ..Selection::default()
         };
-        let found = Box::pin(Whereabouts::find(config, &wanted, &self.topics)).await?;
-        if found.is_empty() {
-            let what = "there is neither a row nor a record of that; where rows are deleted, --topic names a topic to look into";
-            return Ok(complain(&what, Exit::Failed));
+        let events = Box::pin(Whereabouts::find(config, &selection, &self.topics)).await?;
+        if events.is_empty() {
+            let message = "no matching row or record found (rows excluded by the publication's row filter are \
+                           ignored); if the rows have been deleted, use --topic to specify a topic to search";
+            return Ok(print_error(&message, Exit::Failed));
         }
-        let earlier = found.len().saturating_sub(self.most);
-        if earlier > 0 {
-            say(&format_args!(
-                "{earlier} earlier events are left out; -n shows more.\n"
+        let omitted_count = events.len().saturating_sub(self.limit);
+        if omitted_count > 0 {
+            print_line(&format_args!(
+                "{omitted_count} earlier events omitted; use -n to show more.\n"
             ));
         }
-        for event in found.iter().skip(earlier) {
-            say(&in_words(event));
+        for event in events.iter().skip(omitted_count) {
+            print_line(&format_event(event));
         }
-        let is_nowhere =
-            |event: &Whereabouts| event.absence.is_some_and(|it| it != Absence::Waiting);
-        match found.iter().any(is_nowhere) {
+        let is_undelivered = |event: &Whereabouts| {
+            event
+                .absence
+                .is_some_and(|absence| absence != Absence::Waiting)
+        };
+        match events.iter().any(is_undelivered) {
             true => Ok(Exit::Failed),
             false => Ok(Exit::Clean),
         }
     }
 }
 
-fn in_words(event: &Whereabouts) -> String {
+fn format_event(event: &Whereabouts) -> String {
     let row = match &event.row {
-        Some(WrittenRow { table, written }) => {
-            let written = written.as_ref();
-            let written = written.map_or(String::new(), |written| format!(", written {written}"));
-            format!("of {table}{written}")
+        Some(WrittenRow {
+            table,
+            written: written_at,
+        }) => {
+            let written_at = written_at.as_ref();
+            let written_at = written_at.map_or(String::new(), |written_at| {
+                format!(", written {written_at}")
+            });
+            format!("in {table}{written_at}")
         }
-        None => "whose row is deleted".to_owned(),
+        None => "(row deleted)".to_owned(),
     };
     let mut lines = vec![format!("{} {row}", event.id)];
-    for place in &event.places {
-        let sent = place.timestamp.and_then(moment::of_millis);
-        let sent = sent.map_or(String::new(), |sent| format!(", {sent}"));
-        let kind = match place.is_dead_letter {
+    for location in &event.places {
+        let sent_at = location.timestamp.and_then(timestamp::format_millis);
+        let sent_at = sent_at.map_or(String::new(), |sent_at| format!(", {sent_at}"));
+        let kind = match location.is_dead_letter {
             true => "   dead letter in ",
             false => "   ",
         };
         lines.push(format!(
-            "{kind}{}, partition {}, offset {}{sent}",
-            place.topic, place.partition, place.offset
+            "{kind}{}, partition {}, offset {}{sent_at}",
+            location.topic, location.partition, location.offset
         ));
     }
-    let why = event.absence.map(|absence| match absence {
-        Absence::Waiting => "waits to be delivered",
-        Absence::Dead => "was refused too often; outboxd dead list says why",
+    let reason = event.absence.map(|absence| match absence {
+        Absence::Waiting => "is pending",
+        Absence::Dead => "was rejected too many times; run outboxd dead list for details",
         Absence::NotKnown => {
-            "has no record: its topic may have removed it, or the configuration sends none"
+            "has no record: either the record has expired from the topic or the configuration produces none"
         }
         Absence::Missing => {
-            "is in no topic, and nothing delivers it any more; outboxd audit says more"
+            "is not in any topic and will not be delivered; run outboxd audit for details"
         }
     });
-    lines.extend(why.map(|why| format!("   {why}")));
+    lines.extend(reason.map(|reason| format!("   {reason}")));
     lines.push(String::new());
     lines.join("\n")
 }

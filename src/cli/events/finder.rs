@@ -1,3 +1,5 @@
+//! Event lookup for the HTTP API of a running connector.
+
 use std::sync::Arc;
 
 use crate::cli::block_on;
@@ -6,20 +8,21 @@ use crate::ops::{EventFinder, EventQuery, FoundEvent};
 use crate::relay::{Absence, RelayError, Selection, Whereabouts};
 use crate::sink::SinkOptions;
 
-/// So many of the latest events are shown.
-const LATEST: usize = 20;
+/// Number of events returned by a query for the latest events.
+const LATEST_EVENT_COUNT: usize = 20;
 
-/// What looks for events while a connector runs, for whoever asks over HTTP.
-pub(in crate::cli) fn finder(config: &AnyConfig) -> Option<Arc<EventFinder>> {
+/// Creates the event lookup callback. Returns `None` unless the sink is Kafka.
+pub(in crate::cli) fn event_finder(config: &AnyConfig) -> Option<Arc<EventFinder>> {
     if !matches!(config.sink, SinkOptions::Kafka(_)) {
         return None;
     }
     let config = config.clone();
     Some(Arc::new(move |query, topics| {
-        // A runtime of its own: the relay's thread has other work.
-        let found = block_on(find(&config, query, topics)).map_err(|error| format!("{error:#}"))?;
-        let found = found.map_err(|error| format!("{:#}", anyhow::Error::from(error)))?;
-        Ok(found.iter().flat_map(shown).collect())
+        // Use a separate runtime so that the lookup does not block the relay's thread.
+        let events =
+            block_on(find(&config, query, topics)).map_err(|error| format!("{error:#}"))?;
+        let events = events.map_err(|error| format!("{:#}", anyhow::Error::from(error)))?;
+        Ok(events.iter().flat_map(to_found_events).collect())
     }))
 }
 
@@ -28,23 +31,23 @@ async fn find(
     query: &EventQuery,
     topics: &[String],
 ) -> Result<Vec<Whereabouts>, RelayError> {
-    let mut wanted = Selection::default();
+    let mut selection = Selection::default();
     match query {
-        EventQuery::Id(id) => wanted.ids.push(id.clone()),
-        EventQuery::Aggregate(key) => wanted.aggregates.push(key.clone()),
+        EventQuery::Id(id) => selection.ids.push(id.clone()),
+        EventQuery::Aggregate(key) => selection.aggregates.push(key.clone()),
         EventQuery::Latest => {
-            return Whereabouts::latest(config, topics, LATEST).await;
+            return Whereabouts::latest(config, topics, LATEST_EVENT_COUNT).await;
         }
     }
-    Box::pin(Whereabouts::find(config, &wanted, topics)).await
+    Box::pin(Whereabouts::find(config, &selection, topics)).await
 }
 
-/// Each of the event's records, or that it has none.
-fn shown(event: &Whereabouts) -> Vec<FoundEvent> {
-    let written = event.row.as_ref().and_then(|row| row.written.clone());
-    let without = FoundEvent {
+/// Returns one entry per record of the event, or a single entry if it has no record.
+fn to_found_events(event: &Whereabouts) -> Vec<FoundEvent> {
+    let written_at = event.row.as_ref().and_then(|row| row.written.clone());
+    let base = FoundEvent {
         id: event.id.clone(),
-        written,
+        written: written_at,
         state: match event.absence {
             Some(Absence::Waiting) => "waiting",
             Some(Absence::Dead) => "dead",
@@ -57,18 +60,18 @@ fn shown(event: &Whereabouts) -> Vec<FoundEvent> {
         delivered: None,
     };
     if event.places.is_empty() {
-        return vec![without];
+        return vec![base];
     }
-    let places = event.places.iter().map(|place| FoundEvent {
-        state: match place.is_dead_letter {
+    let locations = event.places.iter().map(|location| FoundEvent {
+        state: match location.is_dead_letter {
             true => "dead-letter",
             false => "delivered",
         },
-        topic: Some(place.topic.clone()),
-        partition: Some(place.partition),
-        offset: Some(place.offset),
-        delivered: place.timestamp.map(|millis| millis as f64 / 1000.0),
-        ..without.clone()
+        topic: Some(location.topic.clone()),
+        partition: Some(location.partition),
+        offset: Some(location.offset),
+        delivered: location.timestamp.map(|millis| millis as f64 / 1000.0),
+        ..base.clone()
     });
-    places.collect()
+    locations.collect()
 }

@@ -1,3 +1,5 @@
+//! `outboxd peek`: shows the next events without sending them.
+
 use std::fmt::Display;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
@@ -6,115 +8,109 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::records::Partitions;
-use crate::cli::sources::Sources;
-use crate::cli::{Exit, block_on, complain, say};
-use crate::config::AnyConfig;
-use crate::relay::{self, Peeked, PeekedRecord, PolledConfig, RelayError};
+use super::records::PartitionCounts;
+use crate::cli::config_args::ConfigArgs;
+use crate::cli::{Exit, block_on, print_error, print_line};
+use crate::config::{AnyConfig, RelayMode};
+use crate::relay::{self, PeekedEvent, PeekedRecord, RelayError};
 use crate::source::sqlserver::LogPosition;
 
 /// `outboxd peek`
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Peek {
-    /// The connector's configuration, as for run.
+pub(in crate::cli) struct PeekArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
-    /// How many events to show.
+    sources: ConfigArgs,
+    /// Maximum number of events to show.
     #[arg(short = 'n', value_name = "EVENTS", default_value = "20")]
-    most: NonZeroUsize,
-    /// Print one JSON object a line.
+    limit: NonZeroUsize,
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
 }
 
-impl Peek {
+impl PeekArgs {
     pub(in crate::cli) fn execute(self) -> Exit {
         let config = match self.sources.load(self.connector.clone()) {
             Ok(loaded) => loaded.config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        match block_on(self.look(&config)) {
-            Ok(Ok(0)) if PolledConfig::of(&config).is_some() => {
-                complain(&"no row waits", Exit::Clean)
-            }
+        match block_on(self.print_events(&config)) {
             Ok(Ok(0)) => {
-                let what = match config {
-                    AnyConfig::SqlServer(_) => "the change tables have nothing to deliver",
-                    _ => "the slot has nothing to deliver",
+                let message = match config.mode() {
+                    RelayMode::Log(_) => "the slot has no pending events",
+                    RelayMode::Cdc(_) => "the change tables have no pending events",
+                    RelayMode::Poll(_) => "no pending rows",
                 };
-                complain(&what, Exit::Clean)
+                print_error(&message, Exit::Clean)
             }
             Ok(Ok(_)) => Exit::Clean,
-            Ok(Err(error)) => complain(
+            Ok(Err(error)) => print_error(
                 &format_args!("{:#}", anyhow::Error::from(error)),
                 Exit::Failed,
             ),
-            Err(error) => complain(&error, Exit::Failed),
+            Err(error) => print_error(&error, Exit::Failed),
         }
     }
 
-    async fn look(&self, config: &AnyConfig) -> Result<usize, RelayError> {
-        let partitions = Partitions::of(config).await;
+    async fn print_events(&self, config: &AnyConfig) -> Result<usize, RelayError> {
+        let partitions = PartitionCounts::fetch(config).await;
         let mut number = 0;
-        let mut tell = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
+        let mut on_record = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
             number += 1;
             match self.json {
-                true => say(&in_json(record, lsn, &partitions)),
-                false => say(&in_words(number, record, lsn, &partitions)),
+                true => print_line(&record_to_json(record, lsn, &partitions)),
+                false => print_line(&format_record(number, record, lsn, &partitions)),
             }
-            match number == self.most.get() {
+            match number == self.limit.get() {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }
         };
-        if let Some(polled) = PolledConfig::of(config) {
-            let mut tell = |record| tell(&record, None);
-            relay::peek_polled(polled, &mut tell).await?;
-            return Ok(number);
-        }
-        match config {
-            AnyConfig::Postgres(config) => {
-                let mut tell = |peeked: Peeked| tell(&peeked.record, Some(&peeked.lsn));
-                relay::peek(config, &mut tell).await?;
+        match config.mode() {
+            RelayMode::Log(config) => {
+                let mut on_record = |event: PeekedEvent| on_record(&event.record, Some(&event.lsn));
+                relay::peek(config, &mut on_record).await?;
             }
-            AnyConfig::SqlServer(config) => {
-                let mut tell = |record, commit: LogPosition| tell(&record, Some(&commit));
-                relay::peek_changes(config, &mut tell).await?;
+            RelayMode::Cdc(config) => {
+                let mut on_record = |record, commit: LogPosition| on_record(&record, Some(&commit));
+                relay::peek_changes(config, &mut on_record).await?;
             }
-            // It has no log.
-            AnyConfig::Cosmos(_) => {}
+            RelayMode::Poll(config) => {
+                relay::peek_pending_rows(config, &mut |record| on_record(&record, None)).await?
+            }
         }
         Ok(number)
     }
 }
 
-/// A row that is polled has no place in the log.
-fn in_words(
+/// Formats a record as text. `lsn` is `None` for polled rows, which have no log position.
+fn format_record(
     number: usize,
     record: &Result<PeekedRecord, String>,
     lsn: Option<&dyn Display>,
-    partitions: &Partitions,
+    partitions: &PartitionCounts,
 ) -> String {
     match record {
         Ok(record) => {
-            let more = lsn.map_or(String::new(), |lsn| format!(", committed at {lsn}"));
-            partitions.in_words(number, record, &more)
+            let suffix = lsn.map_or(String::new(), |lsn| format!(", committed at {lsn}"));
+            partitions.format_record(number, record, &suffix)
         }
-        Err(why) => format!("{number}. cannot be sent: {why}\n"),
+        Err(reason) => format!("{number}. cannot be sent: {reason}\n"),
     }
 }
 
-fn in_json(
+fn record_to_json(
     record: &Result<PeekedRecord, String>,
     lsn: Option<&dyn Display>,
-    partitions: &Partitions,
+    partitions: &PartitionCounts,
 ) -> Value {
-    let mut members = match record {
-        Ok(record) => partitions.in_json(record),
-        Err(why) => Map::from_iter([("problem".to_owned(), why.as_str().into())]),
+    let mut fields = match record {
+        Ok(record) => partitions.record_to_json(record),
+        Err(reason) => Map::from_iter([("problem".to_owned(), reason.as_str().into())]),
     };
-    members.extend(lsn.map(|lsn| ("lsn".to_owned(), lsn.to_string().into())));
-    members.into()
+    fields.extend(lsn.map(|lsn| ("lsn".to_owned(), lsn.to_string().into())));
+    fields.into()
 }

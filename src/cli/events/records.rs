@@ -1,3 +1,5 @@
+//! Text and JSON output of records for `peek` and `replay`.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,36 +11,34 @@ use crate::config::Common;
 use crate::relay::PeekedRecord;
 use crate::sink::{self, SinkOptions};
 
-/// How long brokers may take to say how many partitions their topics have.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout for fetching partition counts from the brokers.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A text as a terminal can show it on one line; quotes stay as they are.
-pub(in crate::cli) fn on_a_line(text: &str) -> String {
+/// Escapes text so that it prints on a single terminal line. Quotes are not escaped.
+pub(in crate::cli) fn escape_line(text: &str) -> String {
     let escaped = text.escape_debug().to_string();
     escaped.replace("\\\"", "\"").replace("\\'", "'")
 }
 
-/// How many partitions each topic has, by which records are shown with the one they come to.
-pub(in crate::cli) struct Partitions(BTreeMap<String, usize>);
+/// The partition count of each topic, used to predict a record's partition.
+pub(in crate::cli) struct PartitionCounts(BTreeMap<String, usize>);
 
-impl Partitions {
-    /// As the brokers say; none are known where no broker does.
-    pub(in crate::cli) async fn of(config: &Common) -> Self {
+impl PartitionCounts {
+    /// Fetches the partition counts. The result is empty if no broker responds.
+    pub(in crate::cli) async fn fetch(config: &Common) -> Self {
         let SinkOptions::Kafka(kafka) = &config.sink else {
             return Self(BTreeMap::new());
         };
-        match sink::inspect_kafka(kafka, PATIENCE).await {
-            Ok(facts) => Self(facts.topics),
+        match sink::inspect_kafka(kafka, METADATA_TIMEOUT).await {
+            Ok(metadata) => Self(metadata.topics),
             Err(error) => {
-                tracing::warn!(
-                    "The brokers do not say how many partitions their topics have: {error}."
-                );
+                tracing::warn!("Could not fetch partition counts from the brokers: {error}.");
                 Self(BTreeMap::new())
             }
         }
     }
 
-    /// The partition that the record would come to, where that is known.
+    /// Returns the partition that the record would be sent to, if known.
     fn partition(&self, record: &PeekedRecord) -> Option<i64> {
         if let Some(partition) = record.partition {
             return Some(partition.into());
@@ -48,37 +48,37 @@ impl Partitions {
         partition.map(i64::from)
     }
 
-    /// A record for people to read; `more` is said behind topic and partition.
-    pub(in crate::cli) fn in_words(
+    /// Formats a record as text, with `suffix` appended after the topic and partition.
+    pub(in crate::cli) fn format_record(
         &self,
         number: usize,
         record: &PeekedRecord,
-        more: &str,
+        suffix: &str,
     ) -> String {
         let text = |bytes: &Option<Vec<u8>>| match bytes {
             None => "(null)".to_owned(),
-            Some(bytes) => on_a_line(&String::from_utf8_lossy(bytes)),
+            Some(bytes) => escape_line(&String::from_utf8_lossy(bytes)),
         };
         let headers = record.headers.iter();
         let headers = headers.map(|(name, value)| format!("{name}={}", text(value)));
         format!(
-            "{number}. {}, partition {}{more}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n",
+            "{number}. {}, partition {}{suffix}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n",
             record.topic,
             self.partition(record)
-                .map_or("any".to_owned(), |it| it.to_string()),
+                .map_or("any".to_owned(), |value| value.to_string()),
             text(&record.key),
             headers.collect::<Vec<_>>().join(", "),
             text(&record.value),
             record
                 .timestamp
-                .map_or("when it is sent".to_owned(), |it| format!(
-                    "{it} ms since 1970"
+                .map_or("set when sent".to_owned(), |value| format!(
+                    "{value} ms since the epoch"
                 )),
         )
     }
 
-    /// A record for programs to read; bytes that are no text come as an object.
-    pub(in crate::cli) fn in_json(&self, record: &PeekedRecord) -> Map<String, Value> {
+    /// Converts a record to JSON. Bytes that are not valid UTF-8 become a `{"base64": ...}` object.
+    pub(in crate::cli) fn record_to_json(&self, record: &PeekedRecord) -> Map<String, Value> {
         let value = |bytes: &Option<Vec<u8>>| match bytes.as_deref().map(std::str::from_utf8) {
             None => Value::Null,
             Some(Ok(text)) => text.into(),

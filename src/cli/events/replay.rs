@@ -1,147 +1,150 @@
+//! `outboxd replay`: resends events that are still in the outbox.
+
 use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::records::Partitions;
-use super::wanted::{Besides, Wanted};
-use crate::cli::sources::Sources;
-use crate::cli::{Exit, about, complain, monitor, say, stop_by_ctrl_c, succeed};
+use super::filter::{EventFilterArgs, FilterOptions};
+use super::records::PartitionCounts;
+use crate::cli::config_args::ConfigArgs;
+use crate::cli::{
+    Exit, connector_info, new_monitor, print_error, print_line, stop_on_ctrl_c, try_block_on,
+};
 use crate::config::AnyConfig;
 use crate::model::TopicName;
 use crate::relay::{self, EventError, PeekedRecord, RelayError};
 
 /// `outboxd replay`
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Replay {
-    /// The connector's configuration, as for run.
+pub(in crate::cli) struct ReplayArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     #[command(flatten)]
-    sources: Sources,
+    sources: ConfigArgs,
     #[command(flatten)]
-    wanted: Wanted,
+    filter: EventFilterArgs,
     #[command(flatten)]
-    besides: Besides,
-    /// Where the events go instead of where they went.
-    #[arg(long, value_name = "TOPIC", value_parser = topic)]
+    filter_options: FilterOptions,
+    /// Send the events to this topic instead of their original topic.
+    #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
     to_topic: Option<TopicName>,
-    /// Send them; without it they are only shown.
+    /// Send the events. Without this flag, the events are only listed.
     #[arg(long)]
     apply: bool,
-    /// How many events to show.
+    /// Maximum number of events to show.
     #[arg(
         short = 'n',
         value_name = "EVENTS",
         default_value_t = 20,
         conflicts_with = "apply"
     )]
-    most: usize,
+    limit: usize,
 }
 
-fn topic(text: &str) -> Result<TopicName, String> {
+fn parse_topic(text: &str) -> Result<TopicName, String> {
     TopicName::new(text).map_err(|error| error.to_string())
 }
 
-impl Replay {
+impl ReplayArgs {
     pub(in crate::cli) fn execute(self) -> Exit {
         let config = match self.sources.load(self.connector.clone()) {
             Ok(loaded) => loaded.config,
-            Err(errors) => return complain(&errors, Exit::Usage),
+            Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        succeed(self.replay(&config)).unwrap_or_else(|exit| exit)
+        try_block_on(self.replay(&config)).unwrap_or_else(|exit| exit)
     }
 
     async fn replay(&self, config: &AnyConfig) -> Result<Exit, RelayError> {
-        let wanted = self.wanted.selection(&self.besides);
-        let found = relay::Replay::of(config, &wanted, self.to_topic.as_ref()).await?;
-        let total = found.total();
+        let selection = self.filter.selection(&self.filter_options);
+        let replay = relay::Replay::new(config, &selection, self.to_topic.as_ref()).await?;
+        let total = replay.total();
         if total == 0 {
-            let what =
-                "no row of the outbox meets that; what is deleted from it cannot be sent again";
-            return Ok(complain(&what, Exit::Failed));
+            let message = "no matching outbox rows; deleted rows cannot be sent again";
+            return Ok(print_error(&message, Exit::Failed));
         }
         if self.apply {
-            return Box::pin(send(config, found, "sent again")).await;
+            return Box::pin(send(config, replay, "sent again")).await;
         }
-        let partitions = Partitions::of(config).await;
+        let partitions = PartitionCounts::fetch(config).await;
         let mut number = 0;
-        let mut tell = |record: Result<PeekedRecord, String>| {
+        let mut on_record = |record: Result<PeekedRecord, String>| {
             number += 1;
             match record {
-                Ok(record) => say(&partitions.in_words(number, &record, "")),
-                Err(why) => say(&format_args!("{number}. cannot be sent: {why}\n")),
+                Ok(record) => print_line(&partitions.format_record(number, &record, "")),
+                Err(reason) => print_line(&format_args!("{number}. cannot be sent: {reason}\n")),
             }
         };
-        found.show(self.most, &mut tell).await?;
-        let all = if total > self.most as u64 {
-            " in all"
+        replay.show(self.limit, &mut on_record).await?;
+        let suffix = if total > self.limit as u64 {
+            " in total"
         } else {
             ""
         };
-        say(&format_args!(
-            "{}{all} would be sent again; nothing was. With --apply they are.",
-            events(total)
+        print_line(&format_args!(
+            "{}{suffix} would be sent again. Nothing was sent; use --apply to send them.",
+            format_event_count(total)
         ));
         Ok(Exit::Clean)
     }
 }
 
-/// Sends events, and names those that cannot be sent. `done` says in a word what becomes of the others.
+/// Sends events and reports those that cannot be sent. `verb` is used in the summary, e.g. "sent".
 pub(in crate::cli) async fn send(
     config: &AnyConfig,
-    found: relay::Replay,
-    done: &str,
+    replay: relay::Replay,
+    verb: &str,
 ) -> Result<Exit, RelayError> {
-    let total = found.total();
-    let connector = monitor().connector(about(config));
-    let stop = stop_by_ctrl_c(config);
+    let total = replay.total();
+    let connector = new_monitor().connector(connector_info(config));
+    let stop = stop_on_ctrl_c(config);
     let bar = ProgressBar::new(total);
     if let Ok(style) = ProgressStyle::with_template("{wide_bar} {human_pos}/{human_len} {eta}") {
         bar.set_style(style);
     }
     let mut progress = |sent| bar.set_position(sent);
-    let mut without = 0;
-    let mut refused = |error: &EventError| {
-        without += 1;
-        bar.suspend(|| complain(error, Exit::Failed));
+    let mut rejected_count = 0;
+    let mut on_rejected = |error: &EventError| {
+        rejected_count += 1;
+        bar.suspend(|| print_error(error, Exit::Failed));
     };
-    let sending = found.send(&stop, &connector, &mut progress, &mut refused);
-    let sent = Box::pin(sending).await;
+    let send_future = replay.send(&stop, &connector, &mut progress, &mut on_rejected);
+    let sent = Box::pin(send_future).await;
     let acknowledged = bar.position();
     bar.finish_and_clear();
-    let so_far = format!(
-        "{} of {} were {done} and acknowledged",
+    let summary = format!(
+        "{} of {} were {verb} and acknowledged",
         acknowledged,
-        events(total)
+        format_event_count(total)
     );
     match sent {
-        Ok(()) if without > 0 => Ok(complain(
+        Ok(()) if rejected_count > 0 => Ok(print_error(
             &format_args!(
-                "{so_far}; {} cannot be sent, as said above",
-                events(without)
+                "{summary}; {} cannot be sent (see the errors above)",
+                format_event_count(rejected_count)
             ),
             Exit::Failed,
         )),
         Ok(()) => {
-            say(&format_args!(
-                "{} {done}, and acknowledged. Nothing else was changed.",
-                events(acknowledged)
+            print_line(&format_args!(
+                "{} {verb} and acknowledged. Nothing else was changed.",
+                format_event_count(acknowledged)
             ));
             Ok(Exit::Clean)
         }
-        Err(RelayError::Overdue) => Ok(complain(
-            &format_args!("stopped: {so_far}; the others are as they were"),
+        Err(RelayError::Overdue) => Ok(print_error(
+            &format_args!("stopped: {summary}; the remaining events are unchanged"),
             Exit::Failed,
         )),
         Err(error) => {
-            complain(&so_far, Exit::Failed);
+            print_error(&summary, Exit::Failed);
             Err(error)
         }
     }
 }
 
-pub(in crate::cli) fn events(count: u64) -> String {
+pub(in crate::cli) fn format_event_count(count: u64) -> String {
     match count {
         1 => "1 event".to_owned(),
         count => format!("{count} events"),

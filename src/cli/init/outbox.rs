@@ -1,36 +1,38 @@
+//! Detection of the outbox table and its columns.
+
 use crate::model::{Column, Relation, TableName, TypeOid};
 use crate::router::CommonColumns;
 use crate::source::postgres::Queue;
 
-/// An outbox table, and which of its columns is what.
+/// An outbox table and its column mapping.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Outbox {
+pub(super) struct DetectedOutbox {
     pub(super) table: TableName,
     pub(super) id: String,
     pub(super) key: String,
     pub(super) payload: String,
-    /// The column that chooses the topic; without one all events go to the same.
+    /// The column that selects the topic. If `None`, all events go to one topic.
     pub(super) aggregate: Option<String>,
     pub(super) event_type: Option<String>,
-    /// The payload is bytes, not text.
-    pub(super) has_bytes: bool,
-    /// Rows are marked once they are delivered, so somebody polls them.
-    pub(super) is_marked: bool,
+    /// Whether the payload is binary rather than text.
+    pub(super) has_binary_payload: bool,
+    /// Whether the table has a processed marker, which indicates a polled outbox.
+    pub(super) has_processed_column: bool,
 }
 
-/// Which table is the outbox.
+/// The result of searching for the outbox table.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
-    One(Outbox),
-    /// None looks like one.
+pub(super) enum Detection {
+    Found(DetectedOutbox),
+    /// No table looks like an outbox.
     None,
-    /// It is not to be told which.
-    Several(Vec<TableName>),
+    /// Several tables look like an outbox.
+    Ambiguous(Vec<TableName>),
 }
 
-impl Outbox {
-    /// The table that sql/outbox.sql makes.
-    pub(super) fn of_the_exercise() -> Self {
+impl DetectedOutbox {
+    /// Returns the table created by sql/outbox.sql.
+    pub(super) fn default_table() -> Self {
         let column = |name: &str| name.to_owned();
         Self {
             table: TableName {
@@ -42,87 +44,97 @@ impl Outbox {
             payload: column("payload"),
             aggregate: Some(column("aggregate_type")),
             event_type: Some(column("type")),
-            has_bytes: false,
-            is_marked: false,
+            has_binary_payload: false,
+            has_processed_column: false,
         }
     }
 
-    /// The columns by their names, else by their types. Nothing where no column can be the id or the
-    /// payload.
-    pub(super) fn of(table: &Relation) -> Option<Self> {
+    /// Detects the columns by name, falling back to their types. Returns `None` if there is no
+    /// candidate for the id or the payload.
+    pub(super) fn from_relation(table: &Relation) -> Option<Self> {
         let columns = &table.columns;
-        let named = CommonColumns::of(columns);
-        let only = |types: &[TypeOid]| {
-            let mut fitting = columns.iter().filter(|it| types.contains(&it.type_oid));
-            let first = fitting.next()?;
-            fitting.next().is_none().then(|| first.name.clone())
+        let by_name = CommonColumns::detect(columns);
+        let only_column_of_type = |types: &[TypeOid]| {
+            let mut candidates = columns
+                .iter()
+                .filter(|column| types.contains(&column.type_oid));
+            let first = candidates.next()?;
+            candidates.next().is_none().then(|| first.name.clone())
         };
-        let payload = named.payload;
-        let payload = payload.or_else(|| only(&[TypeOid::JSON, TypeOid::JSONB]));
-        let payload = payload.or_else(|| only(&[TypeOid::BYTEA]))?;
-        let primary = || {
+        let payload = by_name.payload;
+        let payload = payload.or_else(|| only_column_of_type(&[TypeOid::JSON, TypeOid::JSONB]));
+        let payload = payload.or_else(|| only_column_of_type(&[TypeOid::BYTEA]))?;
+        let primary_key = || {
             let mut keys = columns.iter().filter(|column| column.is_key);
             let first = keys.next()?;
             keys.next().is_none().then(|| first.name.clone())
         };
-        let id = named.id.or_else(|| only(&[TypeOid::UUID]));
-        let id = id.or_else(primary)?;
-        let is_taken = |column: &&Column| column.name != id && column.name != payload;
-        let ends = |endings: &[&str], is_text: bool| {
-            let mut others = columns.iter().filter(is_taken);
-            let fits = |column: &&Column| {
+        let id = by_name.id.or_else(|| only_column_of_type(&[TypeOid::UUID]));
+        let id = id.or_else(primary_key)?;
+        let is_unassigned = |column: &&Column| column.name != id && column.name != payload;
+        let find_by_suffix = |suffixes: &[&str], is_text: bool| {
+            let mut unassigned_columns = columns.iter().filter(is_unassigned);
+            let is_match = |column: &&Column| {
                 let name = column.name.to_lowercase();
-                let mut endings = endings.iter();
-                (!is_text || is_string(column)) && endings.any(|ending| name.ends_with(ending))
+                let mut suffixes = suffixes.iter();
+                (!is_text || is_string(column)) && suffixes.any(|suffix| name.ends_with(suffix))
             };
-            others.find(fits).map(|column| column.name.clone())
+            unassigned_columns
+                .find(is_match)
+                .map(|column| column.name.clone())
         };
-        let event_type = named.event_type;
-        let event_type = event_type.or_else(|| ends(&["type", "event", "event_name"], true));
+        let event_type = by_name.event_type;
+        let event_type =
+            event_type.or_else(|| find_by_suffix(&["type", "event", "event_name"], true));
         let is_text = |name: &String| {
             let mut columns = columns.iter();
             columns.any(|column| column.name == *name && is_string(column))
         };
         Some(Self {
             table: table.table.clone(),
-            key: named
+            key: by_name
                 .key
-                .or_else(|| ends(&["id", "key"], false))
+                .or_else(|| find_by_suffix(&["id", "key"], false))
                 .unwrap_or_else(|| id.clone()),
-            aggregate: named.aggregate.filter(is_text),
+            aggregate: by_name.aggregate.filter(is_text),
             event_type,
-            has_bytes: columns
+            has_binary_payload: columns
                 .iter()
                 .any(|column| column.name == payload && column.type_oid == TypeOid::BYTEA),
-            is_marked: Queue::marks_rows(columns),
+            has_processed_column: Queue::marks_rows(columns),
             id,
             payload,
         })
     }
 
-    /// The outbox among all tables of a database. One that is called so is it; else the only one that has
-    /// all columns of an event under their usual names.
-    pub(super) fn among(tables: &[Relation]) -> Found {
-        let called_so = |table: &&Relation| table.table.name.to_lowercase().contains("outbox");
-        let has_all = |table: &&Relation| {
-            let named = CommonColumns::of(&table.columns);
-            let event = (named.id, named.key, named.payload, named.event_type);
+    /// Searches `tables` for the outbox. Prefers tables with "outbox" in their name, and falls back
+    /// to tables that have all event columns under their conventional names.
+    pub(super) fn detect(tables: &[Relation]) -> Detection {
+        let is_named_outbox =
+            |table: &&Relation| table.table.name.to_lowercase().contains("outbox");
+        let has_event_columns = |table: &&Relation| {
+            let by_name = CommonColumns::detect(&table.columns);
+            let event = (by_name.id, by_name.key, by_name.payload, by_name.event_type);
             matches!(event, (Some(_), Some(_), Some(_), Some(_)))
         };
-        let mut found: Vec<Self> = tables
+        let mut candidates: Vec<Self> = tables
             .iter()
-            .filter(called_so)
-            .filter_map(Self::of)
+            .filter(is_named_outbox)
+            .filter_map(Self::from_relation)
             .collect();
-        if found.is_empty() {
-            found = tables.iter().filter(has_all).filter_map(Self::of).collect();
+        if candidates.is_empty() {
+            candidates = tables
+                .iter()
+                .filter(has_event_columns)
+                .filter_map(Self::from_relation)
+                .collect();
         }
-        match (found.pop(), found.is_empty()) {
-            (None, _) => Found::None,
-            (Some(only), true) => Found::One(only),
+        match (candidates.pop(), candidates.is_empty()) {
+            (None, _) => Detection::None,
+            (Some(outbox), true) => Detection::Found(outbox),
             (Some(last), false) => {
-                let names = found.into_iter().chain([last]);
-                Found::Several(names.map(|outbox| outbox.table).collect())
+                let names = candidates.into_iter().chain([last]);
+                Detection::Ambiguous(names.map(|outbox| outbox.table).collect())
             }
         }
     }
@@ -155,7 +167,7 @@ mod tests {
         }
     }
 
-    fn exercise(name: &str) -> Relation {
+    fn standard_table(name: &str) -> Relation {
         let columns = [
             ("id", TypeOid::UUID),
             ("aggregate_type", TypeOid::TEXT),
@@ -167,12 +179,12 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_known_by_their_names_else_by_their_types() {
+    fn columns_are_detected_by_name_then_by_type() {
         assert_eq!(
-            Outbox::of(&exercise("outbox")),
-            Some(Outbox::of_the_exercise())
+            DetectedOutbox::from_relation(&standard_table("outbox")),
+            Some(DetectedOutbox::default_table())
         );
-        let polled = [
+        let polled_columns = [
             ("Id", TypeOid::INT8),
             ("MessageId", TypeOid::UUID),
             ("Type", TypeOid::TEXT),
@@ -180,41 +192,45 @@ mod tests {
             ("PartitionKey", TypeOid::TEXT),
             ("ProcessedOnUtc", TypeOid::TIMESTAMPTZ),
         ];
-        let found = Outbox::of(&table("OutboxMessages", &polled)).unwrap();
+        let outbox =
+            DetectedOutbox::from_relation(&table("OutboxMessages", &polled_columns)).unwrap();
         assert_eq!(
-            (found.id.as_str(), found.key.as_str()),
+            (outbox.id.as_str(), outbox.key.as_str()),
             ("MessageId", "PartitionKey")
         );
-        assert_eq!(found.event_type.as_deref(), Some("Type"));
-        assert!(found.is_marked && found.aggregate.is_none());
-        let own = [
+        assert_eq!(outbox.event_type.as_deref(), Some("Type"));
+        assert!(outbox.has_processed_column && outbox.aggregate.is_none());
+        let custom_columns = [
             ("uid", TypeOid::UUID),
             ("claim_id", TypeOid::INT8),
             ("domain_event", TypeOid::VARCHAR),
             ("document", TypeOid::JSONB),
         ];
-        let found = Outbox::of(&table("outbox", &own)).unwrap();
-        let columns = [&found.id, &found.key, &found.payload];
+        let outbox = DetectedOutbox::from_relation(&table("outbox", &custom_columns)).unwrap();
+        let columns = [&outbox.id, &outbox.key, &outbox.payload];
         assert_eq!(columns, ["uid", "claim_id", "document"]);
-        assert_eq!(found.event_type.as_deref(), Some("domain_event"));
-        assert_eq!(Outbox::of(&table("outbox", &[("id", TypeOid::UUID)])), None);
+        assert_eq!(outbox.event_type.as_deref(), Some("domain_event"));
+        assert_eq!(
+            DetectedOutbox::from_relation(&table("outbox", &[("id", TypeOid::UUID)])),
+            None
+        );
     }
 
     #[test]
-    fn one_is_chosen_only_where_it_is_clear() {
+    fn table_is_selected_only_if_unambiguous() {
         let posts = table("posts", &[("id", TypeOid::UUID), ("body", TypeOid::TEXT)]);
-        let found = |tables: &[Relation]| Outbox::among(tables);
-        assert_eq!(found(std::slice::from_ref(&posts)), Found::None);
-        let events = exercise("events");
+        let detect = |tables: &[Relation]| DetectedOutbox::detect(tables);
+        assert_eq!(detect(std::slice::from_ref(&posts)), Detection::None);
+        let events = standard_table("events");
         assert!(
-            matches!(found(&[posts, events.clone()]), Found::One(it) if it.table.name == "events")
+            matches!(detect(&[posts, events.clone()]), Detection::Found(found_outbox) if found_outbox.table.name == "events")
         );
-        let outbox = exercise("claims_outbox");
+        let outbox = standard_table("claims_outbox");
         assert!(
-            matches!(found(&[events, outbox.clone()]), Found::One(it) if it.table.name == "claims_outbox")
+            matches!(detect(&[events, outbox.clone()]), Detection::Found(found_outbox) if found_outbox.table.name == "claims_outbox")
         );
         assert!(
-            matches!(found(&[outbox, exercise("outbox")]), Found::Several(names) if names.len() == 2)
+            matches!(detect(&[outbox, standard_table("outbox")]), Detection::Ambiguous(names) if names.len() == 2)
         );
     }
 }

@@ -1,190 +1,194 @@
+//! `outboxd alerts`: generates Prometheus alerting rules.
+
 use clap::Args;
 
-use crate::cli::{Exit, complain, say};
+use crate::cli::{Exit, print_error, print_line};
 
-/// The rules, with `<<NAME>>` where a job's name, labels and limits go.
-const RULES: &str = include_str!("alerts.yml");
+/// The rule template, with `<<NAME>>` placeholders for the job name, labels and limits.
+const RULES_TEMPLATE: &str = include_str!("alerts.yml");
 
-/// A limit that a rule is made with: its name, what holds without one, and what it limits.
+/// A configurable alert threshold.
 struct Limit {
     name: &'static str,
     default: &'static str,
-    meaning: &'static str,
+    description: &'static str,
 }
 
 const LIMITS: [Limit; 15] = [
     limit(
         "retained-wal",
         "5GiB",
-        "log that the slot keeps, while it grows",
+        "WAL retained by the slot (alerts only while growing)",
     ),
     limit(
         "wal-budget",
         "20GiB",
-        "log that the slot may keep in four hours, at the pace of now",
+        "retained WAL projected four hours ahead at the current rate",
     ),
     limit(
         "safe-wal",
         "2GiB",
-        "log that may still be written before the slot is in danger",
+        "WAL that can still be written before the slot may be invalidated",
     ),
-    limit("lag", "1GiB", "log that is not confirmed"),
+    limit("lag", "1GiB", "unconfirmed WAL"),
     limit(
         "oldest",
         "60",
-        "seconds that an event waits for its acknowledgement",
+        "age of the oldest unacknowledged event, in seconds",
     ),
     limit(
         "latency",
         "2",
-        "seconds from commit to broker, for 99 of 100",
+        "p99 latency from commit to broker, in seconds",
     ),
     limit(
         "throttle",
         "0.1",
-        "seconds that a broker holds a request back",
+        "broker throttle time per request, in seconds",
     ),
-    limit("throttled", "1", "requests a second that Cosmos DB refuses"),
+    limit(
+        "throttled",
+        "1",
+        "requests per second throttled by Cosmos DB",
+    ),
     limit(
         "xmin-age",
         "500000000",
-        "transactions that the slot keeps vacuum from",
+        "age of the slot's catalog_xmin, in transactions",
     ),
-    limit("token", "120", "seconds that a token is still valid"),
+    limit("token", "120", "remaining token lifetime, in seconds"),
     limit(
         "table-lag",
         "60",
-        "seconds that a row of a polled table waits",
+        "age of the oldest pending row in a polled table, in seconds",
     ),
     limit(
         "cleanup",
         "86400",
-        "seconds since old rows of a polled table were last deleted",
+        "seconds since the last cleanup of a polled table",
     ),
     limit(
         "capture",
         "60",
-        "seconds until SQL Server's capture job has copied a commit",
+        "latency of SQL Server's capture job, in seconds",
     ),
     limit(
         "no-capture",
         "900",
-        "seconds since the capture job has seen a commit",
+        "seconds since the capture job last saw a commit",
     ),
     limit(
         "changes-lag",
         "86400",
-        "seconds of captured changes that are not delivered",
+        "backlog of undelivered captured changes, in seconds",
     ),
 ];
-/// In the project.
-const RUNBOOKS: &str = "docs/runbooks";
-/// How often a process may start in a quarter of an hour.
-const RESTARTS: &str = "3";
+/// Default runbook location, relative to the repository root.
+const DEFAULT_RUNBOOKS_URL: &str = "docs/runbooks";
+/// Maximum number of process starts in 15 minutes.
+const MAX_RESTARTS: &str = "3";
 
-const fn limit(name: &'static str, default: &'static str, meaning: &'static str) -> Limit {
+const fn limit(name: &'static str, default: &'static str, description: &'static str) -> Limit {
     Limit {
         name,
         default,
-        meaning,
+        description,
     }
 }
 
 /// `outboxd alerts`
 #[derive(Debug, Args)]
-#[command(after_help = limits_in_words())]
-pub(in crate::cli) struct Alerts {
-    /// The scrape job's name in Prometheus.
+#[command(after_help = limits_help())]
+pub(in crate::cli) struct AlertsArgs {
+    /// Name of the Prometheus scrape job.
     #[arg(long, default_value = "outboxd")]
     job: String,
-    /// Where the runbooks are, for the links to them: docs/runbooks of the project, or your copy.
-    #[arg(long, value_name = "URL", default_value = RUNBOOKS)]
+    /// Base URL for runbook links: the project's docs/runbooks directory, or your own copy.
+    #[arg(long, value_name = "URL", default_value = DEFAULT_RUNBOOKS_URL)]
     runbooks: String,
-    /// A further label of every alert, NAME=VALUE; as often as needed.
+    /// Add a label to every alert. Can be repeated.
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
-    /// Another limit, NAME=VALUE; as often as needed. Sizes can be written as 10GiB.
+    /// Override a limit. Sizes accept units, e.g. 10GiB. Can be repeated.
     #[arg(long = "limit", value_name = "NAME=VALUE")]
     limits: Vec<String>,
 }
 
-fn limits_in_words() -> String {
+fn limits_help() -> String {
     let lines = LIMITS.iter().map(|limit| {
         format!(
             "  {:<13} {:<10} {}",
-            limit.name, limit.default, limit.meaning
+            limit.name, limit.default, limit.description
         )
     });
     format!("Limits:\n{}", lines.collect::<Vec<_>>().join("\n"))
 }
 
-impl Alerts {
+impl AlertsArgs {
     pub(in crate::cli) fn execute(self) -> Exit {
-        match self.rules() {
+        match self.render_rules() {
             Ok(rules) => {
-                say(&rules.trim_end());
+                print_line(&rules.trim_end());
                 Exit::Clean
             }
-            Err(why) => complain(&why, Exit::Usage),
+            Err(reason) => print_error(&reason, Exit::Usage),
         }
     }
 
-    fn rules(&self) -> Result<String, String> {
+    fn render_rules(&self) -> Result<String, String> {
         let mut labels = String::new();
         for label in &self.labels {
-            let (name, value) = pair(label)?;
-            let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-            if !is_name || value.contains(['"', '\\', '\n']) {
-                return Err(format!("--label {label}: Prometheus takes no such label"));
+            let (name, value) = parse_pair(label)?;
+            let is_valid_name = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            if !is_valid_name || value.contains(['"', '\\', '\n']) {
+                return Err(format!("--label {label}: not a valid Prometheus label"));
             }
             labels.push_str(&format!(", {name}: \"{value}\""));
         }
         if self.job.contains(['"', '\\', '\n']) {
-            return Err("--job: Prometheus takes no such name".to_owned());
+            return Err("--job: not a valid Prometheus job name".to_owned());
         }
-        // It stands in the rules without quotes.
+        // The URL is inserted into the YAML unquoted.
         if self
             .runbooks
             .contains(|c: char| c.is_whitespace() || "\"'#{}[]".contains(c))
         {
-            return Err("--runbooks: this is no URL".to_owned());
+            return Err("--runbooks: not a valid URL".to_owned());
         }
-        let mut rules = RULES
+        let mut rules = RULES_TEMPLATE
             .replace("<<job>>", &self.job)
             .replace("<<runbooks>>", self.runbooks.trim_end_matches('/'))
             .replace("<<labels>>", &labels)
-            .replace("<<restarts>>", RESTARTS);
-        let mut given = Vec::new();
+            .replace("<<restarts>>", MAX_RESTARTS);
+        let mut overrides = Vec::new();
         for limit in &self.limits {
-            let (name, value) = pair(limit)?;
-            if LIMITS.iter().all(|known| known.name != name) {
-                return Err(format!(
-                    "--limit {name}: there is no such limit; see --help"
-                ));
+            let (name, value) = parse_pair(limit)?;
+            if LIMITS.iter().all(|definition| definition.name != name) {
+                return Err(format!("--limit {name}: unknown limit; see --help"));
             }
-            given.push((name, value));
+            overrides.push((name, value));
         }
         for limit in &LIMITS {
-            let own = given.iter().rev().find(|(name, _)| *name == limit.name);
-            let text = own.map_or(limit.default, |(_, value)| value);
-            let number = number(text).ok_or_else(|| {
-                format!("--limit {}={text}: it is no number and no size", limit.name)
+            let user_override = overrides.iter().rev().find(|(name, _)| *name == limit.name);
+            let text = user_override.map_or(limit.default, |(_, value)| value);
+            let literal = parse_number(text).ok_or_else(|| {
+                format!("--limit {}={text}: expected a number or a size", limit.name)
             })?;
-            rules = rules.replace(&format!("<<{}>>", limit.name), &number);
+            rules = rules.replace(&format!("<<{}>>", limit.name), &literal);
         }
         Ok(rules)
     }
 }
 
-fn pair(text: &str) -> Result<(&str, &str), String> {
+fn parse_pair(text: &str) -> Result<(&str, &str), String> {
     let (name, value) = text
         .split_once('=')
-        .ok_or_else(|| format!("{text}: write NAME=VALUE"))?;
+        .ok_or_else(|| format!("{text}: expected NAME=VALUE"))?;
     Ok((name.trim(), value.trim()))
 }
 
-/// A number as PromQL reads it, from one or from a size such as `5GiB`.
-fn number(text: &str) -> Option<String> {
+/// Converts a number, or a size such as `5GiB`, to a PromQL literal.
+fn parse_number(text: &str) -> Option<String> {
     const UNITS: [(&str, u32); 4] = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     for (unit, power) in UNITS {
         if let Some(count) = text.strip_suffix(unit) {
@@ -192,8 +196,8 @@ fn number(text: &str) -> Option<String> {
             return Some(bytes.checked_mul(1 << power)?.to_string());
         }
     }
-    let number = text.parse::<f64>().ok()?;
-    number.is_finite().then(|| text.to_owned())
+    let value = text.parse::<f64>().ok()?;
+    value.is_finite().then(|| text.to_owned())
 }
 
 #[cfg(test)]
@@ -201,18 +205,18 @@ mod tests {
     use super::*;
 
     fn alerts(labels: &[&str], limits: &[&str]) -> Result<String, String> {
-        let owned = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect();
-        Alerts {
+        let to_strings = |items: &[&str]| items.iter().map(|text| (*text).to_owned()).collect();
+        AlertsArgs {
             job: "relays".to_owned(),
             runbooks: "https://wiki/runbooks/".to_owned(),
-            labels: owned(labels),
-            limits: owned(limits),
+            labels: to_strings(labels),
+            limits: to_strings(limits),
         }
-        .rules()
+        .render_rules()
     }
 
     #[test]
-    fn rules_are_made_with_what_is_given_and_nothing_is_left_open() {
+    fn arguments_are_substituted_and_no_placeholder_remains() {
         let rules = alerts(&["team=payments"], &["retained-wal=10GiB", "latency=0.5"]).unwrap();
         assert!(rules.contains(r#"up{job="relays"}"#));
         assert!(rules.contains(r#"{severity: page, team: "payments"}"#));
@@ -223,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_prometheus_would_not_take_is_refused() {
+    fn invalid_labels_and_limits_are_rejected() {
         for (labels, limits) in [
             (vec!["team"], vec![]),
             (vec!["te-am=x"], vec![]),

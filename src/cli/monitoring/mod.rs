@@ -1,7 +1,7 @@
-//! What is watched with: alert rules for Prometheus, and a dashboard for Grafana.
+//! Generators for Prometheus alerting rules and a Grafana dashboard.
 
 mod alerts;
 mod dashboard;
 
-pub(super) use alerts::Alerts;
-pub(super) use dashboard::Dashboard;
+pub(super) use alerts::AlertsArgs;
+pub(super) use dashboard::DashboardArgs;

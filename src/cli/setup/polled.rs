@@ -1,103 +1,180 @@
-//! What polled tables need.
+//! Setup steps for polled PostgreSQL tables.
 
 use std::collections::BTreeSet;
 
 use postgres_protocol::escape::escape_identifier;
 
-use super::statements::{PASSWORD, ROLE, Step, statement, step, table};
+use super::statements::{
+    PASSWORD_PLACEHOLDER, ROLE_SQL, SetupStep, create_outbox_table_sql, extract_statement, notice,
+    step,
+};
 use crate::config::{Config, Polling};
-use crate::model::TableName;
-use crate::relay::{PlannedTable, RelayError};
-use crate::router::Unnamed;
+use crate::model::{SlotName, TableName};
+use crate::relay::findings::Finding;
+use crate::relay::{PlannedTable, RelayError, expired_rows_finding};
+use crate::router::AutoDetect;
 use crate::source::postgres::{
     Database, Keep, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, quoted,
 };
 
-const MESSAGES: &str = include_str!("../../../sql/outbox-messages.sql");
+const MESSAGES_SQL: &str = include_str!("../../../sql/outbox-messages.sql");
 
-/// What the database has of all this.
-pub(super) struct PolledFacts {
-    role: Option<RoleFacts>,
+/// The current state of the database objects that polling requires.
+pub(super) struct PollSetupState {
+    role_facts: Option<RoleFacts>,
     tables: Vec<PlannedTable>,
-    /// A slot of this database that is read now: by it the rows that are there were delivered, or will be.
-    slot: Option<String>,
+    /// The tables that are streamed through the configured slot.
+    streamed_tables: Vec<TableName>,
+    /// Findings about the rows that `run` will delete.
+    deletions: Vec<Finding>,
 }
 
-impl PolledFacts {
-    /// The inner error says why a table can never be polled with this configuration.
-    pub(super) async fn look(
+impl PollSetupState {
+    /// Inspects the database. The inner error explains why a table cannot be polled with this
+    /// configuration.
+    pub(super) async fn inspect(
         database: &Database,
         config: &Config,
         polling: &Polling,
     ) -> Result<Result<Self, String>, RelayError> {
-        let role = database.role_facts(Some(&config.source.user)).await?;
-        let slot = database.slot_read_now().await?;
-        let tables = PlannedTable::look(database, config, polling).await?;
-        Ok(tables.map(|tables| Self { role, tables, slot }))
+        let role_facts = database.role_facts(Some(&config.source.user)).await?;
+        let tables = match PlannedTable::inspect(database, config, polling).await? {
+            Ok(tables) => tables,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        let mut deletions = Vec::new();
+        for PlannedTable { planned, .. } in &tables {
+            let expired_count = match planned.processed {
+                // A table that still lacks the processed column has no delivered rows.
+                Some(_) => Ok(0),
+                None => planned.queue.count_expired(database).await,
+            };
+            deletions.extend(expired_rows_finding(
+                config,
+                &planned.queue,
+                expired_count.map_err(Into::into),
+            ));
+        }
+        Ok(Ok(Self {
+            role_facts,
+            tables,
+            streamed_tables: streamed_tables(database, config).await?,
+            deletions,
+        }))
     }
 }
 
-/// Everything in the order in which it has to be made. Without facts nothing is there.
+/// Returns the outbox tables whose inserts all reach the configured slot, if that slot is active.
+///
+/// Other slots are ignored, even one with the default name: it may belong to a connector for other
+/// tables.
+async fn streamed_tables(
+    database: &Database,
+    config: &Config,
+) -> Result<Vec<TableName>, RelayError> {
+    if !config.is_set("slot.name") {
+        return Ok(Vec::new());
+    }
+    let stream = database.stream_facts(&config.source).await?;
+    let slot = stream.slot.as_ref();
+    let is_active =
+        slot.is_some_and(|slot| slot.active && slot.database.as_ref() == Some(&slot.here));
+    let Some(publication) = stream
+        .publication
+        .filter(|publication_facts| is_active && publication_facts.inserts)
+    else {
+        return Ok(Vec::new());
+    };
+    let streamed_outboxes = stream.tables.iter().filter(|outbox| {
+        let published_tables = publication.published_as(outbox);
+        published_tables.is_some_and(|tables| tables.iter().all(|table| table.row_filter.is_none()))
+    });
+    Ok(streamed_outboxes
+        .map(|outbox| outbox.table.name.clone())
+        .collect())
+}
+
+/// Returns the setup steps in execution order. If `facts` is `None`, an empty database is assumed.
 ///
 /// # Errors
-/// When a table's name is not known.
-pub(super) fn steps(
-    facts: Option<&PolledFacts>,
+/// Fails if the table name cannot be determined.
+pub(super) fn plan_steps(
+    facts: Option<&PollSetupState>,
     config: &Config,
     polling: &Polling,
-) -> Result<Vec<Step>, String> {
-    let mut steps = vec![role(facts, config)];
-    steps.push(connect(facts, config));
-    let there = facts.map_or(&[][..], |facts| facts.tables.as_slice());
+) -> Result<Vec<SetupStep>, String> {
+    let mut steps = vec![role_step(facts, config)];
+    steps.push(connect_step(facts, config));
+    let existing_tables = facts.map_or(&[][..], |facts| facts.tables.as_slice());
     let mut schemas = BTreeSet::new();
-    for planned in there {
-        let name = &planned.outbox.table.name;
-        steps.extend(of_table(
-            planned,
-            facts.and_then(|facts| facts.slot.as_deref()),
+    for table_plan in existing_tables {
+        let name = &table_plan.outbox.table.name;
+        let is_streamed = facts.is_some_and(|facts| facts.streamed_tables.contains(name));
+        steps.extend(table_steps(
+            table_plan,
+            is_streamed.then_some(&config.source.slot),
         ));
         if schemas.insert(name.schema.clone()) {
-            steps.push(usage(name, config, planned.outbox.may_use_schema));
+            steps.push(usage_step(name, config, table_plan.outbox.may_use_schema));
         }
-        let queue = &planned.planned.queue;
-        let lacks = !planned.outbox.may_select
-            || !planned.facts.not_updatable.is_empty()
-            || !planned.facts.may_delete && queue.keep() != Keep::Forever;
-        steps.push(rights(name, &queue.written(), config, polling, lacks));
-        steps.push(trigger(name, planned.facts.notifies));
+        let queue = &table_plan.planned.queue;
+        let lacks_privileges = !table_plan.outbox.may_select
+            || !table_plan.facts.not_updatable.is_empty()
+            || !table_plan.facts.may_delete && queue.keep() != Keep::Forever;
+        steps.push(privileges_step(
+            name,
+            &queue.updated_columns(),
+            config,
+            polling,
+            lacks_privileges,
+        ));
+        steps.push(trigger_step(name, table_plan.facts.notifies));
     }
-    if !there.is_empty() {
+    let deletions = facts.iter().flat_map(|facts| &facts.deletions);
+    steps.extend(deletions.map(|finding| notice(finding.to_string())));
+    if !existing_tables.is_empty() {
         return Ok(steps);
     }
     let names = config.source.tables.named_outboxes();
     let names = names.map_err(|error| error.to_string())?;
     if names.is_empty() {
-        return Err("there is no outbox table yet, and table.include.list names none, so it is not known how it is to be called; write the list as schema.table".to_owned());
+        return Err(
+            "no outbox table exists yet, and its name cannot be derived from table.include.list; \
+            specify the list as schema.table"
+                .to_owned(),
+        );
     }
     for name in names {
         steps.push(step(
             format!("table {name}"),
-            Some(new_table(&name, config)),
+            Some(create_table_sql(&name, config)),
         ));
         if schemas.insert(name.schema.clone()) {
-            steps.push(usage(&name, config, false));
+            steps.push(usage_step(&name, config, false));
         }
-        let written = [r#""processed_on_utc""#, r#""attempts""#, r#""last_error""#];
-        steps.push(rights(&name, &written, config, polling, true));
-        steps.push(trigger(&name, false));
+        let updated_columns = [r#""processed_on_utc""#, r#""attempts""#, r#""last_error""#];
+        steps.push(privileges_step(
+            &name,
+            &updated_columns,
+            config,
+            polling,
+            true,
+        ));
+        steps.push(trigger_step(&name, false));
     }
     Ok(steps)
 }
 
-/// As people make it, unless the configuration names the columns of another.
-fn new_table(name: &TableName, config: &Config) -> String {
+/// Returns the DDL for the conventional polled table, or for the configured columns if any are set.
+fn create_table_sql(name: &TableName, config: &Config) -> String {
     let quoted = quoted(name);
-    if config.router.unnamed == Unnamed::ALL {
-        let of_file =
-            |beginning| statement(MESSAGES, beginning).replace("public.outbox_messages", &quoted);
-        let table = of_file("CREATE TABLE IF NOT EXISTS public.outbox_messages");
-        // Another table has an index of its name.
-        let index = of_file("CREATE INDEX").replace("IF NOT EXISTS ix_outbox_pending ", "");
+    if config.router.unnamed == AutoDetect::ALL {
+        let from_template = |prefix| {
+            extract_statement(MESSAGES_SQL, prefix).replace("public.outbox_messages", &quoted)
+        };
+        let table = from_template("CREATE TABLE IF NOT EXISTS public.outbox_messages");
+        // Drop the index name, which another table may already use.
+        let index = from_template("CREATE INDEX").replace("IF NOT EXISTS ix_outbox_pending ", "");
         return format!("{table}\n{index}");
     }
     format!(
@@ -108,29 +185,28 @@ ALTER TABLE {quoted}
     ADD COLUMN attempts integer NOT NULL DEFAULT 0,
     ADD COLUMN last_error varchar(500);
 CREATE INDEX ON {quoted} (position) WHERE processed_on_utc IS NULL;",
-        table(name, &config.router)
+        create_outbox_table_sql(name, &config.router)
     )
 }
 
-fn of_table(planned: &PlannedTable, slot: Option<&str>) -> Vec<Step> {
-    let name = &planned.outbox.table.name;
+fn table_steps(table_plan: &PlannedTable, slot: Option<&SlotName>) -> Vec<SetupStep> {
+    let name = &table_plan.outbox.table.name;
     let PlannedQueue {
         queue,
         processed,
         columns,
         index,
-    } = &planned.planned;
+    } = &table_plan.planned;
     let mut steps = vec![columns_step(name, *processed, columns, slot)];
-    steps.extend(index.clone().map(|sql| {
-        step(
-            format!("an index by which rows of table {name} are told apart"),
-            Some(sql),
-        )
-    }));
+    steps.extend(
+        index
+            .clone()
+            .map(|sql| step(format!("a unique index on table {name}"), Some(sql))),
+    );
     steps.extend(queue.pending_index().map(|sql| {
         step(
-            format!("the index of table {name} with the rows that are not delivered"),
-            (!planned.facts.has_pending_index).then_some(sql),
+            format!("the pending-row index on table {name}"),
+            (!table_plan.facts.has_pending_index).then_some(sql),
         )
     }));
     steps
@@ -138,120 +214,125 @@ fn of_table(planned: &PlannedTable, slot: Option<&str>) -> Vec<Step> {
 
 fn columns_step(
     name: &TableName,
-    processed: Option<&str>,
-    others: &[&str],
-    slot: Option<&str>,
-) -> Step {
+    processed_column: Option<&str>,
+    other_columns: &[&str],
+    slot: Option<&SlotName>,
+) -> SetupStep {
     let table = quoted(name);
-    let mut added: Vec<String> = others.iter().map(|it| format!("ADD COLUMN {it}")).collect();
+    let mut add_clauses: Vec<String> = other_columns
+        .iter()
+        .map(|column| format!("ADD COLUMN {column}"))
+        .collect();
     let (mut note, mut is_delivered) = (String::new(), false);
-    match (processed, slot) {
+    match (processed_column, slot) {
         (None, _) => {}
-        (Some(processed), None) => {
-            added.push(format!("ADD COLUMN {processed}"));
+        (Some(processed_column), None) => {
+            add_clauses.push(format!("ADD COLUMN {processed_column}"));
             note = format!(
-                "The rows that are there are sent. Where they were delivered already, mark them before outboxd starts:
-  UPDATE {table} SET processed_on_utc = now() WHERE ..."
+                "Existing rows will be sent. If they have already been delivered, mark them as processed before starting outboxd:
+  UPDATE {table} SET processed_on_utc = now() WHERE ...
+If a connector currently streams this table, set its slot.name and publication.name and rerun setup to see the migration steps."
             );
         }
-        (Some(processed), Some(slot)) => {
-            added.push(format!("ADD COLUMN {processed} DEFAULT now()"));
+        (Some(processed_column), Some(slot)) => {
+            add_clauses.push(format!("ADD COLUMN {processed_column} DEFAULT now()"));
             is_delivered = true;
             note = format!(
-                "From the log to polling, so that no event is lost:
-1. Do this while slot {slot} is still read. The rows that are there count as delivered, since its reader delivers them.
-2. Then ask SELECT pg_current_wal_insert_lsn(), and wait until the slot's confirmed_flush_lsn in pg_replication_slots is past it.
-3. Stop the slot's reader, and start outboxd with outboxd.source.mode=poll. What was written since 1 comes twice, with the same ids.
-4. Drop the slot, for which the server keeps its log: SELECT pg_drop_replication_slot('{slot}')"
+                "To switch from the WAL to polling without losing events:
+1. Run this while slot {slot} is still active. Existing rows are marked as processed, because the slot's consumer delivers them.
+2. Run SELECT pg_current_wal_insert_lsn(), and wait until the slot's confirmed_flush_lsn in pg_replication_slots is past it.
+3. Stop the slot's consumer and start outboxd with outboxd.source.mode=poll. Events written since step 1 are delivered twice, with the same ids.
+4. Drop the slot, so that the server stops retaining WAL for it: SELECT pg_drop_replication_slot('{slot}')"
             );
         }
     }
-    let add = format!("ALTER TABLE {table}\n    {};", added.join(",\n    "));
-    // In one transaction: a row that is written in between would count as delivered.
+    let alter_sql = format!("ALTER TABLE {table}\n    {};", add_clauses.join(",\n    "));
+    // Without a transaction, a row inserted between the statements would count as delivered.
     let sql = match is_delivered {
         true => format!(
-            "BEGIN;\n{add}\nALTER TABLE {table} ALTER COLUMN processed_on_utc DROP DEFAULT;\nCOMMIT;"
+            "BEGIN;\n{alter_sql}\nALTER TABLE {table} ALTER COLUMN processed_on_utc DROP DEFAULT;\nCOMMIT;"
         ),
-        false => add,
+        false => alter_sql,
     };
-    let what = format!("the columns of table {name} by which it is polled");
-    Step {
+    let description = format!("the polling columns of table {name}");
+    SetupStep {
         note,
-        ..step(what, (!added.is_empty()).then_some(sql))
+        ..step(description, (!add_clauses.is_empty()).then_some(sql))
     }
 }
 
-fn role(facts: Option<&PolledFacts>, config: &Config) -> Step {
+fn role_step(facts: Option<&PollSetupState>, config: &Config) -> SetupStep {
     let source = &config.source;
-    let there = facts.and_then(|facts| facts.role.as_ref());
+    let role_facts = facts.and_then(|facts| facts.role_facts.as_ref());
     let name = escape_identifier(&source.user);
     let password = match &source.password {
-        Some(Password::Text(_)) => format!(" PASSWORD {PASSWORD}"),
+        Some(Password::Text(_)) => format!(" PASSWORD {PASSWORD_PLACEHOLDER}"),
         Some(Password::Token(_)) | None => String::new(),
     };
-    let sql = match there {
+    let sql = match role_facts {
         None => Some(format!("CREATE ROLE {name} LOGIN{password};")),
-        Some(role) if role.login => None,
+        Some(existing_role) if existing_role.login => None,
         Some(_) => Some(format!("ALTER ROLE {name} LOGIN;")),
     };
     step(format!("role {}", source.user), sql)
 }
 
-fn connect(facts: Option<&PolledFacts>, config: &Config) -> Step {
+fn connect_step(facts: Option<&PollSetupState>, config: &Config) -> SetupStep {
     let source = &config.source;
-    let role = facts.and_then(|facts| facts.role.as_ref());
-    let sql = statement(ROLE, "GRANT CONNECT")
+    let role_facts = facts.and_then(|facts| facts.role_facts.as_ref());
+    let sql = extract_statement(ROLE_SQL, "GRANT CONNECT")
         .replace(":\"database\"", &escape_identifier(&source.database));
     step(
         format!("CONNECT on database {}", source.database),
-        (!role.is_some_and(|role| role.may_connect)).then(|| to_role(&sql, config)),
+        (!role_facts.is_some_and(|role_facts| role_facts.may_connect))
+            .then(|| substitute_role(&sql, config)),
     )
 }
 
-fn usage(table: &TableName, config: &Config, may: bool) -> Step {
+fn usage_step(table: &TableName, config: &Config, has_usage: bool) -> SetupStep {
     let sql = format!(
         "GRANT USAGE ON SCHEMA {} TO debezium;",
         escape_identifier(&table.schema)
     );
     step(
         format!("USAGE on schema {}", table.schema),
-        (!may).then(|| to_role(&sql, config)),
+        (!has_usage).then(|| substitute_role(&sql, config)),
     )
 }
 
-fn rights(
+fn privileges_step(
     table: &TableName,
-    written: &[&str],
+    updated_columns: &[&str],
     config: &Config,
     polling: &Polling,
-    lacks: bool,
-) -> Step {
-    let mut rights = vec!["SELECT".to_owned()];
-    if !written.is_empty() {
-        rights.push(format!("UPDATE ({})", written.join(", ")));
+    lacks_privileges: bool,
+) -> SetupStep {
+    let mut privileges = vec!["SELECT".to_owned()];
+    if !updated_columns.is_empty() {
+        privileges.push(format!("UPDATE ({})", updated_columns.join(", ")));
     }
     if polling.queue.keep != Keep::Forever {
-        rights.push("DELETE".to_owned());
+        privileges.push("DELETE".to_owned());
     }
     let sql = format!(
         "GRANT {} ON {} TO debezium;",
-        rights.join(", "),
+        privileges.join(", "),
         quoted(table)
     );
     step(
-        format!("the rights on table {table}"),
-        lacks.then(|| to_role(&sql, config)),
+        format!("the privileges on table {table}"),
+        lacks_privileges.then(|| substitute_role(&sql, config)),
     )
 }
 
-/// With the words around them: another name may have one of these in it.
-fn to_role(sql: &str, config: &Config) -> String {
-    let role = escape_identifier(&config.source.user);
-    sql.replace(" TO debezium;", &format!(" TO {role};"))
+/// Substitutes the configured role. Matches the whole clause: other names may contain "debezium".
+fn substitute_role(sql: &str, config: &Config) -> String {
+    let role_name = escape_identifier(&config.source.user);
+    sql.replace(" TO debezium;", &format!(" TO {role_name};"))
 }
 
-/// A statement's rows make one notification, and so do all of a transaction's.
-fn trigger(table: &TableName, notifies: bool) -> Step {
+/// Returns the step for the NOTIFY trigger, which sends one notification per transaction.
+fn trigger_step(table: &TableName, has_trigger: bool) -> SetupStep {
     let function = format!("{}.outboxd_notify", escape_identifier(&table.schema));
     let quoted = quoted(table);
     let sql = format!(
@@ -262,10 +343,10 @@ BEGIN
 END $$;
 CREATE TRIGGER outboxd_notify AFTER INSERT ON {quoted} FOR EACH STATEMENT EXECUTE FUNCTION {function}();"
     );
-    let what = format!("the trigger that tells of new rows of table {table} at once");
-    Step {
-        note: "Commits with a notification wait for one another: leave it out where thousands a second write events."
+    let description = format!("the trigger that notifies outboxd of new rows in table {table}");
+    SetupStep {
+        note: "NOTIFY serialises commits, so omit the trigger if you commit thousands of event-writing transactions per second."
             .to_owned(),
-        ..step(what, (!notifies).then_some(sql))
+        ..step(description, (!has_trigger).then_some(sql))
     }
 }

@@ -1,92 +1,123 @@
-//! What outboxes in SQL Server need, as a script that can be run again.
+//! Idempotent setup scripts for SQL Server outboxes.
 
-use crate::cli::say;
-use crate::config::SqlServerConfig;
+use super::sql_comment;
+use crate::cli::{block_on, print_line};
+use crate::config::{PollConfig, SqlServerConfig};
 use crate::model::TableName;
+use crate::relay::preview_retention;
+use crate::source::poll::Keep;
 use crate::source::sqlserver::{SqlServerLogin, SqlServerOptions, bracketed, literal, quoted};
 
-const MESSAGES: &str = include_str!("../../../sql/sqlserver/outbox-messages.sql");
-const CHANGES: &str = include_str!("../../../sql/sqlserver/cdc.sql");
-/// The scripts' own table.
-const TABLE: &str = "dbo.OutboxMessages";
-const PARTS_OF_TABLE: &str = "@source_schema = N'dbo', @source_name = N'OutboxMessages'";
-const POSITIONS: &str = "dbo.outboxd_position";
+const MESSAGES_SQL: &str = include_str!("../../../sql/sqlserver/outbox-messages.sql");
+const CDC_SQL: &str = include_str!("../../../sql/sqlserver/cdc.sql");
+/// The table name used in the script templates.
+const TEMPLATE_TABLE: &str = "dbo.OutboxMessages";
+const TEMPLATE_TABLE_ARGS: &str = "@source_schema = N'dbo', @source_name = N'OutboxMessages'";
+const TEMPLATE_POSITION_TABLE: &str = "dbo.outboxd_position";
 
-/// For tables that are polled.
-pub(super) fn print(options: &SqlServerOptions) {
+/// Prints the setup script for polled tables.
+pub(super) fn print_polling_script(options: &SqlServerOptions) {
     let database = &options.database;
-    say(&format_args!(
-        "-- What database {database} needs, for the query editor, SSMS or sqlcmd -I. A table of another shape is left as it is:\n-- outboxd check prints what that one lacks.\n"
+    print_line(&format_args!(
+        "-- Setup for database {database}. Run this script in the query editor, SSMS or sqlcmd -I. Existing tables are \
+         not altered;\n-- run outboxd check to see which changes they need.\n"
     ));
-    let tables = tables(options);
+    let tables = resolve_tables(options);
     for table in &tables {
-        say(&named(MESSAGES, TABLE, table));
+        print_line(&substitute_table(MESSAGES_SQL, TEMPLATE_TABLE, table));
     }
     let user = print_user(options);
     for table in &tables {
-        say(&format_args!(
+        print_line(&format_args!(
             "GRANT SELECT, UPDATE, DELETE ON {} TO {user};",
             quoted(table)
         ));
     }
 }
 
-/// For tables whose changes are read.
-pub(super) fn print_for_changes(config: &SqlServerConfig) {
+/// Prints the number of old rows that `run` will delete. A failed login is tolerated, because the
+/// database user may not exist yet.
+pub(super) fn print_deletions(config: PollConfig<'_>) {
+    let Keep::Days(days) = config.polling.queue.keep else {
+        return;
+    };
+    match block_on(Box::pin(preview_retention(config))) {
+        Ok(Ok(findings)) => {
+            for finding in findings {
+                print_line(&format_args!("\n{}", sql_comment(&format!("{finding}."))));
+            }
+        }
+        _ => print_line(&format_args!(
+            "\n-- outboxd run deletes delivered rows older than {days} days (outboxd.poll.keep.days). These rows could not be counted;\n-- run outboxd check to count them."
+        )),
+    }
+}
+
+/// Prints the setup script for change data capture.
+pub(super) fn print_cdc_script(config: &SqlServerConfig) {
     let options = &config.source;
     let user = print_user(options);
-    let script = named(CHANGES, POSITIONS, &config.changes.kept_in);
+    let script = substitute_table(CDC_SQL, TEMPLATE_POSITION_TABLE, &config.changes.kept_in);
     let script = script.replace("TO outboxd;", &format!("TO {user};"));
     let script = script.replace(
         "CREATE USER outboxd FOR LOGIN outboxd;",
         &format!("CREATE USER {user} FOR LOGIN {user};"),
     );
-    let tables = tables(options);
-    for part in script.split("\n\n") {
-        // Those of a table come once for each.
-        let count = if part.contains(TABLE) {
+    let tables = resolve_tables(options);
+    for section in script.split("\n\n") {
+        // Repeat table-specific sections for each table.
+        let count = if section.contains(TEMPLATE_TABLE) {
             tables.len()
         } else {
             1
         };
         for table in tables.iter().take(count) {
-            let parts = format!(
+            let table_args = format!(
                 "@source_schema = {}, @source_name = {}",
                 literal(&table.schema),
                 literal(&table.name)
             );
-            let part = part.replace(PARTS_OF_TABLE, &parts);
-            say(&format_args!("\n{}", named(&part, TABLE, table)));
+            let section = section.replace(TEMPLATE_TABLE_ARGS, &table_args);
+            print_line(&format_args!(
+                "\n{}",
+                substitute_table(&section, TEMPLATE_TABLE, table)
+            ));
         }
     }
 }
 
-fn tables(options: &SqlServerOptions) -> Vec<TableName> {
+fn resolve_tables(options: &SqlServerOptions) -> Vec<TableName> {
     let mut tables = options.tables.named_outboxes().unwrap_or_default();
     if tables.is_empty() {
-        tables.extend(TABLE.split_once('.').map(|(schema, name)| TableName {
-            schema: schema.to_owned(),
-            name: name.to_owned(),
-        }));
+        tables.extend(
+            TEMPLATE_TABLE
+                .split_once('.')
+                .map(|(schema, name)| TableName {
+                    schema: schema.to_owned(),
+                    name: name.to_owned(),
+                }),
+        );
     }
     tables
 }
 
-/// The script with another table, which stands in it as text, too.
-fn named(script: &str, own: &str, table: &TableName) -> String {
+/// Replaces a table name in the script, both as an identifier and as a string literal.
+fn substitute_table(script: &str, template_name: &str, table: &TableName) -> String {
     let table = quoted(table);
-    let script = script.replace(&literal(own), &literal(&table));
-    script.replace(own, &table)
+    let script = script.replace(&literal(template_name), &literal(&table));
+    script.replace(template_name, &table)
 }
 
-/// Says how the user is made that grants are for.
+/// Prints the alternative statements that create the database user, and returns its quoted name.
 fn print_user(options: &SqlServerOptions) -> String {
     let user = match &options.login {
         SqlServerLogin::Password { user, .. } => bracketed(user),
         SqlServerLogin::Tokens(_) => "[name of the identity]".to_owned(),
     };
-    say(&"-- The user of outboxd. One of these, with a password of your own:");
-    for (place, statement) in [
+    print_line(
+        &"-- Create the outboxd user with one of these statements, using your own password:",
+    );
+    for (platform, statement) in [
         (
             "Azure SQL",
             format!("CREATE USER {user} WITH PASSWORD = N'...';"),
@@ -102,7 +133,7 @@ fn print_user(options: &SqlServerOptions) -> String {
             ),
         ),
     ] {
-        say(&format_args!("--   {place}: {statement}"));
+        print_line(&format_args!("--   {platform}: {statement}"));
     }
     user
 }

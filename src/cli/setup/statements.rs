@@ -1,94 +1,120 @@
+//! Setup steps for reading the WAL, built from the templates in sql/.
+
 use std::collections::BTreeSet;
 
-use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::escape::escape_identifier;
 
+use super::slot;
 use crate::config::Config;
 use crate::model::TableName;
-use crate::relay::findings::{Severity, SlotUse, of_slot};
+use crate::relay::findings::{Severity, SlotUse, check_slot};
 use crate::router;
-use crate::source::postgres::{Facts, OutboxFacts, Password, slot_mark, slot_marking};
+use crate::source::postgres::{Facts, OutboxFacts, Password, quoted};
 
-const OUTBOX: &str = include_str!("../../../sql/outbox.sql");
-pub(super) const ROLE: &str = include_str!("../../../sql/role.sql");
-const PUBLICATION: &str = include_str!("../../../sql/publication.sql");
-const SLOT: &str = include_str!("../../../sql/slot.sql");
+const OUTBOX_SQL: &str = include_str!("../../../sql/outbox.sql");
+pub(super) const ROLE_SQL: &str = include_str!("../../../sql/role.sql");
+const PUBLICATION_SQL: &str = include_str!("../../../sql/publication.sql");
 
-/// Where the role's password goes: psql puts it there, as a literal.
-pub(super) const PASSWORD: &str = ":'password'";
+/// Placeholder for the role's password, which psql replaces with a literal.
+pub(super) const PASSWORD_PLACEHOLDER: &str = ":'password'";
 
-/// One thing that a connector needs in the database.
+/// A database object or privilege that a connector requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Step {
-    pub(super) what: String,
-    /// The statement that makes it; absent where it is there already.
+pub(super) struct SetupStep {
+    pub(super) description: String,
+    /// The statement to run, or `None` if the requirement is already met.
     pub(super) sql: Option<String>,
-    /// What has to be known of that, in lines.
+    /// Additional notes for the user; may span several lines.
     pub(super) note: String,
+    /// Whether the step is only an informational message and does not describe an object.
+    pub(super) is_notice: bool,
 }
 
-/// Everything in the order in which it has to be made: a slot sees no publication younger than
-/// itself, and a slot is marked as in use once there is one. Without facts nothing is there.
+/// Returns the setup steps in execution order.
+///
+/// The publication must be created before the slot, and the slot must exist before it is marked as
+/// in use. If `facts` is `None`, an empty database is assumed. `has_rows` indicates whether an
+/// outbox table may have rows.
 ///
 /// # Errors
-/// When something is there that must not be touched, or a name is not known.
-pub(super) fn steps(facts: Option<&Facts>, config: &Config) -> Result<Vec<Step>, String> {
+/// Fails if an existing object must not be modified, or if a name cannot be determined.
+pub(super) fn plan_steps(
+    facts: Option<&Facts>,
+    has_rows: bool,
+    config: &Config,
+) -> Result<Vec<SetupStep>, String> {
     if let Some(facts) = facts {
-        let bad = of_slot(&facts.stream, config, SlotUse::Unknown)
+        let error = check_slot(&facts.stream, config, SlotUse::Unknown)
             .into_iter()
             .find(|finding| finding.severity == Severity::Error);
-        if let Some(bad) = bad {
-            return Err(bad.to_string());
+        if let Some(error) = error {
+            return Err(error.to_string());
         }
     }
-    let tables = tables(facts, config)?;
-    let mut steps: Vec<Step> = tables
+    let tables = resolve_tables(facts, config)?;
+    let mut steps: Vec<SetupStep> = tables
         .iter()
-        .map(|(name, there)| {
-            let sql = there.is_none().then(|| table(name, &config.router));
+        .map(|(name, existing)| {
+            let sql = existing
+                .is_none()
+                .then(|| create_outbox_table_sql(name, &config.router));
             step(format!("table {name}"), sql)
         })
         .collect();
-    steps.extend(role(facts, config));
-    steps.extend(grants(facts, &tables, config));
-    steps.push(publication(facts, &tables, config));
-    steps.extend(slot(facts, config));
+    steps.extend(plan_role_steps(facts, config));
+    steps.extend(plan_grant_steps(facts, &tables, config));
+    steps.push(plan_publication_step(facts, &tables, config));
+    let names: Vec<&TableName> = tables.iter().map(|(name, _)| name).collect();
+    steps.extend(slot::plan_steps(facts, &names, has_rows, config));
     Ok(steps)
 }
 
-pub(super) fn step(what: String, sql: Option<String>) -> Step {
-    Step {
-        what,
+pub(super) fn step(description: String, sql: Option<String>) -> SetupStep {
+    SetupStep {
+        description,
         sql,
         note: String::new(),
+        is_notice: false,
+    }
+}
+
+pub(super) fn notice(description: String) -> SetupStep {
+    SetupStep {
+        is_notice: true,
+        ..step(description, None)
     }
 }
 
 type Tables<'f> = Vec<(TableName, Option<&'f OutboxFacts>)>;
 
-/// The outbox tables there are, else those that the list names.
-fn tables<'f>(facts: Option<&'f Facts>, config: &Config) -> Result<Tables<'f>, String> {
-    let there = facts.map_or(&[][..], |facts| facts.stream.tables.as_slice());
-    if !there.is_empty() {
-        let named = |outbox: &'f OutboxFacts| (outbox.table.name.clone(), Some(outbox));
-        return Ok(there.iter().map(named).collect());
+/// Returns the existing outbox tables or, if none exist, the tables in `table.include.list`.
+fn resolve_tables<'f>(facts: Option<&'f Facts>, config: &Config) -> Result<Tables<'f>, String> {
+    let existing = facts.map_or(&[][..], |facts| facts.stream.tables.as_slice());
+    if !existing.is_empty() {
+        let to_entry = |outbox: &'f OutboxFacts| (outbox.table.name.clone(), Some(outbox));
+        return Ok(existing.iter().map(to_entry).collect());
     }
     let names = config.source.tables.named_outboxes();
     let names = names.map_err(|error| error.to_string())?;
     if names.is_empty() && !config.source.has_messages_only() {
-        return Err("there is no outbox table yet, and table.include.list names none, so it is not known how it is to be called; write the list as schema.table".to_owned());
+        return Err(
+            "no outbox table exists yet, and its name cannot be derived from table.include.list; \
+            specify the list as schema.table"
+                .to_owned(),
+        );
     }
     Ok(names.into_iter().map(|name| (name, None)).collect())
 }
 
-/// The table of sql/outbox.sql with the columns that the router's options name.
-pub(super) fn table(name: &TableName, router: &router::Options) -> String {
-    let sql = statement(OUTBOX, "CREATE TABLE IF NOT EXISTS public.outbox");
+/// Returns the DDL from sql/outbox.sql, with the column names from the router options.
+pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::Options) -> String {
+    let sql = extract_statement(OUTBOX_SQL, "CREATE TABLE IF NOT EXISTS public.outbox");
     let (_, body) = sql.split_once('(').unwrap_or_default();
     let body = body.trim_end_matches(';').trim_end().trim_end_matches(')');
     let mut columns = Vec::new();
-    let mut named = BTreeSet::new();
+    let mut added_columns = BTreeSet::new();
     let mut add = |column: &str, definition: &str| {
-        if named.insert(column.to_owned()) {
+        if added_columns.insert(column.to_owned()) {
             columns.push(format!("    {} {definition}", escape_identifier(column)));
         }
     };
@@ -130,19 +156,19 @@ pub(super) fn table(name: &TableName, router: &router::Options) -> String {
     )
 }
 
-fn role(facts: Option<&Facts>, config: &Config) -> Vec<Step> {
+fn plan_role_steps(facts: Option<&Facts>, config: &Config) -> Vec<SetupStep> {
     let source = &config.source;
     let name = escape_identifier(&source.user);
-    let what = format!("role {}", source.user);
+    let description = format!("role {}", source.user);
     let on_rds = facts.is_some_and(|facts| facts.server.on_rds);
-    let sql = statement(ROLE, "ALTER ROLE debezium").replace("debezium", &name);
+    let sql = extract_statement(ROLE_SQL, "ALTER ROLE debezium").replace("debezium", &name);
     let sql = match on_rds {
         true => sql.replace(" REPLICATION", ""),
         false => sql,
     };
-    let without_password = sql.replace(&format!(" PASSWORD {PASSWORD}"), "");
-    let there = facts.and_then(|facts| facts.role.as_ref());
-    let of_role = match there {
+    let without_password = sql.replace(&format!(" PASSWORD {PASSWORD_PLACEHOLDER}"), "");
+    let existing = facts.and_then(|facts| facts.role.as_ref());
+    let role_sql = match existing {
         None => {
             let sql = match &source.password {
                 Some(Password::Text(_)) => sql,
@@ -153,75 +179,81 @@ fn role(facts: Option<&Facts>, config: &Config) -> Vec<Step> {
         Some(role) if role.superuser || (role.login && (role.replication || on_rds)) => None,
         Some(_) => Some(without_password),
     };
-    let mut steps = vec![step(what, of_role)];
-    if on_rds && !there.is_some_and(|role| role.replication) {
+    let mut steps = vec![step(description, role_sql)];
+    if on_rds && !existing.is_some_and(|role| role.replication) {
         steps.push(step(
-            format!("role {} may read the log", source.user),
+            format!("replication privilege for role {}", source.user),
             Some(format!("GRANT rds_replication TO {name};")),
         ));
     }
     steps
 }
 
-fn grants(facts: Option<&Facts>, tables: &Tables<'_>, config: &Config) -> Vec<Step> {
+fn plan_grant_steps(facts: Option<&Facts>, tables: &Tables<'_>, config: &Config) -> Vec<SetupStep> {
     let source = &config.source;
-    // With the words around them: another name may have one of these in it.
-    let to = |sql: String| {
+    // Match the whole clause, as other names may contain "debezium".
+    let substitute_role = |sql: String| {
         let role = escape_identifier(&source.user);
         sql.replace(" TO debezium;", &format!(" TO {role};"))
     };
     let role = facts.and_then(|facts| facts.role.as_ref());
-    let connect = statement(ROLE, "GRANT CONNECT")
+    let connect_sql = extract_statement(ROLE_SQL, "GRANT CONNECT")
         .replace(":\"database\"", &escape_identifier(&source.database));
     let mut steps = vec![step(
         format!("CONNECT on database {}", source.database),
-        (!role.is_some_and(|role| role.may_connect)).then(|| to(connect)),
+        (!role.is_some_and(|role| role.may_connect)).then(|| substitute_role(connect_sql)),
     )];
     let mut schemas = BTreeSet::new();
-    for (table, there) in tables {
+    for (table, existing) in tables {
         if schemas.insert(&table.schema) {
-            let usage =
-                statement(ROLE, "GRANT USAGE").replace("public", &escape_identifier(&table.schema));
+            let usage_sql = extract_statement(ROLE_SQL, "GRANT USAGE")
+                .replace("public", &escape_identifier(&table.schema));
             steps.push(step(
                 format!("USAGE on schema {}", table.schema),
-                (!there.is_some_and(|outbox| outbox.may_use_schema)).then(|| to(usage)),
+                (!existing.is_some_and(|outbox| outbox.may_use_schema))
+                    .then(|| substitute_role(usage_sql)),
             ));
         }
-        let select = statement(ROLE, "GRANT SELECT").replace("public.outbox", &quoted(table));
+        let select_sql =
+            extract_statement(ROLE_SQL, "GRANT SELECT").replace("public.outbox", &quoted(table));
         steps.push(step(
             format!("SELECT on table {table}"),
-            (!there.is_some_and(|outbox| outbox.may_select)).then(|| to(select)),
+            (!existing.is_some_and(|outbox| outbox.may_select))
+                .then(|| substitute_role(select_sql)),
         ));
     }
     steps
 }
 
-fn publication(facts: Option<&Facts>, tables: &Tables<'_>, config: &Config) -> Step {
+fn plan_publication_step(facts: Option<&Facts>, tables: &Tables<'_>, config: &Config) -> SetupStep {
     let name = &config.source.publication;
     let quoted_name = escape_identifier(name.as_str());
-    let what = format!("publication {name}");
-    let there = facts.and_then(|facts| facts.stream.publication.as_ref());
-    if let Some(publication) = there {
-        let lacking: Vec<String> = tables
+    let description = format!("publication {name}");
+    let existing = facts.and_then(|facts| facts.stream.publication.as_ref());
+    if let Some(publication) = existing {
+        let missing_tables: Vec<String> = tables
             .iter()
             .filter(|(_, outbox)| {
                 !outbox.is_some_and(|outbox| publication.published_as(outbox).is_some())
             })
             .map(|(table, _)| quoted(table))
             .collect();
-        let sql = (!publication.all_tables && !lacking.is_empty()).then(|| {
+        let sql = (!publication.all_tables && !missing_tables.is_empty()).then(|| {
             format!(
                 "ALTER PUBLICATION {quoted_name} ADD TABLE {};",
-                lacking.join(", ")
+                missing_tables.join(", ")
             )
         });
-        return step(what, sql);
+        return step(description, sql);
     }
     if tables.is_empty() {
-        return step(what, Some(format!("CREATE PUBLICATION {quoted_name};")));
+        return step(
+            description,
+            Some(format!("CREATE PUBLICATION {quoted_name};")),
+        );
     }
     let names: Vec<String> = tables.iter().map(|(table, _)| quoted(table)).collect();
-    let mut sql = statement(PUBLICATION, "CREATE PUBLICATION claims_outbox_pub")
+    let mut sql = extract_statement(PUBLICATION_SQL, "CREATE PUBLICATION claims_outbox_pub")
         .replace("claims_outbox_pub", &quoted_name)
         .replace("public.outbox", &names.join(", "));
     let mut outboxes = tables.iter().filter_map(|(_, outbox)| *outbox);
@@ -231,59 +263,21 @@ fn publication(facts: Option<&Facts>, tables: &Tables<'_>, config: &Config) -> S
     if outboxes.any(|outbox| outbox.table.partitioned) {
         sql = sql.replace(");", ", publish_via_partition_root = true);");
     }
-    step(what, Some(sql))
+    step(description, Some(sql))
 }
 
-fn slot(facts: Option<&Facts>, config: &Config) -> [Step; 2] {
-    let (name, publication) = (&config.source.slot, &config.source.publication);
-    let there = facts.is_some_and(|facts| facts.stream.slot.is_some());
-    let publication_facts = facts.and_then(|facts| facts.stream.publication.as_ref());
-    let marked = publication_facts.is_some_and(|facts| facts.marks(name));
-    // An outboxd that starts for the first time at this moment makes it by itself.
-    let unclaimed = format!(
-        "WHERE pg_try_advisory_xact_lock(hashtextextended({}, 0))\n  AND ",
-        escape_literal(&slot_mark(name))
-    );
-    let creation = statement(SLOT, "SELECT pg_create_logical_replication_slot")
-        .replace("'claims_outbox_slot'", &escape_literal(name.as_str()))
-        .replacen("WHERE ", &unclaimed, 1);
-    let has_failover = facts.is_some_and(|facts| facts.server.major_version() >= 17);
-    let creation = match config.source.failover && has_failover {
-        true => creation.replacen("'pgoutput')", "'pgoutput', false, false, true)", 1),
-        false => creation,
-    };
-    [
-        step(
-            format!("replication slot {name}"),
-            (!there).then_some(creation),
-        ),
-        step(
-            format!("the slot's mark on publication {publication}"),
-            (!marked).then(|| slot_marking(&config.source)),
-        ),
-    ]
-}
-
-/// The statement of a file that begins like this, without comments.
-pub(super) fn statement(file: &str, beginning: &str) -> String {
+/// Extracts the statement with the given prefix from an SQL file, without comments.
+pub(super) fn extract_statement(file: &str, prefix: &str) -> String {
     let code: Vec<&str> = file
         .lines()
         .map(|line| line.split("--").next().unwrap_or_default().trim_end())
         .collect();
     let code = code.join("\n");
-    code.find(beginning)
+    code.find(prefix)
         .and_then(|start| code.get(start..))
         .and_then(|rest| rest.split_inclusive(';').next())
         .unwrap_or_default()
         .to_owned()
-}
-
-fn quoted(table: &TableName) -> String {
-    format!(
-        "{}.{}",
-        escape_identifier(&table.schema),
-        escape_identifier(&table.name)
-    )
 }
 
 #[cfg(test)]
@@ -293,10 +287,10 @@ mod tests {
     use super::*;
     use crate::config;
 
-    fn steps_with(overrides: &[&str]) -> Vec<Step> {
+    fn steps_with(overrides: &[&str]) -> Vec<SetupStep> {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
-        let given = ["bootstrap.servers=localhost:9092", "database.password=x'y"];
-        let overrides: Vec<String> = given
+        let defaults = ["bootstrap.servers=localhost:9092", "database.password=x'y"];
+        let overrides: Vec<String> = defaults
             .iter()
             .chain(overrides)
             .map(|o| (*o).to_owned())
@@ -305,10 +299,10 @@ mod tests {
             .unwrap()
             .config
             .into_postgres();
-        steps(None, &config.unwrap()).unwrap()
+        plan_steps(None, false, &config.unwrap()).unwrap()
     }
 
-    fn sql(steps: &[Step]) -> Vec<String> {
+    fn sql(steps: &[SetupStep]) -> Vec<String> {
         let one_line = |sql: &String| sql.split_whitespace().collect::<Vec<_>>().join(" ");
         steps
             .iter()
@@ -318,10 +312,13 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_database_is_given_everything_in_the_right_order() {
-        let mut statements = sql(&steps_with(&[]));
-        let mark = statements.pop().unwrap();
-        assert!(mark.contains("'outboxd slot=claims_outbox_slot'"), "{mark}");
+    fn empty_database_gets_all_steps_in_order() {
+        let mut statements = sql(&steps_with(&["snapshot.mode=no_data"]));
+        let marker_sql = statements.pop().unwrap();
+        assert!(
+            marker_sql.contains("'outboxd slot=claims_outbox_slot'"),
+            "{marker_sql}"
+        );
         assert_eq!(
             statements,
             [
@@ -338,7 +335,7 @@ mod tests {
 
     #[test]
     fn names_come_from_the_configuration() {
-        let all = sql(&steps_with(&[
+        let script = sql(&steps_with(&[
             "table.include.list=app.events,debezium.outbox",
             "database.user=we \"ird",
             "slot.name=s1",
@@ -359,12 +356,15 @@ mod tests {
             "'outboxd slot=s1'",
             "pubname = 'p1'",
         ] {
-            assert!(all.contains(expected), "{expected} is not in\n{all}");
+            assert!(
+                script.contains(expected),
+                "{expected} not found in\n{script}"
+            );
         }
         assert!(
-            !all.contains(" debezium") && !all.contains("claims_outbox"),
-            "{all}"
+            !script.contains(" debezium") && !script.contains("claims_outbox"),
+            "{script}"
         );
-        assert!(!all.contains("x'y"), "{all}");
+        assert!(!script.contains("x'y"), "{script}");
     }
 }

@@ -1,28 +1,31 @@
+//! Status of polled tables.
+
 use serde::Serialize;
 
-use crate::config::{Instances, Polling};
+use super::{Summary, UpgradeCheck};
+use crate::config::{Instances, PollConfig, Polling};
 use crate::relay::findings::{Finding, Severity};
-use crate::relay::{FoundTable, PolledConfig, PolledDatabase, PolledTables, RelayError};
-use crate::source::postgres::{Backlog, Instance};
+use crate::relay::{PolledOutboxes, RelayError, diagnose_polled_tables};
+use crate::source::poll::{Backlog, Instance, PollSession, TableMapping};
 
-/// Where polled tables stand. Its JSON form is what scripts read: keys are added, never renamed.
+/// Status of all polled tables. Scripts depend on the JSON form: keys are never renamed.
 #[derive(Debug, Serialize)]
-pub(in crate::cli) struct PolledStatus {
+struct PolledStatus {
     tables: Vec<TableStatus>,
-    /// What keeps rows from being delivered.
-    pub(super) problems: Vec<String>,
+    /// Problems that prevent delivery.
+    problems: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
 struct TableStatus {
     table: String,
     pending_rows: u64,
-    /// Whether there may be more of them than that.
+    /// Whether `pending_rows` is only a lower bound.
     pending_rows_more: bool,
-    /// How long the oldest of them waits; null where no column says it.
+    /// Age of the oldest pending row; null if the table has no timestamp column.
     oldest_pending_seconds: Option<f64>,
     dead_rows: u64,
-    /// Who polls it; the first are those that publish. Null where the database does not tell it.
+    /// The instances polling the table, publishers first; null if the database cannot report them.
     instances: Option<Vec<InstanceStatus>>,
 }
 
@@ -33,44 +36,60 @@ struct InstanceStatus {
     role: Option<String>,
     client: Option<String>,
     connected_since: Option<String>,
-    /// Whether it has a part of the table; else it waits for another to end.
+    /// Whether the instance owns part of the table. Otherwise it is on standby.
     publishes: bool,
 }
 
-pub(in crate::cli) async fn look(config: PolledConfig<'_>) -> Result<PolledStatus, RelayError> {
-    let (database, looked) = PolledTables::open(config).await?;
-    let bad = |finding: &&Finding| finding.severity >= Severity::Wait;
-    let problems = looked.findings.iter().filter(bad);
+pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, String> {
+    let describe_error = |error| diagnose_polled_tables(&error, config).to_string();
+    let status = fetch_status(config).await.map_err(describe_error)?;
+    let upgrade = UpgradeCheck {
+        text: "\nSafe to upgrade: pending rows remain in their tables and will be sent after the upgrade."
+            .to_owned(),
+        is_safe: true,
+    };
+    Summary::new(
+        &status,
+        status.to_text(),
+        status.problems.is_empty(),
+        Some(upgrade),
+    )
+}
+
+async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, RelayError> {
+    let outboxes = PolledOutboxes::open(config).await?;
+    let is_blocking = |finding: &&Finding| finding.severity >= Severity::Wait;
+    let problems = outboxes.findings.iter().filter(is_blocking);
     let mut status = PolledStatus {
         problems: problems.map(Finding::to_string).collect(),
-        tables: Vec::with_capacity(looked.tables.len()),
+        tables: Vec::with_capacity(outboxes.tables.len()),
     };
-    for table in &looked.tables {
-        let of_table = TableStatus::look(&database, table, config.polling).await?;
-        if of_table.dead_rows > 0 {
+    for table in &outboxes.tables {
+        let table_status = TableStatus::fetch(&*outboxes.session, table, config.polling).await?;
+        if table_status.dead_rows > 0 {
             status.problems.push(format!(
-                "{} rows of {} are dead, and wait for somebody: outboxd dead list FILE",
-                of_table.dead_rows, of_table.table
+                "{} rows in {} are dead and need attention; run outboxd dead list FILE",
+                table_status.dead_rows, table_status.table
             ));
         }
-        status.tables.push(of_table);
+        status.tables.push(table_status);
     }
     Ok(status)
 }
 
 impl TableStatus {
-    async fn look(
-        database: &PolledDatabase,
-        FoundTable { queue, .. }: &FoundTable,
+    async fn fetch(
+        session: &dyn PollSession,
+        table: &TableMapping,
         polling: &Polling,
     ) -> Result<Self, RelayError> {
-        let backlog = database.backlog(queue).await?;
-        let instances = database.instances(queue).await?;
+        let backlog = session.backlog(table).await?;
+        let instances = session.instances(table).await?;
         Ok(Self {
-            table: queue.relation().table.to_string(),
+            table: table.name().to_string(),
             pending_rows: backlog.pending,
-            pending_rows_more: backlog.pending >= Backlog::MOST,
-            oldest_pending_seconds: queue.knows_age().then_some(backlog.oldest),
+            pending_rows_more: backlog.pending >= Backlog::MAX_COUNT,
+            oldest_pending_seconds: table.has_creation_time().then_some(backlog.oldest),
             dead_rows: backlog.dead,
             instances: instances.map(|instances| {
                 let instances = instances.into_iter();
@@ -101,7 +120,7 @@ impl InstanceStatus {
         }
     }
 
-    fn text(&self) -> String {
+    fn to_text(&self) -> String {
         let or_unknown = |text: &Option<String>| text.clone().unwrap_or("unknown".to_owned());
         format!(
             "{} (server process {}, role {}, client {}), since {}",
@@ -115,38 +134,43 @@ impl InstanceStatus {
 }
 
 impl PolledStatus {
-    pub(in crate::cli) fn text(&self) -> String {
+    fn to_text(&self) -> String {
         let mut lines = Vec::new();
         for table in &self.tables {
-            let more = match table.pending_rows_more {
+            let lower_bound_suffix = match table.pending_rows_more {
                 true => " or more",
                 false => "",
             };
-            let oldest = match table.oldest_pending_seconds {
+            let age_suffix = match table.oldest_pending_seconds {
                 Some(seconds) if table.pending_rows > 0 => {
-                    format!(", the oldest for {seconds:.0} s")
+                    format!(", oldest is {seconds:.0} s old")
                 }
                 _ => String::new(),
             };
             lines.extend([
                 format!("table           {}", table.table),
-                format!("still to send   {} rows{more}{oldest}", table.pending_rows),
+                format!(
+                    "pending         {} rows{lower_bound_suffix}{age_suffix}",
+                    table.pending_rows
+                ),
                 format!("dead            {} rows", table.dead_rows),
             ]);
             let Some(instances) = &table.instances else {
                 continue;
             };
-            let (publish, wait): (Vec<_>, Vec<_>) = instances.iter().partition(|it| it.publishes);
-            if publish.is_empty() {
-                lines.push("published by    nobody".to_owned());
+            let (publishers, standbys): (Vec<_>, Vec<_>) =
+                instances.iter().partition(|instance| instance.publishes);
+            if publishers.is_empty() {
+                lines.push("published by    none".to_owned());
             }
-            let publish = publish
+            let publishers = publishers
                 .iter()
-                .map(|it| format!("published by    {}", it.text()));
-            lines.extend(publish);
+                .map(|instance| format!("published by    {}", instance.to_text()));
+            lines.extend(publishers);
             lines.extend(
-                wait.iter()
-                    .map(|it| format!("waits           {}", it.text())),
+                standbys
+                    .iter()
+                    .map(|instance| format!("standby         {}", instance.to_text())),
             );
         }
         lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));

@@ -1,18 +1,29 @@
+//! Suggests the intended key for a misspelt one.
+
 use strsim::osa_distance;
 
-/// Below this length two typing errors make another word.
-const SHORT: usize = 6;
+/// Keys shorter than this must match within one edit, because two edits can yield a different word.
+const SHORT_KEY_LEN: usize = 6;
 
-/// The candidate that `key` was probably meant to be: at most two letters away (added, left out,
-/// wrong, or swapped with the next), one for short keys.
-pub(super) fn nearest(key: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
-    let written = key.to_lowercase();
-    let limit = if written.len() < SHORT { 1 } else { 2 };
+/// Returns the candidate closest to `key`, within two edits (insertion, deletion, substitution or
+/// transposition), or one edit for short keys.
+pub(super) fn find_nearest(key: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
+    let lowercase_key = key.to_lowercase();
+    let max_distance = if lowercase_key.len() < SHORT_KEY_LEN {
+        1
+    } else {
+        2
+    };
     candidates
-        // Most are ruled out by their length, which is much cheaper to see.
-        .filter(|candidate| candidate.len().abs_diff(written.len()) <= limit)
-        .map(|candidate| (osa_distance(&written, &candidate.to_lowercase()), candidate))
-        .filter(|(distance, _)| *distance <= limit)
+        // The length check is much cheaper and rules out most candidates.
+        .filter(|candidate| candidate.len().abs_diff(lowercase_key.len()) <= max_distance)
+        .map(|candidate| {
+            (
+                osa_distance(&lowercase_key, &candidate.to_lowercase()),
+                candidate,
+            )
+        })
+        .filter(|(distance, _)| *distance <= max_distance)
         .min()
         .map(|(_, candidate)| candidate)
 }
@@ -22,14 +33,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_what_is_one_or_two_letters_away() {
-        let known = [
+    fn suggests_keys_within_two_edits() {
+        let known_keys = [
             "name",
             "slot.name",
             "transforms.outbox.route.topic.replacement",
             "converters",
         ];
-        for (written, meant) in [
+        for (input, expected) in [
             ("slot.nmae", Some("slot.name")),
             ("slto.nmae", Some("slot.name")),
             ("Slot.Name", Some("slot.name")),
@@ -42,8 +53,8 @@ mod tests {
             ("slot.label", None),
             ("", None),
         ] {
-            let found = nearest(written, known.iter().map(|&key| key.to_owned()));
-            assert_eq!(found.as_deref(), meant, "{written}");
+            let suggestion = find_nearest(input, known_keys.iter().map(|&key| key.to_owned()));
+            assert_eq!(suggestion.as_deref(), expected, "{input}");
         }
     }
 }

@@ -1,47 +1,47 @@
-//! Files of `NAME=value` lines, as Docker, Compose and shells take them for an environment.
+//! Parser for env files (`NAME=value` lines) as used by Docker, Compose and shells.
 
-/// Why a text is no such file. Quotes nothing of it.
+/// A syntax error in an env file. Never includes the file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(in crate::config) enum LineError {
-    #[error("this is no NAME=value, as the other lines are")]
-    NoVariable { line: usize },
-    #[error("a quote begins here that is not closed")]
-    Open { line: usize },
+    #[error("invalid line: expected NAME=value")]
+    InvalidAssignment { line: usize },
+    #[error("unterminated quoted value")]
+    UnclosedQuote { line: usize },
 }
 
 impl LineError {
     pub(in crate::config) fn line(self) -> usize {
         match self {
-            Self::NoVariable { line } | Self::Open { line } => line,
+            Self::InvalidAssignment { line } | Self::UnclosedQuote { line } => line,
         }
     }
 }
 
-/// One line of such a file.
+/// A variable definition in an env file.
 #[derive(Clone, PartialEq, Eq)]
-pub(in crate::config) struct Line {
+pub(in crate::config) struct EnvLine {
     pub(in crate::config) name: String,
-    /// `None` for a name alone, which stands for the variable of whoever reads the file.
+    /// `None` for a name without `=`, whose value is inherited from the process environment.
     pub(in crate::config) value: Option<String>,
     pub(in crate::config) number: usize,
-    /// In single quotes nothing stands for anything else.
+    /// True for a single-quoted value, which is not subject to variable expansion.
     pub(in crate::config) is_literal: bool,
 }
 
-/// Shows no value: it can be a secret.
-impl std::fmt::Debug for Line {
+/// Omits the value, because it may be a secret.
+impl std::fmt::Debug for EnvLine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} (line {})", self.name, self.number)
     }
 }
 
-/// The variables in order, duplicates included; the last one counts.
+/// Parses an env file. Returns the variables in order, including duplicates; the last one wins.
 ///
 /// # Errors
-/// At a line that is none, or at a quote that is not closed.
-pub(in crate::config) fn parse(text: &str) -> Result<Vec<Line>, LineError> {
+/// Fails on a malformed line or an unclosed quote.
+pub(in crate::config) fn parse(text: &str) -> Result<Vec<EnvLine>, LineError> {
     let text = text.trim_start_matches('\u{feff}');
-    let mut found = Vec::new();
+    let mut variables = Vec::new();
     let mut lines = (1..).zip(text.lines());
     while let Some((number, line)) = lines.next() {
         let line = line.trim();
@@ -57,9 +57,9 @@ pub(in crate::config) fn parse(text: &str) -> Result<Vec<Line>, LineError> {
             Some(("export", name)) => name.trim_start(),
             _ => name,
         };
-        let is_name = |c: char| c.is_alphanumeric() || "_.-[]%\"".contains(c);
-        if name.is_empty() || !name.chars().all(is_name) {
-            return Err(LineError::NoVariable { line: number });
+        let is_name_char = |c: char| c.is_alphanumeric() || "_.-[]%\"".contains(c);
+        if name.is_empty() || !name.chars().all(is_name_char) {
+            return Err(LineError::InvalidAssignment { line: number });
         }
         let quote = value.and_then(|value| value.chars().next());
         let quote = quote.filter(|quote| ['\'', '"'].contains(quote));
@@ -70,42 +70,42 @@ pub(in crate::config) fn parse(text: &str) -> Result<Vec<Line>, LineError> {
                 Some(value.trim_end().to_owned())
             }
             (Some(value), Some(quote)) => {
-                let mut quoted = Quoted::new(quote);
-                let mut is_closed = quoted.take(value.get(1..).unwrap_or_default());
+                let mut quoted = QuotedValue::new(quote);
+                let mut is_closed = quoted.push_line(value.get(1..).unwrap_or_default());
                 while !is_closed {
-                    let Some((_, next)) = lines.next() else {
-                        return Err(LineError::Open { line: number });
+                    let Some((_, next_line)) = lines.next() else {
+                        return Err(LineError::UnclosedQuote { line: number });
                     };
                     quoted.text.push('\n');
-                    is_closed = quoted.take(next);
+                    is_closed = quoted.push_line(next_line);
                 }
                 Some(quoted.text)
             }
         };
-        found.push(Line {
+        variables.push(EnvLine {
             name: name.to_owned(),
             value,
             number,
             is_literal: quote == Some('\''),
         });
     }
-    Ok(found)
+    Ok(variables)
 }
 
-/// What stands between two quotes, perhaps over several lines.
-struct Quoted {
+/// A quoted value, which may span several lines.
+struct QuotedValue {
     quote: char,
     text: String,
 }
 
-impl Quoted {
+impl QuotedValue {
     fn new(quote: char) -> Self {
         let text = String::new();
         Self { quote, text }
     }
 
-    /// Takes a line up to the closing quote; whether there is one.
-    fn take(&mut self, line: &str) -> bool {
+    /// Appends a line up to the closing quote. Returns whether the closing quote was found.
+    fn push_line(&mut self, line: &str) -> bool {
         let mut chars = line.chars();
         while let Some(c) = chars.next() {
             if c == self.quote {
@@ -121,7 +121,7 @@ impl Quoted {
                 Some('t') if self.quote == '"' => self.text.push('\t'),
                 Some('\\') if self.quote == '"' => self.text.push('\\'),
                 Some(escaped) if escaped == self.quote => self.text.push(escaped),
-                // A $ that is not to be replaced stays so.
+                // Keep the backslash, so that an escaped `$` is not expanded later.
                 Some(other) => self.text.extend(['\\', other]),
                 None => self.text.push('\\'),
             }
@@ -134,7 +134,7 @@ impl Quoted {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Vec<(String, Option<String>, usize)> {
+    fn parse_variables(text: &str) -> Vec<(String, Option<String>, usize)> {
         let lines = parse(text).unwrap();
         lines
             .into_iter()
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_read_as_docker_compose_and_shells_write_them() {
+    fn parses_docker_compose_and_shell_syntax() {
         let text = "\u{feff}# comment\r\nA=1\r\n\r\nexport B = two words # three\nC='x # \\n y' # c\nD=\"q\\\"r\\n\"\nE=\nF\nG=a#b=c\nH=\"two\nlines\"\nI=i";
         let expected = [
             ("A", Some("1"), 2),
@@ -158,11 +158,11 @@ mod tests {
         ];
         let expected =
             expected.map(|(name, value, line)| (name.to_owned(), value.map(str::to_owned), line));
-        assert_eq!(read(text), expected);
+        assert_eq!(parse_variables(text), expected);
     }
 
     #[test]
-    fn what_is_none_is_named_by_its_line_without_its_text() {
+    fn invalid_line_is_reported_by_number() {
         for (text, line) in [("A=1\nhunter2 hunter3", 2), ("A=1\n\nB='hunter2\nC=1", 3)] {
             let error = parse(text).unwrap_err();
             assert_eq!(error.line(), line, "{error:?}");

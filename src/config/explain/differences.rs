@@ -1,146 +1,151 @@
+//! Lists the differences between outboxd and Debezium for a given configuration.
+
 use crate::config::raw::RawConfig;
-use crate::config::{AnyConfig, Common, Config, FirstChange, SqlServerConfig};
+use crate::config::{AnyConfig, Common, Config, FirstChange, Source, SqlServerConfig};
 use crate::router::Place;
 use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
 
-/// Where a relay with this configuration does other than Debezium would, one sentence each; the
-/// bytes of records are the same but for what is said here.
-pub(super) fn differences(config: &AnyConfig, raw: &RawConfig) -> Vec<String> {
-    match config {
-        AnyConfig::Postgres(config) => of_postgres(config, raw),
-        AnyConfig::SqlServer(config) => of_sql_server(config),
-        // Debezium does not read it.
-        AnyConfig::Cosmos(_) => Vec::new(),
+/// Returns the differences from Debezium's behaviour, one sentence each. Records are otherwise
+/// byte-for-byte identical.
+pub(super) fn list_differences(config: &AnyConfig, raw: &RawConfig) -> Vec<String> {
+    match config.source() {
+        Source::PostgresLog(config) => postgres_differences(config, raw),
+        // Polling often replaces a WAL-based connector whose consumers stay the same.
+        Source::PostgresPoll(config, _) => record_differences(config).collect(),
+        Source::SqlServerCdc(config) => sql_server_differences(config),
+        // Debezium does not poll, so there is nothing to compare with.
+        _ => Vec::new(),
     }
 }
 
-fn of_sql_server(config: &SqlServerConfig) -> Vec<String> {
-    if config.polling.is_some() {
-        return Vec::new();
-    }
-    let position = format!(
-        "How far everything is delivered is kept in the table {}, not in Kafka Connect's offsets.",
+fn sql_server_differences(config: &SqlServerConfig) -> Vec<String> {
+    let position_message = format!(
+        "The delivered position is stored in the table {}, not in Kafka Connect's offsets.",
         config.changes.kept_in
     );
-    let all = [
-        (true, position.as_str()),
+    let candidates = [
+        (true, position_message.as_str()),
         (
             true,
-            "An event that cannot be sent stops outboxd before it. It goes on by itself once the cause is fixed.",
+            "If an event cannot be sent, outboxd stops, and resumes automatically once the cause is fixed.",
         ),
         (
             config.changes.first == FirstChange::Oldest,
-            "The first start sends what the change tables have. Debezium's snapshot sends all rows of the outbox.",
+            "On first startup, outboxd sends the contents of the change tables, whereas Debezium's snapshot sends all rows in the outbox table.",
         ),
         (
             true,
-            "Neither the topic for changes of tables nor the schema history is written.",
+            "outboxd does not write a schema change topic or a schema history.",
         ),
     ];
-    applying(all).chain(of_records(config)).collect()
+    filter_applicable(candidates)
+        .chain(record_differences(config))
+        .collect()
 }
 
-fn applying<const N: usize>(all: [(bool, &str); N]) -> impl Iterator<Item = String> {
-    let all = all.into_iter().filter(|(applies, _)| *applies);
-    all.map(|(_, text)| text.to_owned())
+fn filter_applicable<const N: usize>(
+    candidates: [(bool, &str); N],
+) -> impl Iterator<Item = String> {
+    let candidates = candidates.into_iter().filter(|(applies, _)| *applies);
+    candidates.map(|(_, text)| text.to_owned())
 }
 
-/// Whatever the database is.
-fn of_records(config: &Common) -> impl Iterator<Item = String> {
+/// Returns the differences in the produced records, which apply to every database.
+fn record_differences(config: &Common) -> impl Iterator<Item = String> {
     let router = &config.router;
-    let has = |place| {
+    let has_placement = |place| {
         router
             .placements
             .iter()
             .any(|placement| placement.place == place)
     };
-    applying([
+    filter_applicable([
         (
             config.context_headers.is_some(),
-            "The four __debezium.context.* headers are sent, as Debezium 3.4 and later do; extended.headers.enabled=false leaves them out for consumers of an older one.",
+            "The four __debezium.context.* headers are sent, as in Debezium 3.4 and later; set extended.headers.enabled=false to omit them if consumers expect the record format of an older version.",
         ),
         (
             !config.null_values,
-            "Events go to Event Hubs over Kafka's protocol: with their headers, which Debezium Server's sink leaves out, and to partitions by another hash of their keys, so that a key changes its partition at the switch; let consumers catch up first.",
+            "Events are sent to Event Hubs over the Kafka protocol. Headers are included, whereas Debezium Server's sink omits them. Keys are hashed differently and will move to other partitions, so let consumers catch up before switching over.",
         ),
         (
             config.expansion.is_some(),
-            "A payload that Debezium's task fails on when expanding it (an array at the top, an integer of more than 64 bits, objects that do not fit together) is sent as its text, with a warning.",
+            "A payload that Debezium fails to expand (a top-level array, an integer wider than 64 bits, objects with incompatible schemas) is sent as text, with a warning.",
         ),
         (
-            has(Place::Envelope),
-            "The envelope's schema follows each event's payload; Debezium keeps the first one's, and fails after a change.",
+            has_placement(Place::Envelope),
+            "The envelope's schema is derived from each event's payload; Debezium keeps the schema of the first event and fails when it changes.",
         ),
         (
-            has(Place::Partition),
-            "A partition that the topic does not have stops outboxd with the event's id; Debezium waits for it without end.",
+            has_placement(Place::Partition),
+            "If an event specifies a partition that does not exist, outboxd stops and reports the event ID; Debezium waits for the partition indefinitely.",
         ),
         (
             router.timestamp_column.is_some(),
-            "A timestamp of 0 is sent as 1, since the client library takes 0 for none.",
+            "A timestamp of 0 is sent as 1, because the client library treats 0 as unset.",
         ),
     ])
 }
 
-fn of_postgres(config: &Config, raw: &RawConfig) -> Vec<String> {
-    let written = |key: &str| {
+fn postgres_differences(config: &Config, raw: &RawConfig) -> Vec<String> {
+    let is_set = |key: &str| {
         raw.get(key)
             .is_some_and(|entry| !entry.text().trim().is_empty())
     };
-    let all = [
+    let candidates = [
         (
             true,
-            "The slot moves as soon as the broker has acknowledged, also on an outbox that is idle; Debezium stays a transaction behind, and needs heartbeats. Offsets of Kafka Connect or Debezium Server are neither read nor written.",
+            "The slot advances as soon as the broker acknowledges events, and also while the outbox is idle; Debezium lags one transaction behind and needs heartbeats. Kafka Connect and Debezium Server offsets are neither read nor written.",
         ),
         (
             true,
-            "An event that cannot be sent stops outboxd before it, with its id and position, and what precedes it is confirmed; Debezium's task fails and stays failed. outboxd goes on by itself once the cause is fixed.",
+            "If an event cannot be sent, outboxd stops, reports the event's ID and position, and confirms all earlier events; Debezium's task fails permanently. outboxd resumes automatically once the cause is fixed.",
         ),
         (
             true,
-            "An update of an outbox row that leaves its key alone is never sent, and a TRUNCATE never fails.",
+            "An update that does not change the key of an outbox row is never sent, and a TRUNCATE never causes a failure.",
         ),
         (
             config.source.messages.is_none(),
-            "Logical decoding messages are not read; Debezium sends them to <topic.prefix>.message, unless message.prefix.exclude.list names them.",
+            "Logical decoding messages are not read; Debezium sends them to <topic.prefix>.message, unless they match message.prefix.exclude.list.",
         ),
         (
             config.source.snapshot == SnapshotMode::Initial,
-            "Rows from before the slot are sent once, when the slot is made; where Debezium has an offset it does not look for them.",
+            "Rows that predate the slot are sent once, when the slot is created; Debezium skips the snapshot if it has a stored offset.",
         ),
         (
             config.source.autocreate == PublicationAutocreate::Unsaid,
-            "A missing publication is made for the outbox tables; Debezium's default, all_tables, would take a superuser and publish every table.",
+            "A missing publication is created for the outbox tables only; Debezium's default, all_tables, requires a superuser and publishes every table.",
         ),
         (
             config.source.autocreate == PublicationAutocreate::Filtered,
-            "Tables that a publication lacks are added to it before there is a slot, and never taken out; Debezium sets the list again.",
+            "Tables missing from the publication are added before the slot is created, and tables are never removed; Debezium replaces the publication's table list.",
         ),
         (
             config.heartbeat.is_some(),
-            "Heartbeats come while the slot is read, whatever else comes; the slot moves on without them. A heartbeat or its heartbeat.action.query that fails is logged and tried again; Debezium's task fails on some.",
+            "Heartbeats are sent while the slot is being read, regardless of other traffic, but are not needed to advance the slot. A failed heartbeat or heartbeat.action.query is logged and retried; some of these failures stop Debezium's task.",
         ),
         (
-            written("signal.data.collection") || written("signal.enabled.channels"),
-            "Signals are not acted on: there is no incremental snapshot.",
+            is_set("signal.data.collection") || is_set("signal.enabled.channels"),
+            "Signals are ignored, so incremental snapshots are not available.",
         ),
     ];
-    let all = applying(all).chain(of_records(config));
-    all.chain(other_tables(config)).collect()
+    let candidates = filter_applicable(candidates).chain(record_differences(config));
+    candidates.chain(table_differences(config)).collect()
 }
 
-/// The tables that the list names and that are no outboxes by their names.
-fn other_tables(config: &Config) -> Vec<String> {
-    // Where a pattern gives up, so does whatever looks at the tables themselves.
+/// Describes the tables that are listed by name but are not known to be outboxes.
+fn table_differences(config: &Config) -> Vec<String> {
+    // Pattern errors are ignored here; they are reported when the tables are inspected.
     let names = config.source.tables.plain_names().unwrap_or_default();
-    let others = names.into_iter().filter_map(|(name, kind)| match kind {
+    let messages = names.into_iter().filter_map(|(name, kind)| match kind {
         TableKind::Outbox | TableKind::Unreadable | TableKind::Foreign => None,
         TableKind::PassedOver(_) => Some(format!(
-            "Table {name} is passed over, unless it has an outbox's columns; Debezium captures it."
+            "Table {name} is skipped unless it has the columns of an outbox; Debezium captures it."
         )),
         TableKind::SentAsItIs => Some(format!(
-            "Debezium sends the changes of table {name} as they are, since the event router's predicate does not match them. outboxd sends events of outboxes only, and does not start until the table is taken out of table.include.list, or named in outboxd.tables.passed.over."
+            "Debezium sends changes to table {name} unmodified, because the event router's predicate does not match them. outboxd sends only outbox events, and will not start until the table is removed from table.include.list or listed in outboxd.tables.ignored."
         )),
     });
-    others.collect()
+    messages.collect()
 }

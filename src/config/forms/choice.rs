@@ -1,11 +1,11 @@
-//! Which connector is meant where a document has several, and whether it is one for outboxd.
+//! Selects one connector from a document and checks that outboxd supports it.
 
-use super::document::{Member, Remark, Value};
+use super::document::{Diagnostic, RawProperty, Value};
 
-const CLASSES: [&str; 2] = ["connector.class", "debezium.source.connector.class"];
+const CLASS_KEYS: [&str; 2] = ["connector.class", "debezium.source.connector.class"];
 const ROUTER: &str = "io.debezium.transforms.outbox.EventRouter";
 
-/// What connectors of other databases are called, in their classes and by people.
+/// Unsupported databases, as pairs of connector class substring and display name.
 const DATABASES: [(&str, &str); 10] = [
     ("mysql", "MySQL"),
     ("mariadb", "MariaDB"),
@@ -19,116 +19,123 @@ const DATABASES: [(&str, &str); 10] = [
     ("cockroach", "CockroachDB"),
 ];
 
-/// The connector that is named, or else the only one that outboxd can take the place of.
+/// Selects the requested connector or, if none is requested, the only one that outboxd can replace.
 ///
 /// # Errors
-/// When there is none, or more than one.
-pub(super) fn one(
-    connectors: Vec<Vec<Member>>,
-    wanted: Option<&str>,
-) -> Result<Vec<Member>, Remark> {
-    let named = |connector: &Vec<Member>, wanted: &str| {
-        name(connector) == Some(wanted) || line(connector).to_string() == wanted
+/// Fails if no connector or more than one connector matches.
+pub(super) fn select_connector(
+    connectors: Vec<Vec<RawProperty>>,
+    selector: Option<&str>,
+) -> Result<Vec<RawProperty>, Diagnostic> {
+    let matches_selector = |connector: &Vec<RawProperty>, selector: &str| {
+        name(connector) == Some(selector) || line(connector).to_string() == selector
     };
-    let all: Vec<String> = connectors.iter().map(|it| described(it)).collect();
-    let mut left = connectors;
-    if let Some(wanted) = wanted {
-        left.retain(|connector| named(connector, wanted));
+    let descriptions: Vec<String> = connectors.iter().map(|item| describe(item)).collect();
+    let mut candidates = connectors;
+    if let Some(selector) = selector {
+        candidates.retain(|connector| matches_selector(connector, selector));
     }
-    // Each rule leaves somebody.
-    let rules: [fn(&Vec<Member>) -> bool; 2] = [
-        |connector| other(connector).is_none(),
-        |connector| connector.iter().any(|it| text(it) == Some(ROUTER)),
+    // A rule is applied only if at least one candidate remains.
+    let rules: [fn(&Vec<RawProperty>) -> bool; 2] = [
+        |connector| check_unsupported(connector).is_none(),
+        |connector| connector.iter().any(|item| text(item) == Some(ROUTER)),
     ];
     for rule in rules {
-        if left.len() > 1 && left.iter().any(rule) {
-            left.retain(rule);
+        if candidates.len() > 1 && candidates.iter().any(rule) {
+            candidates.retain(rule);
         }
     }
-    match <[Vec<Member>; 1]>::try_from(left) {
-        Ok([connector]) => match other(&connector) {
-            Some(trouble) => Err(trouble),
+    match <[Vec<RawProperty>; 1]>::try_from(candidates) {
+        Ok([connector]) => match check_unsupported(&connector) {
+            Some(error) => Err(error),
             None => Ok(connector),
         },
-        Err(left) => {
-            if all.is_empty() {
-                let remedy = "give a connector's file; a worker's goes behind --worker";
-                return Err(Remark::new(0, "there is no connector in it", remedy));
+        Err(candidates) => {
+            if descriptions.is_empty() {
+                let fix = "specify a connector file; pass a worker file with --worker";
+                return Err(Diagnostic::new(0, "the file contains no connector", fix));
             }
-            let what = match (left.is_empty(), wanted) {
-                (true, Some(wanted)) => format!(
-                    "there is no connector {wanted} in it, but {}",
-                    all.join(", ")
+            let message = match (candidates.is_empty(), selector) {
+                (true, Some(selector)) => format!(
+                    "the file contains no connector {selector} (available connectors: {})",
+                    descriptions.join(", ")
                 ),
-                _ => format!("there are several connectors in it: {}", all.join(", ")),
+                _ => format!(
+                    "the file contains multiple connectors: {}",
+                    descriptions.join(", ")
+                ),
             };
-            let remedy = "write # and the name or the line of one behind the file's name";
-            Err(Remark::new(0, what, remedy))
+            let fix = "select one by appending # and its name or line number to the file name";
+            Err(Diagnostic::new(0, message, fix))
         }
     }
 }
 
-/// Why a connector is none for outboxd, as far as its class says.
-fn other(connector: &[Member]) -> Option<Remark> {
-    let mut found = connector.iter().rev();
-    let class = found.find(|member| CLASSES.contains(&member.key.as_str()))?;
+/// Returns an error if the connector's class shows that outboxd does not support it.
+fn check_unsupported(connector: &[RawProperty]) -> Option<Diagnostic> {
+    let mut properties = connector.iter().rev();
+    let class = properties.find(|property| CLASS_KEYS.contains(&property.key.as_str()))?;
     let name = text(class)?.to_ascii_lowercase();
     let database = DATABASES.iter().find(|(word, _)| name.contains(word));
-    let what = match database {
+    let message = match database {
         _ if name.contains("sink") => {
-            "this is a sink connector, which takes events out of Kafka".to_owned()
+            "this is a sink connector, which consumes events from Kafka".to_owned()
         }
         Some((_, database)) => format!("this is a connector for {database}"),
         None => return None,
     };
-    Some(Remark {
+    Some(Diagnostic {
         line: class.line,
         key: class.key.clone(),
-        what,
-        remedy: "give the connector that reads the outbox from PostgreSQL or SQL Server".to_owned(),
+        message,
+        fix: "specify a PostgreSQL or SQL Server outbox connector".to_owned(),
     })
 }
 
-/// Why these keys are no connector's, where they are a Kafka Connect worker's.
-pub(super) fn of_a_worker(members: &[Member]) -> Option<Remark> {
-    const CONNECTORS: [&str; 3] = ["connector.class", "topic.prefix", "transforms"];
-    const WORKERS: [&str; 4] = [
+/// Returns an error if the properties configure a Kafka Connect worker rather than a connector.
+pub(super) fn check_worker_file(properties: &[RawProperty]) -> Option<Diagnostic> {
+    const CONNECTOR_KEYS: [&str; 3] = ["connector.class", "topic.prefix", "transforms"];
+    const WORKER_KEYS: [&str; 4] = [
         "bootstrap.servers",
         "config.storage.topic",
         "offset.storage.file.filename",
         "plugin.path",
     ];
-    let has = |keys: &[&str]| members.iter().any(|it| keys.contains(&it.key.as_str()));
-    (has(&WORKERS) && !has(&CONNECTORS)).then(|| {
-        let remedy = "give it behind --worker, and the connector's file as FILE";
-        Remark::new(0, "this is a Kafka Connect worker's file", remedy)
+    let has_any_key = |keys: &[&str]| {
+        properties
+            .iter()
+            .any(|property| keys.contains(&property.key.as_str()))
+    };
+    (has_any_key(&WORKER_KEYS) && !has_any_key(&CONNECTOR_KEYS)).then(|| {
+        let fix = "pass this file with --worker, and pass the connector file as FILE";
+        Diagnostic::new(0, "this is a Kafka Connect worker file", fix)
     })
 }
 
-fn text(member: &Member) -> Option<&str> {
-    match &member.value {
+fn text(property: &RawProperty) -> Option<&str> {
+    match &property.value {
         Value::Text(text) => Some(text.trim()),
         _ => None,
     }
 }
 
-fn name(connector: &[Member]) -> Option<&str> {
+fn name(connector: &[RawProperty]) -> Option<&str> {
     connector
         .iter()
-        .rfind(|member| member.key == "name")
+        .rfind(|property| property.key == "name")
         .and_then(text)
 }
 
-fn line(connector: &[Member]) -> usize {
+fn line(connector: &[RawProperty]) -> usize {
     connector
         .iter()
-        .map(|member| member.line)
+        .map(|property| property.line)
         .min()
         .unwrap_or(0)
 }
 
-fn described(connector: &[Member]) -> String {
-    let name = name(connector).unwrap_or("one without a name");
+fn describe(connector: &[RawProperty]) -> String {
+    let name = name(connector).unwrap_or("unnamed connector");
     format!("{name} (line {})", line(connector))
 }
 
@@ -136,16 +143,16 @@ fn described(connector: &[Member]) -> String {
 mod tests {
     use super::*;
 
-    fn connector(name: &str, class: &str, transform: &str, line: usize) -> Vec<Member> {
+    fn connector(name: &str, class: &str, transform: &str, line: usize) -> Vec<RawProperty> {
         vec![
-            Member::text("name", name, line),
-            Member::text("connector.class", class, line + 1),
-            Member::text("transforms.a.type", transform, line + 2),
+            RawProperty::text("name", name, line),
+            RawProperty::text("connector.class", class, line + 1),
+            RawProperty::text("transforms.a.type", transform, line + 2),
         ]
     }
 
     #[test]
-    fn the_only_one_for_an_outbox_is_taken_and_others_by_name_or_line() {
+    fn selects_outbox_connector_by_default_and_others_by_name_or_line() {
         let postgres = "io.debezium.connector.postgresql.PostgresConnector";
         let all = vec![
             connector("plain", postgres, "x.ExtractNewRecordState", 1),
@@ -158,35 +165,36 @@ mod tests {
                 31,
             ),
         ];
-        let chosen = |all: &Vec<Vec<Member>>, wanted| {
-            one(all.clone(), wanted).map(|it| name(&it).unwrap().to_owned())
+        let select = |all: &Vec<Vec<RawProperty>>, selector| {
+            select_connector(all.clone(), selector)
+                .map(|properties| name(&properties).unwrap().to_owned())
         };
-        assert_eq!(chosen(&all, None).as_deref(), Ok("orders"));
-        assert_eq!(chosen(&all, Some("plain")).as_deref(), Ok("plain"));
-        let mut more = all.clone();
-        more.push(connector("claims", postgres, ROUTER, 41));
-        assert_eq!(chosen(&more, Some("41")).as_deref(), Ok("claims"));
-        for (wanted, what) in [
+        assert_eq!(select(&all, None).as_deref(), Ok("orders"));
+        assert_eq!(select(&all, Some("plain")).as_deref(), Ok("plain"));
+        let mut extended = all.clone();
+        extended.push(connector("claims", postgres, ROUTER, 41));
+        assert_eq!(select(&extended, Some("41")).as_deref(), Ok("claims"));
+        for (selector, message) in [
             (
                 None,
-                "several connectors in it: plain (line 1), orders (line 11)",
+                "multiple connectors: plain (line 1), orders (line 11)",
             ),
-            (Some("nobody"), "no connector nobody in it"),
+            (Some("nobody"), "contains no connector nobody"),
             (Some("shop"), "for MySQL"),
             (Some("search"), "a sink connector"),
         ] {
-            let error = chosen(&more, wanted).unwrap_err();
-            assert!(error.what.contains(what), "{error:?}");
+            let error = select(&extended, selector).unwrap_err();
+            assert!(error.message.contains(message), "{error:?}");
         }
     }
 
     #[test]
-    fn a_workers_keys_are_no_connectors() {
-        let worker = vec![Member::text("bootstrap.servers", "b:9092", 1)];
-        assert!(of_a_worker(&worker).is_some());
-        let mut both = connector("a", "P", ROUTER, 2);
-        assert!(of_a_worker(&both).is_none());
-        both.extend(worker);
-        assert!(of_a_worker(&both).is_none());
+    fn worker_file_is_not_accepted_as_connector() {
+        let worker = vec![RawProperty::text("bootstrap.servers", "b:9092", 1)];
+        assert!(check_worker_file(&worker).is_some());
+        let mut combined = connector("a", "P", ROUTER, 2);
+        assert!(check_worker_file(&combined).is_none());
+        combined.extend(worker);
+        assert!(check_worker_file(&combined).is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! What a reader is given, and what it makes of it.
+//! Input and output types shared by all format readers.
 
 use std::fmt;
 use std::path::Path;
@@ -6,25 +6,28 @@ use std::sync::Arc;
 
 use crate::config::environment::Environment;
 
-/// A text that may be a configuration.
+/// The text of a candidate configuration file.
 pub(super) struct Input<'a> {
     pub(super) text: &'a str,
-    /// The first line that is not UTF-8, where there is one: the whole was read as ISO-8859-1.
-    pub(super) first_other_line: Option<usize>,
-    /// Its name is a hint and no more: people save things under any.
+    /// The first line that is not valid UTF-8. If set, the whole file was decoded as ISO-8859-1.
+    pub(super) first_non_utf8_line: Option<usize>,
+    /// The file path. It is only a hint, because files can be saved under any name.
     pub(super) path: &'a Path,
-    /// For forms in which variables stand for their values.
+    /// The environment, for formats that expand variables.
     pub(super) environment: &'a Environment,
 }
 
 impl<'a> Input<'a> {
-    /// The text from its first line on that is neither blank nor a comment in any language.
-    pub(super) fn behind_comments(&self) -> &'a str {
+    /// Returns the text after any leading blank lines and `/* */`, `//`, `#` or `--` comments.
+    pub(super) fn skip_leading_comments(&self) -> &'a str {
         let mut rest = self.text.trim_start();
         loop {
             let end = if rest.starts_with("/*") {
                 rest.find("*/").map(|at| at + 2)
-            } else if ["//", "#", "--"].iter().any(|mark| rest.starts_with(mark)) {
+            } else if ["//", "#", "--"]
+                .iter()
+                .any(|prefix| rest.starts_with(prefix))
+            {
                 rest.find('\n')
             } else {
                 return rest;
@@ -35,59 +38,59 @@ impl<'a> Input<'a> {
     }
 }
 
-/// A reader: `None` where the text is of another form.
-pub(super) type Reader = fn(&Input<'_>) -> Option<Result<Document, Remark>>;
+/// A format reader. Returns `None` if the input is in a different format.
+pub(super) type FormatReader = fn(&Input<'_>) -> Option<Result<Document, Diagnostic>>;
 
-/// What a text says.
+/// A parsed configuration file.
 #[derive(Debug, Default)]
 pub(super) struct Document {
-    /// What it is, for people: "a connector's JSON".
+    /// A human-readable description of the format, such as "connector JSON".
     pub(super) form: &'static str,
-    /// The keys of each connector in it, duplicates included.
-    pub(super) connectors: Vec<Vec<Member>>,
-    /// What it says of the Connect worker besides.
-    pub(super) worker: Option<Vec<Member>>,
-    /// What is written there without an effect.
-    pub(super) remarks: Vec<Remark>,
+    /// The properties of each connector, including duplicates.
+    pub(super) connectors: Vec<Vec<RawProperty>>,
+    /// The Connect worker properties, if the file contains any.
+    pub(super) worker: Option<Vec<RawProperty>>,
+    /// Warnings about content that has no effect.
+    pub(super) warnings: Vec<Diagnostic>,
 }
 
-/// One key with its value.
+/// A key-value pair and its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Member {
+pub(super) struct RawProperty {
     pub(super) key: String,
     pub(super) value: Value,
-    /// Where it stands, counted from 1.
+    /// The 1-based line number.
     pub(super) line: usize,
-    /// In which file, where that is another one than the one that is read.
+    /// The source file, if it differs from the file being read.
     pub(super) file: Option<Arc<str>>,
 }
 
-/// What stands behind a key.
+/// The value of a property.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Value {
-    /// A string's content, or a number or boolean as it is written.
+    /// The contents of a string, or the literal text of a number or boolean.
     Text(String),
-    /// The same with something from outside of the document in it, which is never shown.
-    Provided(String),
-    /// Nothing: the same as leaving the key out, as in Connect.
+    /// Text that includes a value from outside the document. It is never displayed.
+    External(String),
+    /// A null value, which is equivalent to omitting the key, as in Kafka Connect.
     Null,
-    /// An object or a list, which no configuration value can be.
+    /// An object or a list. Neither is a valid configuration value.
     Nested,
-    /// Something that only another program finds out.
-    Unknown { what: String, remedy: String },
+    /// A value that only another program can evaluate.
+    Unknown { message: String, fix: String },
 }
 
-/// Something to tell about a line. Never quotes a value: it can be a secret.
+/// An error or warning about a line. It never quotes a value, because values may be secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Remark {
+pub(super) struct Diagnostic {
     pub(super) line: usize,
-    /// Empty where it is not about a key.
+    /// The affected key, or an empty string if the diagnostic does not concern a key.
     pub(super) key: String,
-    pub(super) what: String,
-    pub(super) remedy: String,
+    pub(super) message: String,
+    pub(super) fix: String,
 }
 
-impl Member {
+impl RawProperty {
     pub(super) fn text(key: impl Into<String>, text: impl Into<String>, line: usize) -> Self {
         Self {
             key: key.into(),
@@ -99,63 +102,66 @@ impl Member {
 }
 
 impl Document {
-    /// Whether there is a connector or a worker in it.
-    pub(super) fn is_of_interest(&self) -> bool {
+    /// Returns whether the document contains a connector or a worker.
+    pub(super) fn has_config(&self) -> bool {
         self.worker.is_some() || !self.connectors.is_empty()
     }
 
-    /// Takes over what a part of the same text says. What has a connector names the whole.
+    /// Merges in another part of the same file. The first part with a connector determines `form`.
     pub(super) fn add(&mut self, part: Self) {
-        let names = self.connectors.is_empty() && part.is_of_interest();
-        if names && !part.form.is_empty() && (self.form.is_empty() || !part.connectors.is_empty()) {
+        let adds_config = self.connectors.is_empty() && part.has_config();
+        if adds_config
+            && !part.form.is_empty()
+            && (self.form.is_empty() || !part.connectors.is_empty())
+        {
             self.form = part.form;
         }
         self.connectors.extend(part.connectors);
         if let Some(worker) = part.worker {
             self.worker.get_or_insert_default().extend(worker);
         }
-        self.remarks.extend(part.remarks);
+        self.warnings.extend(part.warnings);
     }
 
-    /// Gives every line another number.
-    pub(super) fn renumber(&mut self, number: impl Fn(usize) -> usize) {
-        let members = self.connectors.iter_mut().chain(&mut self.worker).flatten();
-        let members = members.filter(|member| member.file.is_none());
-        let lines = members.map(|member| &mut member.line);
-        for line in lines.chain(self.remarks.iter_mut().map(|remark| &mut remark.line)) {
-            *line = number(*line);
+    /// Applies a mapping to every line number.
+    pub(super) fn renumber(&mut self, map_line: impl Fn(usize) -> usize) {
+        let properties = self.connectors.iter_mut().chain(&mut self.worker).flatten();
+        let properties = properties.filter(|property| property.file.is_none());
+        let lines = properties.map(|property| &mut property.line);
+        for line in lines.chain(self.warnings.iter_mut().map(|warning| &mut warning.line)) {
+            *line = map_line(*line);
         }
     }
 }
 
-impl Remark {
-    /// One about a line as a whole.
-    pub(super) fn new(line: usize, what: impl Into<String>, remedy: impl Into<String>) -> Self {
+impl Diagnostic {
+    /// Creates a diagnostic for a whole line.
+    pub(super) fn new(line: usize, message: impl Into<String>, fix: impl Into<String>) -> Self {
         Self {
             line,
             key: String::new(),
-            what: what.into(),
-            remedy: remedy.into(),
+            message: message.into(),
+            fix: fix.into(),
         }
     }
 }
 
 impl Value {
-    /// What it says, if it is a text.
+    /// Returns the text of the value, if it has any.
     pub(super) fn text(&self) -> Option<&str> {
         match self {
-            Self::Text(text) | Self::Provided(text) => Some(text),
+            Self::Text(text) | Self::External(text) => Some(text),
             Self::Null | Self::Nested | Self::Unknown { .. } => None,
         }
     }
 }
 
-/// Shows the kind only: the text can be a secret.
+/// Prints only the variant, because the text may be a secret.
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Text(_) => "Text",
-            Self::Provided(_) => "Provided",
+            Self::External(_) => "External",
             Self::Null => "Null",
             Self::Nested => "Nested",
             Self::Unknown { .. } => "Unknown",

@@ -1,33 +1,35 @@
-//! Variables in a file, as containers are told them: of a Debezium Server, or of the Connect worker.
+//! Reads env files that configure a Debezium Server or Kafka Connect worker container.
 
 use std::sync::Arc;
 
-use super::document::{Document, Input, Member, Remark, Value};
-use super::variables::{self, Variable};
+use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::variables::{self, ContainerVariable};
 use crate::config::environment::Environment;
-use crate::config::environment::file::{self, Line, LineError};
+use crate::config::environment::file::{self, EnvLine, LineError};
 
-/// Takes lines whose names are all those of variables.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Remark>> {
+/// Reads the input if it is named like an env file or all of its keys look like environment
+/// variable names.
+pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
     let name = input.path.file_name()?.to_string_lossy();
-    let is_named = name.ends_with(".env") || name.starts_with(".env");
+    let has_env_file_name = name.ends_with(".env") || name.starts_with(".env");
     let lines = match file::parse(input.text) {
         Ok(lines) => lines,
-        Err(error) => return is_named.then(|| Err(broken(error))),
+        Err(error) => return has_env_file_name.then(|| Err(to_diagnostic(error))),
     };
-    let is_variable = |line: &Line| {
-        let is_part = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
-        line.name.chars().all(is_part)
+    let is_variable = |line: &EnvLine| {
+        let is_name_char = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+        line.name.chars().all(is_name_char)
     };
-    if !(is_named || lines.iter().all(is_variable) && lines.iter().any(is_of_interest)) {
+    if !(has_env_file_name || lines.iter().all(is_variable) && lines.iter().any(is_config_variable))
+    {
         return None;
     }
-    let variable = |line: Line| {
+    let variable = |line: EnvLine| {
         let value = match line.value {
             Some(text) => Value::Text(text),
-            None => Value::Provided(input.environment.get(&line.name)?.to_owned()),
+            None => Value::External(input.environment.get(&line.name)?.to_owned()),
         };
-        Some(Variable {
+        Some(ContainerVariable {
             name: line.name,
             value,
             line: line.number,
@@ -35,58 +37,58 @@ pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Remark>> {
         })
     };
     let variables = lines.into_iter().filter_map(variable).collect();
-    let found = variables::document(variables, None);
-    Some(match found.is_of_interest() {
+    let document = variables::document(variables, None);
+    Some(match document.has_config() {
         true => Ok(Document {
             form: "an env file",
-            ..found
+            ..document
         }),
         false => {
-            let what = "none of these variables is about a Debezium Server or a Connect worker";
-            let remedy = "their names begin with DEBEZIUM_ or CONNECT_";
-            Err(Remark::new(0, what, remedy))
+            let message = "none of these variables configures Debezium Server or a Connect worker";
+            let fix = "use variable names that start with DEBEZIUM_ or CONNECT_";
+            Err(Diagnostic::new(0, message, fix))
         }
     })
 }
 
-fn is_of_interest(line: &Line) -> bool {
+fn is_config_variable(line: &EnvLine) -> bool {
     variables::server_key(&line.name).is_some() || line.name.starts_with("CONNECT_")
 }
 
-pub(super) fn broken(error: LineError) -> Remark {
-    let remedy = match error {
-        LineError::NoVariable { .. } => "correct it, or begin it with a #",
-        LineError::Open { .. } => "close it",
+pub(super) fn to_diagnostic(error: LineError) -> Diagnostic {
+    let fix = match error {
+        LineError::InvalidAssignment { .. } => "correct the line, or comment it out with #",
+        LineError::UnclosedQuote { .. } => "add the closing quote",
     };
-    Remark::new(error.line(), error.to_string(), remedy)
+    Diagnostic::new(error.line(), error.to_string(), fix)
 }
 
-/// What the variables of the process say of the Connect worker: `None` where none is about it. The
-/// name of the brokers alone can be about anything.
-pub(super) fn worker_of(environment: &Environment) -> Option<Vec<Member>> {
-    let variables = of_process(environment);
-    let is_of_worker = |variable: &Variable| {
+/// Returns the Connect worker properties set in the process environment, or `None` if there are
+/// none. A broker address alone does not count, because it could belong to any application.
+pub(super) fn worker_from_env(environment: &Environment) -> Option<Vec<RawProperty>> {
+    let variables = process_variables(environment);
+    let is_worker_variable = |variable: &ContainerVariable| {
         variable.name.starts_with("CONNECT_") || variables::is_converter(&variable.name)
     };
-    let found = variables.iter().any(is_of_worker);
-    found.then(|| variables::worker(&variables, None).0)
+    let has_worker_variables = variables.iter().any(is_worker_variable);
+    has_worker_variables.then(|| variables::worker(&variables, None).0)
 }
 
-/// The brokers by the variable that many programs have.
-pub(super) fn brokers_of(environment: &Environment) -> Option<Member> {
-    let mut variables = of_process(environment).into_iter();
-    let found = variables.find(|variable| variable.name == "BOOTSTRAP_SERVERS")?;
-    let is_said = found
+/// Returns the brokers from `BOOTSTRAP_SERVERS`, a variable that many applications use.
+pub(super) fn brokers_from_env(environment: &Environment) -> Option<RawProperty> {
+    let mut variables = process_variables(environment).into_iter();
+    let brokers = variables.find(|variable| variable.name == "BOOTSTRAP_SERVERS")?;
+    let is_set = brokers
         .value
         .text()
         .is_some_and(|text| !text.trim().is_empty());
-    is_said.then(|| found.member("bootstrap.servers".to_owned()))
+    is_set.then(|| brokers.to_property("bootstrap.servers".to_owned()))
 }
 
-fn of_process(environment: &Environment) -> Vec<Variable> {
+fn process_variables(environment: &Environment) -> Vec<ContainerVariable> {
     let variable = |(name, value): (&str, &str)| {
-        let (file, line) = environment.place(name);
-        Variable {
+        let (file, line) = environment.location(name);
+        ContainerVariable {
             name: name.to_owned(),
             value: Value::Text(value.to_owned()),
             line,

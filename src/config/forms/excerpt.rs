@@ -1,24 +1,26 @@
+//! Text extracted from a document, with a map back to its source lines.
+
 use std::ops::Range;
 
-use super::document::{Remark, Value};
+use super::document::{Diagnostic, Value};
 
-/// A part of a document as its reader took it out of quotes, indents and variables: what stands in
-/// it on which line of the document, and what came from elsewhere.
+/// A fragment of a document after unquoting, unindenting and variable expansion. It tracks the
+/// source line of each byte and the ranges that came from outside the document.
 #[derive(Default, Clone)]
 pub(super) struct Excerpt {
     text: String,
-    /// From which offset on the text is of which line.
+    /// Pairs of start offset and source line number.
     lines: Vec<(usize, usize)>,
-    provided: Vec<Range<usize>>,
-    /// What is to be said of it.
-    remarks: Vec<Remark>,
-    /// Where something is missing that only another program finds out.
-    unknown: Vec<(usize, Remark)>,
+    external: Vec<Range<usize>>,
+    /// Warnings about this fragment.
+    warnings: Vec<Diagnostic>,
+    /// Offsets of missing values that only another program can evaluate.
+    unknown: Vec<(usize, Diagnostic)>,
 }
 
 impl Excerpt {
-    /// A text that begins on a line.
-    pub(super) fn of(text: &str, first_line: usize) -> Self {
+    /// Creates an excerpt from text that starts at `first_line`.
+    pub(super) fn new(text: &str, first_line: usize) -> Self {
         let mut excerpt = Self::default();
         for (part, line) in text.split_inclusive('\n').zip(first_line..) {
             excerpt.push_str(part, line);
@@ -31,108 +33,108 @@ impl Excerpt {
     }
 
     pub(super) fn push(&mut self, c: char, line: usize) {
-        self.mark(line);
+        self.mark_line(line);
         self.text.push(c);
     }
 
     pub(super) fn push_str(&mut self, text: &str, line: usize) {
-        self.mark(line);
+        self.mark_line(line);
         self.text.push_str(text);
     }
 
-    /// Adds what came from outside of the document, which is never shown.
-    pub(super) fn provide(&mut self, text: &str, line: usize) {
-        let begin = self.text.len();
+    /// Appends text from outside the document. Such text is never displayed.
+    pub(super) fn push_external(&mut self, text: &str, line: usize) {
+        let start = self.text.len();
         self.push_str(text, line);
-        self.provided.push(begin..self.text.len());
+        self.external.push(start..self.text.len());
     }
 
-    /// Notes something to be said of it.
-    pub(super) fn remark(&mut self, remark: Remark) {
-        self.remarks.push(remark);
+    /// Records a warning.
+    pub(super) fn add_warning(&mut self, warning: Diagnostic) {
+        self.warnings.push(warning);
     }
 
-    /// Notes that something is missing here that only another program finds out.
-    pub(super) fn miss(&mut self, what: Remark) {
-        self.unknown.push((self.text.len(), what));
+    /// Marks the current offset as the position of a value that only another program can evaluate.
+    pub(super) fn mark_missing(&mut self, diagnostic: Diagnostic) {
+        self.unknown.push((self.text.len(), diagnostic));
     }
 
-    /// What is behind so many bytes.
-    pub(super) fn behind(&self, bytes: usize) -> Self {
+    /// Returns the excerpt without its first `bytes` bytes.
+    pub(super) fn skip(&self, bytes: usize) -> Self {
         let line = (bytes.min(self.text.len()), self.line_at(bytes));
         let lines = self.lines.iter().filter(|(from, _)| *from > bytes);
-        let moved = |(from, line): (usize, usize)| (from.saturating_sub(bytes), line);
-        let provided = self.provided.iter().filter(|range| range.end > bytes);
+        let shift = |(from, line): (usize, usize)| (from.saturating_sub(bytes), line);
+        let external = self.external.iter().filter(|range| range.end > bytes);
         let unknown = self.unknown.iter().filter(|(at, _)| *at >= bytes);
         Self {
             text: self.text.get(bytes..).unwrap_or_default().to_owned(),
             lines: std::iter::once(line)
                 .chain(lines.copied())
-                .map(moved)
+                .map(shift)
                 .collect(),
-            provided: provided
+            external: external
                 .map(|range| range.start.saturating_sub(bytes)..range.end - bytes)
                 .collect(),
-            remarks: self.remarks.clone(),
+            warnings: self.warnings.clone(),
             unknown: unknown
-                .map(|(at, what)| (at - bytes, what.clone()))
+                .map(|(at, diagnostic)| (at - bytes, diagnostic.clone()))
                 .collect(),
         }
     }
 
-    /// Adds another one, wherever its parts are from.
+    /// Appends another excerpt, preserving its source information.
     pub(super) fn append(&mut self, other: &Self) {
-        let begin = self.text.len();
+        let start = self.text.len();
         self.text.push_str(&other.text);
-        let moved = other.lines.iter().map(|(at, line)| (begin + at, *line));
-        self.lines.extend(moved);
-        let moved = other.provided.iter();
-        self.provided
-            .extend(moved.map(|range| begin + range.start..begin + range.end));
-        self.remarks.extend_from_slice(&other.remarks);
-        let moved = other.unknown.iter();
+        let shifted = other.lines.iter().map(|(at, line)| (start + at, *line));
+        self.lines.extend(shifted);
+        let shifted = other.external.iter();
+        self.external
+            .extend(shifted.map(|range| start + range.start..start + range.end));
+        self.warnings.extend_from_slice(&other.warnings);
+        let shifted = other.unknown.iter();
         self.unknown
-            .extend(moved.map(|(at, what)| (begin + at, what.clone())));
+            .extend(shifted.map(|(at, diagnostic)| (start + at, diagnostic.clone())));
     }
 
-    /// The line on which a byte of the text stands.
+    /// Returns the source line of the byte at `offset`.
     pub(super) fn line_at(&self, offset: usize) -> usize {
-        let behind = self.lines.partition_point(|(from, _)| *from <= offset);
-        let found = behind.checked_sub(1).and_then(|at| self.lines.get(at));
-        found.map_or(1, |(_, line)| *line)
+        let next_index = self.lines.partition_point(|(from, _)| *from <= offset);
+        let entry = next_index.checked_sub(1).and_then(|at| self.lines.get(at));
+        entry.map_or(1, |(_, line)| *line)
     }
 
-    /// Whether any of it came from outside of the document.
-    fn is_provided(&self, part: &Range<usize>) -> bool {
-        let mut provided = self.provided.iter();
-        provided.any(|range| range.start < part.end && part.start < range.end)
+    /// Returns whether any part of the range came from outside the document.
+    fn is_external(&self, part: &Range<usize>) -> bool {
+        let mut external = self.external.iter();
+        external.any(|range| range.start < part.end && part.start < range.end)
     }
 
-    /// What is missing in a part of it.
-    pub(super) fn missing_in(&self, part: &Range<usize>) -> Option<&Remark> {
+    /// Returns the diagnostic for the first missing value in the range.
+    pub(super) fn missing_in(&self, part: &Range<usize>) -> Option<&Diagnostic> {
         let mut unknown = self.unknown.iter();
-        let found = unknown.find(|(at, _)| part.contains(at));
-        found.map(|(_, what)| what)
+        let entry = unknown.find(|(at, _)| part.contains(at));
+        entry.map(|(_, diagnostic)| diagnostic)
     }
 
-    /// The value that a part of it stands for.
+    /// Returns the value that the range represents.
     pub(super) fn value(&self, part: &Range<usize>, text: String) -> Value {
         match self.missing_in(part) {
-            Some(Remark { what, remedy, .. }) => Value::Unknown {
-                what: what.clone(),
-                remedy: remedy.clone(),
+            Some(Diagnostic { message, fix, .. }) => Value::Unknown {
+                message: message.clone(),
+                fix: fix.clone(),
             },
-            None if self.is_provided(part) => Value::Provided(text),
+            None if self.is_external(part) => Value::External(text),
             None => Value::Text(text),
         }
     }
 
-    /// What is to be said of it.
-    pub(super) fn remarks(&self) -> &[Remark] {
-        &self.remarks
+    /// Returns the recorded warnings.
+    pub(super) fn warnings(&self) -> &[Diagnostic] {
+        &self.warnings
     }
 
-    fn mark(&mut self, line: usize) {
+    fn mark_line(&mut self, line: usize) {
         if self.lines.last().is_none_or(|(_, last)| *last != line) {
             self.lines.push((self.text.len(), line));
         }

@@ -1,29 +1,33 @@
-/// Replaces what begins with a `$`; two of them are one. `value` is given what follows, and gives what
-/// the expression there stands for and what comes behind it, or nothing where the `$` is only a `$`.
+//! Expansion of `$` expressions, shared by several formats.
+
+/// Expands the `$` expressions in `text`; `$$` yields a literal `$`.
+///
+/// The callback receives the text after each `$`. It returns the value of the expression and the
+/// remaining text, or `None` if the `$` is literal.
 ///
 /// # Errors
-/// What `value` fails with.
-pub(super) fn replaced<'t, E>(
+/// Propagates errors from the callback.
+pub(super) fn expand<'t, E>(
     text: &'t str,
     mut value: impl FnMut(&'t str) -> Result<Option<(String, &'t str)>, E>,
 ) -> Result<String, E> {
     let mut result = String::new();
     let mut rest = text;
-    while let Some((before, behind)) = rest.split_once('$') {
+    while let Some((before, after)) = rest.split_once('$') {
         result.push_str(before);
-        rest = match behind.strip_prefix('$') {
-            Some(behind) => {
+        rest = match after.strip_prefix('$') {
+            Some(after) => {
                 result.push('$');
-                behind
+                after
             }
-            None => match value(behind)? {
-                Some((value, behind)) => {
+            None => match value(after)? {
+                Some((value, after)) => {
                     result.push_str(&value);
-                    behind
+                    after
                 }
                 None => {
                     result.push('$');
-                    behind
+                    after
                 }
             },
         };
@@ -32,21 +36,21 @@ pub(super) fn replaced<'t, E>(
     Ok(result)
 }
 
-/// What stands in the braces at the beginning, in which there can be expressions, and what follows.
-pub(super) fn braced(text: &str) -> Option<(&str, &str)> {
+/// Splits `{…}rest` into the text inside the braces, which may contain expressions, and the rest.
+pub(super) fn split_braced(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix('{')?;
-    let (mut open, mut before) = (0, '{');
+    let (mut depth, mut previous) = (0, '{');
     for (at, c) in text.char_indices() {
         match c {
-            '{' if before == '$' => open += 1,
-            '}' if open == 0 => {
-                let (inside, behind) = text.split_at(at);
-                return Some((inside, behind.strip_prefix('}')?));
+            '{' if previous == '$' => depth += 1,
+            '}' if depth == 0 => {
+                let (inner, after) = text.split_at(at);
+                return Some((inner, after.strip_prefix('}')?));
             }
-            '}' => open -= 1,
+            '}' => depth -= 1,
             _ => {}
         }
-        before = c;
+        previous = c;
     }
     None
 }

@@ -1,36 +1,38 @@
+//! Reads a configuration file and converts its properties to entries.
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::document::{Document, Input, Member, Remark, Value};
-use super::{choice, text, understand};
+use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::{choice, parse_document, text};
 use crate::config::environment::Environment;
 use crate::config::origin::{Layer, Origin};
 use crate::config::raw::entry::{Entries, Entry};
-use crate::config::report::Report;
+use crate::config::report::ConfigReport;
 
-/// A file as the user named it, perhaps with a connector in it (`connectors.json#orders`).
+/// A user-specified file, with an optional connector selector (`connectors.json#orders`).
 pub(super) struct File {
     path: PathBuf,
     name: Arc<str>,
-    /// The connector's name, or its line.
-    wanted: Option<String>,
+    /// The name or line number of the selected connector.
+    selector: Option<String>,
     layer: Layer,
 }
 
 impl File {
     pub(super) fn new(path: &Path, layer: Layer) -> Self {
-        let named = path.to_string_lossy();
-        let (name, wanted) = match named.rsplit_once('#') {
-            Some((name, wanted)) if !path.exists() => (name, Some(wanted.to_owned())),
-            _ => (&*named, None),
+        let argument = path.to_string_lossy();
+        let (name, selector) = match argument.rsplit_once('#') {
+            Some((name, selector)) if !path.exists() => (name, Some(selector.to_owned())),
+            _ => (&*argument, None),
         };
         Self {
-            path: match wanted {
+            path: match selector {
                 Some(_) => PathBuf::from(name),
                 None => path.to_owned(),
             },
             name: name.into(),
-            wanted,
+            selector,
             layer,
         }
     }
@@ -43,96 +45,109 @@ impl File {
         Origin::line(self.layer, &self.name, line)
     }
 
-    /// What it says. What is wrong with it is reported.
-    pub(super) fn read(&self, environment: &Environment, report: &mut Report) -> Option<Document> {
-        let found = text::of_file(&self.path).and_then(|text| {
+    /// Reads and parses the file, adding any errors and warnings to `report`.
+    pub(super) fn read(
+        &self,
+        environment: &Environment,
+        report: &mut ConfigReport,
+    ) -> Option<Document> {
+        let result = text::read_file(&self.path).and_then(|text| {
             let input = Input {
                 text: &text.content,
-                first_other_line: text.first_other_line,
+                first_non_utf8_line: text.first_non_utf8_line,
                 path: &self.path,
                 environment,
             };
-            understand(&input)
+            parse_document(&input)
         });
-        match found {
+        match result {
             Ok(document) => {
-                for remark in &document.remarks {
-                    let Remark {
-                        key, what, remedy, ..
-                    } = remark;
-                    report.warning(&self.line(remark.line), key, what, remedy);
+                for warning in &document.warnings {
+                    let Diagnostic {
+                        key, message, fix, ..
+                    } = warning;
+                    report.warning(&self.line(warning.line), key, message, fix);
                 }
                 Some(document)
             }
-            Err(trouble) => {
-                self.problem(trouble, report);
+            Err(error) => {
+                self.report_error(error, report);
                 None
             }
         }
     }
 
-    /// The connector that is meant.
-    pub(super) fn only(
+    /// Returns the selected connector.
+    pub(super) fn select_connector(
         &self,
-        connectors: Vec<Vec<Member>>,
-        report: &mut Report,
-    ) -> Option<Vec<Member>> {
-        let found = choice::one(connectors, self.wanted.as_deref());
-        found.map_err(|trouble| self.problem(trouble, report)).ok()
+        connectors: Vec<Vec<RawProperty>>,
+        report: &mut ConfigReport,
+    ) -> Option<Vec<RawProperty>> {
+        let result = choice::select_connector(connectors, self.selector.as_deref());
+        result
+            .map_err(|error| self.report_error(error, report))
+            .ok()
     }
 
-    /// The keys with their origins. Of two with one name the last counts; both stay, since the
-    /// earlier one is to be accounted for too.
-    pub(super) fn entries(&self, members: Vec<Member>, report: &mut Report) -> Entries {
+    /// Converts properties to entries with their origins. For a duplicate key the last value wins,
+    /// but both entries are kept, because the earlier one must also be accounted for.
+    pub(super) fn entries(
+        &self,
+        properties: Vec<RawProperty>,
+        report: &mut ConfigReport,
+    ) -> Entries {
         let mut entries = Entries::new();
-        for Member {
+        for RawProperty {
             key,
             value,
             line,
             file,
-        } in members
+        } in properties
         {
             let origin = match &file {
                 Some(file) => Origin::line(self.layer, file, line),
                 None => self.line(line),
             };
-            if let Some((_, first)) = entries.iter().rfind(|(known, _)| *known == key) {
-                let what = format!(
-                    "it is written twice, first at {}; the last one counts",
+            if let Some((_, first)) = entries
+                .iter()
+                .rfind(|(existing_key, _)| *existing_key == key)
+            {
+                let message = format!(
+                    "duplicate key, first set at {}; the last value is used",
                     first.origin()
                 );
-                report.warning(&origin, &key, what, "leave one of them out");
+                report.warning(&origin, &key, message, "remove one of them");
             }
             let entry = match value {
                 Value::Null => {
-                    entries.retain(|(known, _)| *known != key);
+                    entries.retain(|(existing_key, _)| *existing_key != key);
                     continue;
                 }
                 Value::Text(text) => Entry::new(&key, text, origin),
-                Value::Provided(text) => {
+                Value::External(text) => {
                     let mut entry = Entry::new(&key, text, origin);
                     entry.hide();
                     entry
                 }
-                Value::Nested => Entry::unusable(
+                Value::Nested => Entry::invalid(
                     origin,
-                    "its value is an object or a list",
-                    "write a string, a number, true or false",
+                    "the value is an object or a list",
+                    "use a string, a number, true or false",
                 ),
-                Value::Unknown { what, remedy } => Entry::unusable(origin, &what, &remedy),
+                Value::Unknown { message, fix } => Entry::invalid(origin, &message, &fix),
             };
             entries.push((key, entry));
         }
         entries
     }
 
-    pub(super) fn problem(&self, trouble: Remark, report: &mut Report) {
-        let Remark {
+    pub(super) fn report_error(&self, error: Diagnostic, report: &mut ConfigReport) {
+        let Diagnostic {
             line,
             key,
-            what,
-            remedy,
-        } = trouble;
-        report.problem(&self.line(line), &key, what, remedy);
+            message,
+            fix,
+        } = error;
+        report.problem(&self.line(line), &key, message, fix);
     }
 }

@@ -1,7 +1,9 @@
-//! Connectors' JSON as Kafka Connect takes it and gives it back: the configuration object itself,
-//! `{"name": …, "config": {…}}` around it, and what `GET /connectors?expand=info` answers.
+//! Reads connector JSON as Kafka Connect accepts and returns it.
+//!
+//! The supported shapes are the bare configuration object, the `{"name": …, "config": {…}}`
+//! envelope, and the response to `GET /connectors?expand=info`.
 
-mod mistakes;
+mod syntax_errors;
 
 use std::fmt;
 use std::ops::Range;
@@ -9,120 +11,122 @@ use std::ops::Range;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::document::{Document, Input, Member, Remark, Value};
+use super::document::{Diagnostic, Document, Input, RawProperty, Value};
 use super::excerpt::Excerpt;
 
-const FLAT: &str = "a connector's JSON";
-const POSTED: &str = "a connector's JSON, as it is posted to Kafka Connect";
-const LISTED: &str = "a list of connectors, as Kafka Connect answers it";
+const FORM_FLAT: &str = "connector JSON";
+const FORM_ENVELOPE: &str = "connector JSON, as posted to Kafka Connect";
+const FORM_LIST: &str = "a list of connectors, as returned by Kafka Connect";
 
-/// Takes what is named or begins like JSON, comments before it included.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Remark>> {
-    let named = input.path.extension();
-    let is_json = named.is_some_and(|extension| extension == "json")
-        || input.behind_comments().starts_with(['{', '[']);
-    is_json.then(|| parse(&Excerpt::of(input.text, 1)))
+/// Reads the input if it has a `.json` extension or starts like JSON after any leading comments.
+pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+    let extension = input.path.extension();
+    let is_json = extension.is_some_and(|extension| extension == "json")
+        || input.skip_leading_comments().starts_with(['{', '[']);
+    is_json.then(|| parse(&Excerpt::new(input.text, 1)))
 }
 
-/// The connectors in a JSON text.
+/// Parses the connectors in a JSON text.
 ///
 /// # Errors
-/// Where the JSON is broken and why, or what it is instead.
-pub(super) fn parse(text: &Excerpt) -> Result<Document, Remark> {
+/// Fails with the location and cause if the JSON is invalid or does not describe a connector.
+pub(super) fn parse(text: &Excerpt) -> Result<Document, Diagnostic> {
     if text.text().trim().is_empty() {
-        let remedy = "write the connector's settings into it";
-        return Err(Remark::new(0, "there is nothing in this file", remedy));
+        let fix = "add the connector configuration";
+        return Err(Diagnostic::new(0, "the file is empty", fix));
     }
     let json = Json(text);
-    let whole = json.value(text.text())?;
+    let root = json.deserialize_slice(text.text())?;
     let mut document = Document::default();
-    json.collect(whole, None, 0, &mut document)?;
+    json.collect(root, None, 0, &mut document)?;
     if document.connectors.is_empty() {
-        return Err(Remark::new(
-            json.line(whole),
-            "there is no connector in this list",
-            "give a connector's JSON, as GET /connectors/NAME answers it",
+        return Err(Diagnostic::new(
+            json.line(root),
+            "the list contains no connectors",
+            "provide connector JSON, as returned by GET /connectors/NAME",
         ));
     }
     Ok(document)
 }
 
-/// What surrounds `config` in Connect's requests and answers besides `name`.
+/// The envelope fields, other than `name` and `config`, in Connect's requests and responses.
 const CONNECT_ENVELOPE: [&str; 3] = ["initial_state", "tasks", "type"];
 
-/// A connector is at most in the `info` of a name in a list.
-const DEEPEST: usize = 5;
+/// The nesting limit. The deepest valid position is the `info` field of a named entry in a list.
+const MAX_DEPTH: usize = 5;
 
-/// The members of an object in order, each value still as text.
+/// The members of an object in source order, with unparsed values.
 type Object<'a> = Vec<(String, &'a RawValue)>;
 
-/// A text whose parts know where they stand.
+/// A JSON text that can map its slices back to source lines.
 struct Json<'a>(&'a Excerpt);
 
 impl<'a> Json<'a> {
-    /// Finds the connectors in a value. `name` is what stands before it in a list by names.
+    /// Collects the connectors in `value`. `name` is its key in a map of connectors by name.
     fn collect(
         &self,
         value: &'a RawValue,
-        name: Option<Member>,
+        name: Option<RawProperty>,
         depth: usize,
-        into: &mut Document,
-    ) -> Result<(), Remark> {
-        let wrong = |what, remedy| Err(Remark::new(self.line(value), what, remedy));
+        document: &mut Document,
+    ) -> Result<(), Diagnostic> {
+        let fail = |message, fix| Err(Diagnostic::new(self.line(value), message, fix));
         let depth = depth + 1;
-        if value.get().starts_with('[') && depth < DEEPEST {
-            into.form = LISTED;
-            for element in self.typed::<Vec<&RawValue>>(value)? {
-                self.collect(element, None, depth, into)?;
+        if value.get().starts_with('[') && depth < MAX_DEPTH {
+            document.form = FORM_LIST;
+            for element in self.deserialize_raw::<Vec<&RawValue>>(value)? {
+                self.collect(element, None, depth, document)?;
             }
             return Ok(());
         }
-        if !value.get().starts_with('{') || depth >= DEEPEST {
-            return match into.form {
-                LISTED => wrong(
-                    "this list has only names in it",
-                    "ask Kafka Connect for GET /connectors?expand=info",
+        if !value.get().starts_with('{') || depth >= MAX_DEPTH {
+            return match document.form {
+                FORM_LIST => fail(
+                    "the list contains only connector names",
+                    "use the output of Kafka Connect's GET /connectors?expand=info",
                 ),
-                _ => wrong(
-                    "a connector's JSON is one object of keys and values",
-                    "give the connector's JSON",
+                _ => fail(
+                    "connector JSON must be a single object of keys and values",
+                    "provide the connector JSON",
                 ),
             };
         }
         let outer = self.object(value)?;
-        let has = |key: &str| outer.iter().any(|(known, _)| known == key);
-        let below = |key: &str| {
-            let mut found = outer.iter().rev();
-            let found = found.find(|(known, _)| known == key);
-            found.filter(|(_, value)| value.get().starts_with('{'))
+        let has_key = |key: &str| outer.iter().any(|(member_key, _)| member_key == key);
+        let child_object = |key: &str| {
+            let mut entry = outer.iter().rev();
+            let entry = entry.find(|(member_key, _)| member_key == key);
+            entry.filter(|(_, value)| value.get().starts_with('{'))
         };
-        if !has("connector.class") {
-            if let Some((_, config)) = below("config") {
-                return self.posted(&outer, config, into);
+        if !has_key("connector.class") {
+            if let Some((_, config)) = child_object("config") {
+                return self.collect_envelope(&outer, config, document);
             }
-            if let Some((_, info)) = below("info") {
-                return self.collect(info, name, depth, into);
+            if let Some((_, info)) = child_object("info") {
+                return self.collect(info, name, depth, document);
             }
-            if has("error_code") && has("message") {
-                return wrong(
-                    "this is an error that Kafka Connect answered",
-                    "ask it again for GET /connectors/NAME",
+            if has_key("error_code") && has_key("message") {
+                return fail(
+                    "this is an error response from Kafka Connect",
+                    "retry GET /connectors/NAME",
                 );
             }
-            if has("status") && below("status").is_some() || below("connector").is_some() {
-                return wrong(
-                    "this says how a connector runs and not how it is configured",
-                    "ask Kafka Connect for GET /connectors/NAME or GET /connectors?expand=info",
+            if has_key("status") && child_object("status").is_some()
+                || child_object("connector").is_some()
+            {
+                return fail(
+                    "this is a connector's status, not its configuration",
+                    "request GET /connectors/NAME or GET /connectors?expand=info from Kafka Connect",
                 );
             }
-            if has("fields") && has("type") {
-                return wrong("this is an Avro schema", "give the connector's JSON");
+            if has_key("fields") && has_key("type") {
+                return fail("this is an Avro schema", "provide the connector JSON");
             }
-            if !outer.is_empty() && self.are_connectors(&outer)? {
-                into.form = LISTED;
+            if !outer.is_empty() && self.is_connector_map(&outer)? {
+                document.form = FORM_LIST;
                 for (key, value) in outer {
-                    let name = Member::text("name", key, self.line(value));
-                    self.collect(value, Some(name), depth, into)?;
+                    let name = RawProperty::text("name", key, self.line(value));
+                    self.collect(value, Some(name), depth, document)?;
                 }
                 return Ok(());
             }
@@ -131,73 +135,73 @@ impl<'a> Json<'a> {
         if let Some(name) = name.filter(|_| members.iter().all(|member| member.key != "name")) {
             members.insert(0, name);
         }
-        if into.form.is_empty() {
-            into.form = FLAT;
+        if document.form.is_empty() {
+            document.form = FORM_FLAT;
         }
-        into.connectors.push(members);
+        document.connectors.push(members);
         Ok(())
     }
 
-    /// A configuration with what Connect puts around it.
-    fn posted(
+    /// Collects a configuration that is wrapped in Connect's envelope.
+    fn collect_envelope(
         &self,
         outer: &Object<'a>,
         config: &'a RawValue,
-        into: &mut Document,
-    ) -> Result<(), Remark> {
+        document: &mut Document,
+    ) -> Result<(), Diagnostic> {
         let mut inner = self.members(self.object(config)?)?;
         let mut members = Vec::new();
         for member in self.members(outer.clone())? {
             match member.key.as_str() {
                 "name" => {
-                    // Connect's own answers carry the name in both places.
+                    // Connect's responses include the name in both places.
                     inner.retain(|other| other.key != "name" || other.value != member.value);
                     members.push(member);
                 }
                 "config" => {}
                 key if CONNECT_ENVELOPE.contains(&key) => {}
-                _ => into.remarks.push(Remark {
+                _ => document.warnings.push(Diagnostic {
                     line: member.line,
                     key: member.key,
-                    what: "it has no effect beside config".to_owned(),
-                    remedy: "move it into config, or leave it out".to_owned(),
+                    message: "this key has no effect outside the config object".to_owned(),
+                    fix: "move it into the config object, or remove it".to_owned(),
                 }),
             }
         }
         members.append(&mut inner);
-        if into.form.is_empty() {
-            into.form = POSTED;
+        if document.form.is_empty() {
+            document.form = FORM_ENVELOPE;
         }
-        into.connectors.push(members);
+        document.connectors.push(members);
         Ok(())
     }
 
-    /// Whether each member is a connector by its name.
-    fn are_connectors(&self, object: &Object<'a>) -> Result<bool, Remark> {
+    /// Returns whether the object maps connector names to connectors.
+    fn is_connector_map(&self, object: &Object<'a>) -> Result<bool, Diagnostic> {
         for (_, value) in object {
-            let is_one = value.get().starts_with('{')
+            let is_connector = value.get().starts_with('{')
                 && self.object(value)?.iter().any(|(key, _)| {
                     ["info", "status", "config", "connector.class"].contains(&key.as_str())
                 });
-            if !is_one {
+            if !is_connector {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    fn members(&self, object: Object<'a>) -> Result<Vec<Member>, Remark> {
+    fn members(&self, object: Object<'a>) -> Result<Vec<RawProperty>, Diagnostic> {
         let member = |(key, raw): (String, &'a RawValue)| {
-            let place = self.place(raw.get());
-            let text = |text| self.0.value(&place, text);
+            let span = self.span(raw.get());
+            let text = |text| self.0.value(&span, text);
             let value = match raw.get().bytes().next() {
-                Some(b'"') => text(self.typed(raw)?),
+                Some(b'"') => text(self.deserialize_raw(raw)?),
                 Some(b'{' | b'[') => Value::Nested,
                 Some(b'n') => Value::Null,
                 _ => text(raw.get().to_owned()),
             };
             let line = self.line(raw);
-            Ok(Member {
+            Ok(RawProperty {
                 key,
                 value,
                 line,
@@ -207,34 +211,35 @@ impl<'a> Json<'a> {
         object.into_iter().map(member).collect()
     }
 
-    fn object(&self, value: &'a RawValue) -> Result<Object<'a>, Remark> {
-        self.typed::<Members<'a>>(value).map(|members| members.0)
+    fn object(&self, value: &'a RawValue) -> Result<Object<'a>, Diagnostic> {
+        self.deserialize_raw::<Members<'a>>(value)
+            .map(|members| members.0)
     }
 
-    fn typed<T: Deserialize<'a>>(&self, value: &'a RawValue) -> Result<T, Remark> {
-        self.value(value.get())
+    fn deserialize_raw<T: Deserialize<'a>>(&self, value: &'a RawValue) -> Result<T, Diagnostic> {
+        self.deserialize_slice(value.get())
     }
 
-    fn value<T: Deserialize<'a>>(&self, part: &'a str) -> Result<T, Remark> {
+    fn deserialize_slice<T: Deserialize<'a>>(&self, part: &'a str) -> Result<T, Diagnostic> {
         serde_json::from_str(part).map_err(|error| {
-            let begin = self.place(part).start;
-            mistakes::explained(self.0, begin, part, &error)
+            let start = self.span(part).start;
+            syntax_errors::explain(self.0, start, part, &error)
         })
     }
 
     fn line(&self, value: &RawValue) -> usize {
-        self.0.line_at(self.place(value.get()).start)
+        self.0.line_at(self.span(value.get()).start)
     }
 
-    /// Where a slice of the text is in it.
-    fn place(&self, part: &str) -> Range<usize> {
-        let begin = part.as_ptr().addr();
-        let begin = begin.saturating_sub(self.0.text().as_ptr().addr());
-        begin..begin + part.len()
+    /// Returns the byte range of a slice within the text.
+    fn span(&self, part: &str) -> Range<usize> {
+        let start = part.as_ptr().addr();
+        let start = start.saturating_sub(self.0.text().as_ptr().addr());
+        start..start + part.len()
     }
 }
 
-/// An object's members in order with duplicates, which a map would swallow.
+/// An object's members in source order, including the duplicates that a map would drop.
 struct Members<'a>(Object<'a>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Members<'a> {

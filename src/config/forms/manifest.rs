@@ -1,4 +1,4 @@
-//! YAML: which kind of document it is, and who reads that.
+//! Detects the kind of a YAML document and dispatches to the matching reader.
 
 mod application_yaml;
 mod compose;
@@ -9,163 +9,171 @@ mod strimzi;
 mod template;
 mod values;
 
-use super::document::{Document, Input, Member, Remark, Value};
-use super::yaml::{self, Content, Node, Pair, Schema, YamlError};
+use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::yaml::{self, Content, Node, Pair, YamlError, YamlSchema};
 
-/// Takes what is named or looks like YAML.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Remark>> {
+/// Reads the input if it has a YAML extension or looks like YAML.
+pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
     let text = input.text;
-    let begins_with = |mark| text.trim_start().starts_with(mark);
-    let is_template = begins_with("{{");
-    // JSON is YAML too, and `kubectl get -o json` gives resources in it.
+    let starts_with = |marker| text.trim_start().starts_with(marker);
+    let is_template = starts_with("{{");
+    // JSON is valid YAML, and `kubectl get -o json` prints resources as JSON.
     let is_resource = text.contains("\"apiVersion\"") && text.contains("\"kind\"");
-    if begins_with("{") && !is_template && !is_resource {
+    if starts_with("{") && !is_template && !is_resource {
         return None;
     }
-    let extension = input.path.extension().and_then(|it| it.to_str());
-    let is_named = extension.is_some_and(|it| ["yaml", "yml"].contains(&it));
-    let found = yaml::documents(text);
-    let is_yaml = match &found {
-        // A list of properties can be YAML too, but for what is nested.
-        Ok(documents) => is_resource || documents.iter().any(has_levels),
-        Err(_) => is_template || has_marks(text),
+    let extension = input.path.extension().and_then(|ext| ext.to_str());
+    let has_yaml_extension = extension.is_some_and(|ext| ["yaml", "yml"].contains(&ext));
+    let parsed = yaml::documents(text);
+    let is_yaml = match &parsed {
+        // A properties file can also be valid YAML, so require nesting.
+        Ok(documents) => is_resource || documents.iter().any(has_nesting),
+        Err(_) => is_template || has_yaml_markers(text),
     };
-    if !is_named && !is_yaml {
+    if !has_yaml_extension && !is_yaml {
         return None;
     }
-    Some(match found {
-        Ok(documents) => all(&documents, input).and_then(filled_in),
-        Err(error) => Err(broken(text, error)),
+    Some(match parsed {
+        Ok(documents) => read_documents(&documents, input).and_then(reject_unrendered),
+        Err(error) => Err(to_diagnostic(text, error)),
     })
 }
 
-/// Whether a map has another one, or a list, on lines of its own.
-fn has_levels(document: &Node) -> bool {
+/// Returns whether a map contains a nested map or list on separate lines.
+fn has_nesting(document: &Node) -> bool {
     let mut pairs = document.pairs().iter();
     pairs.any(|pair| pair.node.is_nested() && pair.node.line > pair.line)
 }
 
-/// Whether there are lines that no other form has.
-fn has_marks(text: &str) -> bool {
-    let is_mark = |line: &str| line.trim_end() == "---" || line.starts_with("apiVersion:");
-    text.lines().any(is_mark)
+/// Returns whether the text contains lines that occur only in YAML.
+fn has_yaml_markers(text: &str) -> bool {
+    let is_marker = |line: &str| line.trim_end() == "---" || line.starts_with("apiVersion:");
+    text.lines().any(is_marker)
 }
 
-/// Where a text has an expression of Helm, Jinja or the like.
-fn expression(text: &str) -> Option<usize> {
-    let marks = ["{{ ", "{{-", "{{.", "{{$"];
-    let is_one = |line: &str| line.contains("}}") && marks.iter().any(|mark| line.contains(mark));
-    let line = text.lines().position(is_one)?;
+/// Returns the line number of the first Helm, Jinja or similar template expression.
+fn find_template_expression(text: &str) -> Option<usize> {
+    let markers = ["{{ ", "{{-", "{{.", "{{$"];
+    let has_expression =
+        |line: &str| line.contains("}}") && markers.iter().any(|marker| line.contains(marker));
+    let line = text.lines().position(has_expression)?;
     Some(line + 1)
 }
 
-fn not_filled_in(line: usize) -> Remark {
-    let what = "this is a template: what stands in {{ … }} is not filled in";
-    let remedy = "fill it in first: helm template RELEASE CHART | outboxd run -";
-    Remark::new(line, what, remedy)
+fn unrendered_template(line: usize) -> Diagnostic {
+    let message = "this is a template with unrendered {{ … }} expressions";
+    let fix = "render the template first: helm template RELEASE CHART | outboxd run -";
+    Diagnostic::new(line, message, fix)
 }
 
-fn broken(text: &str, error: YamlError) -> Remark {
-    match expression(text) {
-        Some(line) => not_filled_in(line),
-        None => Remark::new(error.line, error.what, "correct it there or just before"),
+fn to_diagnostic(text: &str, error: YamlError) -> Diagnostic {
+    match find_template_expression(text) {
+        Some(line) => unrendered_template(line),
+        None => Diagnostic::new(
+            error.line,
+            error.message,
+            "fix the syntax at or just before that position",
+        ),
     }
 }
 
-/// Refuses values that a template would have filled in.
-fn filled_in(document: Document) -> Result<Document, Remark> {
-    let members = document.connectors.iter().chain(&document.worker);
-    let left = members.flatten().find(|member| {
-        let text = member.value.text().unwrap_or_default();
-        expression(text).is_some()
+/// Rejects values that contain unrendered template expressions.
+fn reject_unrendered(document: Document) -> Result<Document, Diagnostic> {
+    let properties = document.connectors.iter().chain(&document.worker);
+    let unrendered = properties.flatten().find(|property| {
+        let text = property.value.text().unwrap_or_default();
+        find_template_expression(text).is_some()
     });
-    match left {
-        Some(member) => Err(not_filled_in(member.line)),
+    match unrendered {
+        Some(property) => Err(unrendered_template(property.line)),
         None => Ok(document),
     }
 }
 
-/// What all documents of a text say together.
-fn all(documents: &[Node], input: &Input<'_>) -> Result<Document, Remark> {
-    let mut together = Document::default();
-    let mut others = Vec::new();
+/// Reads and merges all YAML documents in a file.
+fn read_documents(documents: &[Node], input: &Input<'_>) -> Result<Document, Diagnostic> {
+    let mut merged = Document::default();
+    let mut skipped = Vec::new();
     for document in documents {
-        one(document, input, &mut together, &mut others)?;
+        read_document(document, input, &mut merged, &mut skipped)?;
     }
-    if together.is_of_interest() {
-        return Ok(together);
+    if merged.has_config() {
+        return Ok(merged);
     }
-    let what = match others.as_slice() {
-        [] => "there is nothing in it".to_owned(),
-        others => format!("there is no connector in it: it is {}", others.join(", ")),
+    let message = match skipped.as_slice() {
+        [] => "the file is empty".to_owned(),
+        skipped => format!(
+            "the file contains no connector: found only {}",
+            skipped.join(", ")
+        ),
     };
-    let remedy = "give the connector's own configuration, or the resource that holds it";
-    Err(Remark::new(0, what, remedy))
+    let fix = "provide the connector configuration, or the resource that contains it";
+    Err(Diagnostic::new(0, message, fix))
 }
 
-/// Adds what one document says, or its name to the `others`.
-fn one(
+/// Merges one YAML document, or adds its description to `others` if it has no configuration.
+fn read_document(
     root: &Node,
     input: &Input<'_>,
-    together: &mut Document,
-    others: &mut Vec<String>,
-) -> Result<(), Remark> {
+    merged: &mut Document,
+    skipped: &mut Vec<String>,
+) -> Result<(), Diagnostic> {
     let kind = root.get("apiVersion").and(root.get("kind"));
     let Some(kind) = kind.and_then(Node::text) else {
-        let found = if root.get("services").is_some_and(Node::is_nested) {
+        let document = if root.get("services").is_some_and(Node::is_nested) {
             compose::read(root, input)?
-        } else if application_yaml::is_one(root) {
+        } else if application_yaml::is_server_config(root) {
             application_yaml::read(root)
         } else {
             values::read(root)
         };
-        if !found.is_of_interest() {
-            others.push(name(root));
+        if !document.has_config() {
+            skipped.push(describe(root));
         }
-        together.add(found);
+        merged.add(document);
         return Ok(());
     };
-    let found = match kind {
-        "KafkaConnector" => strimzi::connector(root),
-        "KafkaConnect" => strimzi::worker(root),
+    let document = match kind {
+        "KafkaConnector" => strimzi::read_connector(root),
+        "KafkaConnect" => strimzi::read_worker(root),
         "DebeziumServer" => debezium_operator::read(root)?,
         "ConfigMap" | "Secret" => config_map::read(root, input)?,
         "HelmRelease" => values::read(root),
         "List" => {
             for item in root.get("items").map(Node::items).unwrap_or_default() {
-                one(item, input, together, others)?;
+                read_document(item, input, merged, skipped)?;
             }
             return Ok(());
         }
         "Template" => {
             for item in template::objects(root, input.environment) {
-                one(&item, input, together, others)?;
+                read_document(&item, input, merged, skipped)?;
             }
             return Ok(());
         }
         _ => containers::read(root, input).unwrap_or_default(),
     };
-    if !found.is_of_interest() {
-        others.push(format!("a Kubernetes resource of kind {kind}"));
+    if !document.has_config() {
+        skipped.push(format!("a Kubernetes resource of kind {kind}"));
     }
-    together.add(found);
+    merged.add(document);
     Ok(())
 }
 
-/// What a document without a connector is, by its first keys.
-fn name(root: &Node) -> String {
+/// Describes a document that has no connector by listing its first few keys.
+fn describe(root: &Node) -> String {
     if root.get("services").is_some() {
-        return "a Compose file without a Debezium Server or a Connect worker that is told by its \
-                environment"
+        return "a Compose file with no Debezium Server or Connect worker configured through environment \
+                variables"
             .to_owned();
     }
     let keys: Vec<_> = root.pairs().iter().map(|pair| pair.key.text()).collect();
     match keys.as_slice() {
         [] => "YAML without keys".to_owned(),
-        [some @ .., _] if some.len() > 4 => {
+        [leading @ .., _] if leading.len() > 4 => {
             format!(
                 "YAML with the keys {}, …",
-                some.get(..4).unwrap_or(some).join(", ")
+                leading.get(..4).unwrap_or(leading).join(", ")
             )
         }
         keys => format!("YAML with the keys {}", keys.join(", ")),
@@ -173,8 +181,8 @@ fn name(root: &Node) -> String {
 }
 
 impl Node {
-    /// A key with this value, as a tool hands it on.
-    pub(super) fn member(&self, key: &str, schema: Schema) -> Member {
+    /// Creates a property from `key` and this node, converting scalars according to `schema`.
+    pub(super) fn to_property(&self, key: &str, schema: YamlSchema) -> RawProperty {
         let value = match &self.content {
             Content::Scalar(scalar) => match scalar.read(schema) {
                 Some(text) => Value::Text(text.into_owned()),
@@ -182,7 +190,7 @@ impl Node {
             },
             Content::List(_) | Content::Map(_) => Value::Nested,
         };
-        Member {
+        RawProperty {
             key: key.to_owned(),
             value,
             line: self.line,
@@ -192,9 +200,9 @@ impl Node {
 }
 
 impl Pair {
-    pub(super) fn member(&self, schema: Schema) -> Member {
-        let mut member = self.node.member(self.key.text(), schema);
-        member.line = self.line;
-        member
+    pub(super) fn to_property(&self, schema: YamlSchema) -> RawProperty {
+        let mut property = self.node.to_property(self.key.text(), schema);
+        property.line = self.line;
+        property
     }
 }

@@ -1,91 +1,102 @@
-//! A connector's settings as templates and programs write them, a pair of texts on each line:
-//! Terraform, ksqlDB, PowerShell, Python, JavaScript.
+//! Reads connector settings embedded in source code, one key-value pair per line.
+//!
+//! This covers Terraform, ksqlDB, PowerShell, Python and JavaScript.
 
-use super::document::{Document, Input, Member, Remark, Value};
+use super::document::{Diagnostic, Document, Input, RawProperty, Value};
 
-/// Takes lines of pairs of which one is a connector's class.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Remark>> {
+/// Reads each block of key-value lines that includes `connector.class`.
+pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
     let mut connectors = Vec::new();
-    let mut group: Vec<Member> = Vec::new();
+    let mut group: Vec<RawProperty> = Vec::new();
     for (line, number) in input.text.lines().chain(["the end"]).zip(1..) {
         let line = line.trim();
-        if let Some((key, value)) = pair(line) {
-            group.push(Member {
+        if let Some((key, value)) = split_pair(line) {
+            group.push(RawProperty {
                 key: key.to_owned(),
-                value: understood(value),
+                value: parse_value(value),
                 line: number,
                 file: None,
             });
-        } else if !line.is_empty() && !["#", "//", "--"].iter().any(|mark| line.starts_with(mark)) {
-            let found = std::mem::take(&mut group);
-            if found.iter().any(|member| member.key == "connector.class") {
-                connectors.push(found);
+        } else if !line.is_empty()
+            && !["#", "//", "--"]
+                .iter()
+                .any(|prefix| line.starts_with(prefix))
+        {
+            let block = std::mem::take(&mut group);
+            if block
+                .iter()
+                .any(|property| property.key == "connector.class")
+            {
+                connectors.push(block);
             }
         }
     }
     let document = Document {
-        form: "a connector's settings in a program or a template",
+        form: "connector settings in source code or a template",
         connectors,
         ..Document::default()
     };
     (!document.connectors.is_empty()).then_some(Ok(document))
 }
 
-/// The key and what is written for it in `"key" = "value",`.
-fn pair(line: &str) -> Option<(&str, &str)> {
+/// Splits `"key" = "value",` into the key and the unparsed value.
+fn split_pair(line: &str) -> Option<(&str, &str)> {
     let quote = line.chars().next().filter(|c| matches!(c, '"' | '\''))?;
-    let (key, behind) = line.get(1..)?.split_once(quote)?;
+    let (key, tail) = line.get(1..)?.split_once(quote)?;
     let is_key = |c: char| c.is_ascii_alphanumeric() || "._-$/".contains(c);
-    let behind = behind.trim_start();
+    let tail = tail.trim_start();
     let separators = ["=>", "=", ":", ","];
-    let value = separators.iter().find_map(|it| behind.strip_prefix(it))?;
+    let value = separators
+        .iter()
+        .find_map(|separator| tail.strip_prefix(separator))?;
     let value = value.trim().trim_end_matches([',', ';']).trim_end();
     (!key.is_empty() && key.chars().all(is_key)).then_some((key, value))
 }
 
-fn understood(written: &str) -> Value {
-    let inside = |quote| written.strip_prefix(quote)?.strip_suffix(quote);
-    let text = if let Some(text) = inside('\'') {
+fn parse_value(raw: &str) -> Value {
+    let unquote = |quote| raw.strip_prefix(quote)?.strip_suffix(quote);
+    let text = if let Some(text) = unquote('\'') {
         Some(text.replace("''", "'"))
-    } else if let Some(text) = inside('"') {
-        with_expressions(text)
+    } else if let Some(text) = unquote('"') {
+        unescape_double_quoted(text)
     } else {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-        let is_number = written.starts_with(|c: char| c.is_ascii_digit() || c == '-');
-        let is_word = ["true", "false"].contains(&written.to_lowercase().as_str());
-        let is_plain = written.chars().all(is_plain) && (is_number || is_word);
-        is_plain.then(|| written.to_lowercase())
+        let is_number = raw.starts_with(|c: char| c.is_ascii_digit() || c == '-');
+        let is_word = ["true", "false"].contains(&raw.to_lowercase().as_str());
+        let is_plain = raw.chars().all(is_plain) && (is_number || is_word);
+        is_plain.then(|| raw.to_lowercase())
     };
     match text {
         Some(text) => Value::Text(text),
         None => Value::Unknown {
-            what: "its value is an expression that only the program around it knows".to_owned(),
-            remedy: "write the value, or give it with --set".to_owned(),
+            message: "the value is an expression that only the enclosing program can evaluate"
+                .to_owned(),
+            fix: "use a literal value, or pass it with --set".to_owned(),
         },
     }
 }
 
-/// A text in double quotes; `None` where something else is put into it. What Kafka Connect and the
-/// router replace is none of that.
-fn with_expressions(text: &str) -> Option<String> {
+/// Unescapes a double-quoted string. Returns `None` if it interpolates a value, other than the
+/// placeholders that Kafka Connect and the router expand.
+fn unescape_double_quoted(text: &str) -> Option<String> {
     let text = text.replace("\\\"", "\"").replace("\\\\", "\\");
     let mut rest = text.as_str();
-    let mut plain = String::new();
-    while let Some((before, behind)) = rest.split_once("${") {
-        let (inside, after) = behind.split_once('}')?;
+    let mut output = String::new();
+    while let Some((before, tail)) = rest.split_once("${") {
+        let (placeholder, after) = tail.split_once('}')?;
         let before = match before.strip_suffix(['$', '`', '\\']) {
             Some(before) => before,
-            None if inside == "routedByValue" || inside.contains(':') => before,
+            None if placeholder == "routedByValue" || placeholder.contains(':') => before,
             None => return None,
         };
-        plain.push_str(before);
-        plain.push_str("${");
-        plain.push_str(inside);
-        plain.push('}');
+        output.push_str(before);
+        output.push_str("${");
+        output.push_str(placeholder);
+        output.push('}');
         rest = after;
     }
-    plain.push_str(rest);
-    Some(plain)
+    output.push_str(rest);
+    Some(output)
 }
 
 #[cfg(test)]
@@ -96,7 +107,7 @@ mod tests {
     use crate::config::environment::Environment;
 
     #[test]
-    fn pairs_of_other_languages_are_settings() {
+    fn reads_key_value_pairs_from_other_languages() {
         for text in [
             "name = \"x\"\nconfig = {\n  # why\n  \"connector.class\" = \"P\"\n\n  \"topic\" = \"$${routedByValue}\"\n  \"tasks.max\" = 1\n  \"host\" = aws.address\n  \"slot\" = \"${each.key}_slot\"\n}\n",
             "CREATE SOURCE CONNECTOR a WITH (\n\n\n'connector.class' = 'P',\n\n'topic' = '${routedByValue}',\n'tasks.max' = '1',\n'host' = x,\n'slot' = y);",
@@ -104,22 +115,23 @@ mod tests {
         ] {
             let document = read(&Input {
                 text,
-                first_other_line: None,
+                first_non_utf8_line: None,
                 path: Path::new("x"),
                 environment: &Environment::default(),
             });
             let document = document.unwrap().unwrap();
-            let members = &document.connectors[0];
+            let properties = &document.connectors[0];
             let expected = [
-                Member::text("connector.class", "P", 4),
-                Member::text("topic", "${routedByValue}", 6),
-                Member::text("tasks.max", "1", 7),
+                RawProperty::text("connector.class", "P", 4),
+                RawProperty::text("topic", "${routedByValue}", 6),
+                RawProperty::text("tasks.max", "1", 7),
             ];
-            assert!(members[..3] == expected, "{text}: {members:?}");
-            let is_unknown = |it: &Member| matches!(it.value, Value::Unknown { .. });
+            assert!(properties[..3] == expected, "{text}: {properties:?}");
+            let is_unknown =
+                |property: &RawProperty| matches!(property.value, Value::Unknown { .. });
             assert!(
-                members[3..].iter().all(is_unknown) && members.len() == 5,
-                "{members:?}"
+                properties[3..].iter().all(is_unknown) && properties.len() == 5,
+                "{properties:?}"
             );
         }
     }

@@ -1,86 +1,100 @@
-//! Reads `.properties` text by the rules of `java.util.Properties.load`, keeping the line each
-//! property begins on.
+//! Reads `.properties` files, following the rules of `java.util.Properties.load`.
 
 pub(in crate::config) mod parser;
 
-use super::document::{Document, Input, Member, Remark};
+use super::document::{Diagnostic, Document, Input, RawProperty};
 use super::server;
 pub use parser::{MalformedEscape, Property, parse};
 
-/// Takes whatever is given: nearly every text is a list of properties for Java.
-pub(super) fn read(input: &Input<'_>) -> Result<Document, Remark> {
+/// Accepts any input as a fallback, because almost any text is a valid Java properties file.
+pub(super) fn read(input: &Input<'_>) -> Result<Document, Diagnostic> {
     let properties = parse(input.text).map_err(|error| {
-        let remedy = "write \\\\u for a backslash and a u";
-        Remark::new(error.line, error.to_string(), remedy)
+        let fix = "use \\\\u for a literal backslash followed by u";
+        Diagnostic::new(error.line, error.to_string(), fix)
     })?;
-    let mut remarks = other_characters(input, &properties)?;
-    remarks.extend(
+    let mut warnings = check_encoding(input, &properties)?;
+    warnings.extend(
         properties
             .iter()
-            .filter(|it| is_quoted(&it.value))
-            .map(quotes),
+            .filter(|entry| is_quoted(&entry.value))
+            .map(quoted_value_warning),
     );
-    let member = |Property { key, value, line }| Member::text(key, value, line);
+    let to_raw_property = |Property { key, value, line }| RawProperty::text(key, value, line);
     Ok(Document {
-        form: match properties.iter().any(|it| server::is_key(&it.key)) {
-            true => "a Debezium Server's properties",
-            false => "a list of properties",
+        form: match properties
+            .iter()
+            .any(|entry| server::is_server_key(&entry.key))
+        {
+            true => "Debezium Server properties",
+            false => "a properties file",
         },
-        connectors: vec![properties.into_iter().map(member).collect()],
-        remarks,
+        connectors: vec![properties.into_iter().map(to_raw_property).collect()],
+        warnings,
         ..Document::default()
     })
 }
 
-/// Java has two minds about the characters of these files: Kafka Connect reads ISO-8859-1, and a
-/// Debezium Server UTF-8 (SmallRye Config's `PropertiesConfigSource`). Here both can be read.
+/// Checks non-ASCII characters. Kafka Connect reads these files as ISO-8859-1, whereas Debezium
+/// Server reads them as UTF-8 (SmallRye Config's `PropertiesConfigSource`). outboxd accepts both.
 ///
 /// # Errors
-/// Where a Debezium Server would have lost a character.
-fn other_characters(input: &Input<'_>, properties: &[Property]) -> Result<Vec<Remark>, Remark> {
-    let is_server = properties.iter().any(|it| server::is_key(&it.key));
-    if input.text.is_ascii() || is_server && input.first_other_line.is_none() {
+/// Fails if the file contains a character that Debezium Server could not decode.
+fn check_encoding(
+    input: &Input<'_>,
+    properties: &[Property],
+) -> Result<Vec<Diagnostic>, Diagnostic> {
+    let is_server = properties
+        .iter()
+        .any(|entry| server::is_server_key(&entry.key));
+    if input.text.is_ascii() || is_server && input.first_non_utf8_line.is_none() {
         return Ok(Vec::new());
     }
     if is_server {
-        let other = |it: &&Property| !it.key.is_ascii() || !it.value.is_ascii();
-        let what = "this line is not UTF-8, which is what a Debezium Server reads";
-        let lost = properties.iter().find(other);
-        return lost.map_or(Ok(Vec::new()), |lost| {
-            Err(Remark::new(lost.line, what, "save the file as UTF-8"))
+        let is_non_ascii = |entry: &&Property| !entry.key.is_ascii() || !entry.value.is_ascii();
+        let message = "this line is not valid UTF-8, which Debezium Server requires";
+        let property = properties.iter().find(is_non_ascii);
+        return property.map_or(Ok(Vec::new()), |property| {
+            Err(Diagnostic::new(
+                property.line,
+                message,
+                "save the file as UTF-8",
+            ))
         });
     }
-    let remark = |property: &Property, what: &str| Remark {
+    let warning = |property: &Property, message: &str| Diagnostic {
         line: property.line,
         key: property.key.clone(),
-        what: what.to_owned(),
-        remedy: "write \\u and four digits for each character that is not ASCII".to_owned(),
+        message: message.to_owned(),
+        fix: "escape each non-ASCII character as \\uXXXX".to_owned(),
     };
-    if input.first_other_line.is_some() {
-        let what = "its characters are read as ISO-8859-1, as Kafka Connect does";
-        let written = properties.iter().filter(|it| !it.value.is_ascii());
-        return Ok(written.map(|it| remark(it, what)).collect());
+    if input.first_non_utf8_line.is_some() {
+        let message = "the value is decoded as ISO-8859-1, as in Kafka Connect";
+        let non_ascii_properties = properties.iter().filter(|entry| !entry.value.is_ascii());
+        return Ok(non_ascii_properties
+            .map(|entry| warning(entry, message))
+            .collect());
     }
-    let as_connect: String = input.text.bytes().map(char::from).collect();
-    let theirs = parse(&as_connect).unwrap_or_default();
-    let pairs = properties.iter().zip(theirs);
-    let differing = pairs.filter(|(ours, theirs)| *ours != theirs);
-    let what = "Kafka Connect reads other characters here, since it takes the file for ISO-8859-1";
-    Ok(differing.map(|(ours, _)| remark(ours, what)).collect())
+    let latin1_text: String = input.text.bytes().map(char::from).collect();
+    let latin1 = parse(&latin1_text).unwrap_or_default();
+    let pairs = properties.iter().zip(latin1);
+    let mismatches = pairs.filter(|(utf8, latin1)| *utf8 != latin1);
+    let message = "Kafka Connect would read different characters on this line because it decodes the file as ISO-8859-1";
+    Ok(mismatches.map(|(utf8, _)| warning(utf8, message)).collect())
 }
 
-/// Whether a value is written in quotes, as other formats want it.
+/// Returns whether a value is enclosed in quotes, as other formats require.
 fn is_quoted(value: &str) -> bool {
     let value = value.trim();
-    let within = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
-    within('"') || within('\'')
+    let is_enclosed_in =
+        |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
+    is_enclosed_in('"') || is_enclosed_in('\'')
 }
 
-fn quotes(property: &Property) -> Remark {
-    Remark {
+fn quoted_value_warning(property: &Property) -> Diagnostic {
+    Diagnostic {
         line: property.line,
         key: property.key.clone(),
-        what: "the quotes around it are a part of the value in such a file".to_owned(),
-        remedy: "leave them out unless they are meant".to_owned(),
+        message: "in a properties file, the surrounding quotes are part of the value".to_owned(),
+        fix: "remove the quotes unless they are intentional".to_owned(),
     }
 }

@@ -1,133 +1,140 @@
-//! A connector's JSON in the middle of something else: in the `curl` command of a script, in a
-//! guide, in a file of requests (`.http`), behind the headers of an answer.
+//! Extracts connector JSON that is embedded in other text.
+//!
+//! The JSON may be in a script's `curl` command, a Markdown guide, an `.http` request file, or the
+//! body of an HTTP response.
 
-use super::document::{Document, Input, Member, Remark};
+use super::document::{Diagnostic, Document, Input, RawProperty};
 use super::excerpt::Excerpt;
-use super::variables::{self, Variable};
+use super::variables::{self, ContainerVariable};
 use super::{json, shell};
 use crate::config::environment::Environment;
 
-/// Takes a text with a connector's JSON in it that does not begin with JSON.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Remark>> {
+/// Reads text that contains connector JSON but does not start with JSON.
+pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
     let text = input.text.trim_start();
     if text.starts_with(['{', '[']) || !input.text.contains("connector.class") {
         return None;
     }
-    let whole = Excerpt::of(input.text, 1);
-    let blocks = fenced(input.text);
+    let full_text = Excerpt::new(input.text, 1);
+    let blocks = fenced_blocks(input.text);
     let parts = match blocks.is_empty() {
-        true => vec![whole],
+        true => vec![full_text],
         false => blocks,
     };
-    let mut bodies: Vec<Body> = Vec::new();
+    let mut bodies: Vec<RequestBody> = Vec::new();
     for part in &parts {
-        for body in of_script(part, input.environment).unwrap_or_else(|| of_requests(part)) {
-            // One that was put into a variable first comes twice.
+        for body in
+            bodies_in_script(part, input.environment).unwrap_or_else(|| bodies_in_requests(part))
+        {
+            // A body that is first assigned to a variable appears twice.
             if bodies
                 .iter()
-                .all(|known| known.json.text() != body.json.text())
+                .all(|existing| existing.json.text() != body.json.text())
             {
                 bodies.push(body);
             }
         }
     }
-    (!bodies.is_empty()).then(|| together(&bodies))
+    (!bodies.is_empty()).then(|| parse_bodies(&bodies))
 }
 
-/// Takes Markdown with a connector's JSON in a block.
-pub(super) fn read_guide(input: &Input<'_>) -> Option<Result<Document, Remark>> {
-    match fenced(input.text).is_empty() {
+/// Reads Markdown that has connector JSON in a code block.
+pub(super) fn read_markdown(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+    match fenced_blocks(input.text).is_empty() {
         true => None,
         false => read(input),
     }
 }
 
-/// Takes a script that sets the variables of a Debezium Server or a Connect worker.
-pub(super) fn read_variables(input: &Input<'_>) -> Option<Result<Document, Remark>> {
+/// Reads a script that sets Debezium Server or Connect worker variables.
+pub(super) fn read_variables(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
     let names = ["DEBEZIUM_SINK_TYPE=", "CONNECT_BOOTSTRAP_SERVERS="];
     if !names.iter().any(|name| input.text.contains(name)) {
         return None;
     }
-    let set = shell::variables(&Excerpt::of(input.text, 1), input.environment);
-    let variables = set.into_iter().map(|(name, text)| Variable {
-        name,
-        value: text.value(&(0..usize::MAX), text.text().to_owned()),
-        line: text.line_at(0),
-        file: None,
-    });
-    let found = variables::document(variables.collect(), None);
-    let form = "the variables that a script sets";
-    found
-        .is_of_interest()
-        .then_some(Ok(Document { form, ..found }))
+    let assignments = shell::variables(&Excerpt::new(input.text, 1), input.environment);
+    let variables = assignments
+        .into_iter()
+        .map(|(name, text)| ContainerVariable {
+            name,
+            value: text.value(&(0..usize::MAX), text.text().to_owned()),
+            line: text.line_at(0),
+            file: None,
+        });
+    let document = variables::document(variables.collect(), None);
+    let form = "variables set by a script";
+    document
+        .has_config()
+        .then_some(Ok(Document { form, ..document }))
 }
 
-/// A connector's JSON, and the name that stands in the address that it is sent to.
-struct Body {
+/// Connector JSON, with the connector name from the request URL.
+struct RequestBody {
     json: Excerpt,
-    name: Option<Member>,
+    name: Option<RawProperty>,
 }
 
-fn together(bodies: &[Body]) -> Result<Document, Remark> {
-    let mut all = Document {
-        form: "a connector's JSON in a text",
+fn parse_bodies(bodies: &[RequestBody]) -> Result<Document, Diagnostic> {
+    let mut merged = Document {
+        form: "connector JSON embedded in text",
         ..Document::default()
     };
-    for Body { json, name } in bodies {
-        all.remarks.extend_from_slice(json.remarks());
-        let found = json::parse(json).map_err(|broken| {
+    for RequestBody { json, name } in bodies {
+        merged.warnings.extend_from_slice(json.warnings());
+        let document = json::parse(json).map_err(|error| {
             let missing = json.missing_in(&(0..json.text().len()));
-            missing.cloned().unwrap_or(broken)
+            missing.cloned().unwrap_or(error)
         })?;
-        all.remarks.extend(found.remarks);
-        for mut members in found.connectors {
-            if members.iter().all(|member| member.key != "name") {
-                members.extend(name.clone());
+        merged.warnings.extend(document.warnings);
+        for mut properties in document.connectors {
+            if properties.iter().all(|property| property.key != "name") {
+                properties.extend(name.clone());
             }
-            all.connectors.push(members);
+            merged.connectors.push(properties);
         }
     }
-    Ok(all)
+    Ok(merged)
 }
 
 fn is_connector(json: &str) -> bool {
     json.trim_start().starts_with(['{', '[']) && json.contains("\"connector.class\"")
 }
 
-/// The blocks of a Markdown text.
-fn fenced(text: &str) -> Vec<Excerpt> {
+/// Returns the fenced code blocks of a Markdown text.
+fn fenced_blocks(text: &str) -> Vec<Excerpt> {
     let mut blocks = Vec::new();
-    let mut open: Option<(usize, String)> = None;
+    let mut current_block: Option<(usize, String)> = None;
     for (line, number) in text.split_inclusive('\n').zip(1..) {
         let is_fence = line.trim_start().starts_with("```");
-        match open.take() {
-            None if is_fence => open = Some((number + 1, String::new())),
-            Some((first, block)) if is_fence => blocks.push(Excerpt::of(&block, first)),
-            Some((first, block)) => open = Some((first, block + line)),
+        match current_block.take() {
+            None if is_fence => current_block = Some((number + 1, String::new())),
+            Some((first_line, block)) if is_fence => blocks.push(Excerpt::new(&block, first_line)),
+            Some((first_line, block)) => current_block = Some((first_line, block + line)),
             None => {}
         }
     }
     blocks
 }
 
-/// What a script hands to its commands; `None` where there is no connector among it.
-fn of_script(text: &Excerpt, environment: &Environment) -> Option<Vec<Body>> {
+/// Returns the connector JSON that a script passes to its commands, or `None` if there is none.
+fn bodies_in_script(text: &Excerpt, environment: &Environment) -> Option<Vec<RequestBody>> {
     let words = shell::words(text, environment);
     let name = |command: usize| {
         let mut words = words.iter().filter(|word| word.command == command);
-        words.find_map(|word| named_in(word.text.text(), word.text.line_at(0)))
+        words.find_map(|word| name_from_url(word.text.text(), word.text.line_at(0)))
     };
     let bodies = words.iter().filter(|word| is_connector(word.text.text()));
-    let bodies = bodies.map(|word| Body {
+    let bodies = bodies.map(|word| RequestBody {
         json: word.text.clone(),
         name: name(word.command),
     });
-    let bodies: Vec<Body> = bodies.collect();
+    let bodies: Vec<RequestBody> = bodies.collect();
     (!bodies.is_empty()).then_some(bodies)
 }
 
-/// JSON that begins with a line, each up to its end or, where it is broken, to the next request.
-fn of_requests(text: &Excerpt) -> Vec<Body> {
+/// Returns the connector JSON bodies that start on a new line. An invalid body extends to the next
+/// request separator.
+fn bodies_in_requests(text: &Excerpt) -> Vec<RequestBody> {
     let mut bodies = Vec::new();
     let mut name = None;
     let mut rest = text.text();
@@ -144,25 +151,25 @@ fn of_requests(text: &Excerpt) -> Vec<Body> {
             };
             let (body, _) = rest.split_at_checked(length).unwrap_or((rest, ""));
             if is_connector(body) {
-                bodies.push(Body {
-                    json: Excerpt::of(body, text.line_at(offset)),
+                bodies.push(RequestBody {
+                    json: Excerpt::new(body, text.line_at(offset)),
                     name: name.take(),
                 });
             }
         } else {
-            name = named_in(line, text.line_at(offset)).or(name);
+            name = name_from_url(line, text.line_at(offset)).or(name);
         }
         rest = rest.get(length.max(1)..).unwrap_or_default();
     }
     bodies
 }
 
-/// The connector's name in an address such as `/connectors/NAME/config`.
-fn named_in(text: &str, line: usize) -> Option<Member> {
-    let (_, behind) = text.split_once("/connectors/")?;
-    let (name, _) = behind.split_once("/config")?;
+/// Extracts the connector name from a URL such as `/connectors/NAME/config`.
+fn name_from_url(text: &str, line: usize) -> Option<RawProperty> {
+    let (_, after) = text.split_once("/connectors/")?;
+    let (name, _) = after.split_once("/config")?;
     let is_name = !name.is_empty() && !name.contains(['/', ' ', '$', '{']);
-    is_name.then(|| Member::text("name", name, line))
+    is_name.then(|| RawProperty::text("name", name, line))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
-//! Debezium Server's `application.properties`, as the keys that a Kafka Connect connector has for
-//! the same (`DebeziumServer`, `ConverterBuilder`, `KafkaChangeConsumer`).
+//! Translates Debezium Server's `application.properties` to Kafka Connect connector properties.
+//!
+//! The mapping follows `DebeziumServer`, `ConverterBuilder` and `KafkaChangeConsumer`.
 
 mod expressions;
 mod layers;
@@ -11,44 +12,44 @@ use crate::config::environment::Environment;
 use crate::config::options::ROLES;
 use crate::config::origin::Origin;
 use crate::config::raw::entry::{Entries, Entry};
-use expressions::{Lookup, Unresolved};
-pub(super) use layers::layers;
+use expressions::{ExpressionError, Lookup};
+pub(super) use layers::apply_layers;
 
 const SOURCE: &str = "debezium.source.";
 const FORMAT: &str = "debezium.format.";
 const PRODUCER: &str = "debezium.sink.kafka.producer.";
-/// What a Debezium Server reads in place of its source's keys from 3.7 on.
+/// The prefix that Debezium Server 3.7 and later reads in place of the source prefix.
 const QUARKUS: &str = "quarkus.debezium.";
 const SINK_TYPE: &str = "debezium.sink.type";
-/// What is read of such a file; others are there for expressions.
-const OWN: [&str; 3] = ["debezium.", "quarkus.", "outboxd."];
+/// The key prefixes that are read as settings. Other keys are only available to expressions.
+const KNOWN_PREFIXES: [&str; 3] = ["debezium.", "quarkus.", "outboxd."];
 const APPLICATION: &str = "application.";
-const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// How the keys of a file are spelled.
+/// The naming convention for the keys in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::config) enum Dialect {
-    /// As in a connector of Kafka Connect.
+    /// Kafka Connect connector keys.
     Connect,
-    /// As in the file of a Debezium Server.
+    /// Debezium Server keys.
     Server,
 }
 
 impl Dialect {
-    /// The dialect of a file with these keys. One that says nothing of a connector can belong to a
-    /// Debezium Server that has all of it from the environment.
-    pub(super) fn of(entries: &Entries, environment: &Environment) -> Self {
-        let has = |known: &str| entries.iter().any(|(key, _)| key == known);
-        let is_server = entries.iter().any(|(key, _)| is_key(key))
+    /// Detects the dialect from a file's keys. A file without connector keys can belong to a
+    /// Debezium Server that is configured through the environment.
+    pub(super) fn detect(entries: &Entries, environment: &Environment) -> Self {
+        let has_key = |name: &str| entries.iter().any(|(key, _)| key == name);
+        let is_server = entries.iter().any(|(key, _)| is_server_key(key))
             || environment.get("DEBEZIUM_SINK_TYPE").is_some();
-        match has(SINK_TYPE) || is_server && !has("connector.class") {
+        match has_key(SINK_TYPE) || is_server && !has_key("connector.class") {
             true => Self::Server,
             false => Self::Connect,
         }
     }
 
-    /// How one would write a connector's key in such a file.
-    pub(in crate::config) fn spelled(self, key: &str) -> String {
+    /// Returns the spelling of a connector key in this dialect.
+    pub(in crate::config) fn spell_key(self, key: &str) -> String {
         if self == Self::Connect || key.starts_with("outboxd.") {
             return match key {
                 "outboxd.sink.type" if self == Self::Server => SINK_TYPE.to_owned(),
@@ -73,11 +74,11 @@ impl Dialect {
     }
 }
 
-/// Whether only a Debezium Server has such a key.
-pub(super) fn is_key(key: &str) -> bool {
-    let plain = layers::of_profile(key).map_or(key, |(_, plain)| plain);
-    let families = [SOURCE, "debezium.sink.", QUARKUS];
-    families.iter().any(|family| plain.starts_with(family))
+/// Returns whether the key is specific to Debezium Server.
+pub(super) fn is_server_key(key: &str) -> bool {
+    let base_key = layers::split_profile(key).map_or(key, |(_, base_key)| base_key);
+    let prefixes = [SOURCE, "debezium.sink.", QUARKUS];
+    prefixes.iter().any(|prefix| base_key.starts_with(prefix))
 }
 
 fn client_setting(key: &str) -> Option<&str> {
@@ -88,51 +89,51 @@ fn client_setting(key: &str) -> Option<&str> {
 }
 
 fn is_transform(key: &str) -> bool {
-    ["transforms", "predicates"].iter().any(|family| {
-        key.strip_prefix(family)
+    ["transforms", "predicates"].iter().any(|prefix| {
+        key.strip_prefix(prefix)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     })
 }
 
-/// The connector's keys for those of a Debezium Server, with the variables that stand over them.
+/// Translates Debezium Server keys to connector keys, applying environment variable overrides.
 pub(super) fn translate(mut entries: Entries, environment: &Environment) -> Entries {
-    let overriding = variables(&entries, environment);
-    let overridden: HashSet<String> = overriding.iter().map(|(key, _)| key.clone()).collect();
-    // Of two with one key the last counts.
-    let written = entries.len();
-    entries.extend(overriding);
-    let known = known(&entries);
+    let overrides = variables(&entries, environment);
+    let overridden_keys: HashSet<String> = overrides.iter().map(|(key, _)| key.clone()).collect();
+    // For a duplicate key, the last value wins.
+    let file_entry_count = entries.len();
+    entries.extend(overrides);
+    let values = values_by_key(&entries);
     for (index, (key, entry)) in entries.iter_mut().enumerate() {
-        if index >= written || !overridden.contains(key) {
-            expand(entry, &known, environment);
+        if index >= file_entry_count || !overridden_keys.contains(key) {
+            expand(entry, &values, environment);
         }
     }
-    let (mut found, mut found_by_quarkus) = (Entries::new(), Entries::new());
+    let (mut translated, mut quarkus_entries) = (Entries::new(), Entries::new());
     let mut formats = Vec::new();
     for (key, mut entry) in entries {
         match key.strip_prefix(FORMAT) {
             Some(rest) => formats.push((rest.to_owned(), key.clone(), entry)),
             None => {
                 let name = connect_key(&key);
-                // Nobody knows what others keep there.
+                // Unrelated application properties may contain secrets.
                 if name.starts_with(APPLICATION) {
                     entry.hide();
                 }
-                let found = match key.starts_with(QUARKUS) {
-                    true => &mut found_by_quarkus,
-                    false => &mut found,
+                let translated = match key.starts_with(QUARKUS) {
+                    true => &mut quarkus_entries,
+                    false => &mut translated,
                 };
-                found.push((name, entry.spelled(key)));
+                translated.push((name, entry.with_original_key(key)));
             }
         }
     }
-    found.extend(converters(formats));
-    // They win over those of the server's own, which are only written again under these names.
-    found.extend(found_by_quarkus);
-    found
+    translated.extend(converters(formats));
+    // These take precedence, because the server only copies its own keys to these names.
+    translated.extend(quarkus_entries);
+    translated
 }
 
-/// The connector's key for one that needs no look at its value.
+/// Returns the connector key for a key whose mapping does not depend on its value.
 fn connect_key(key: &str) -> String {
     let source = key.strip_prefix(SOURCE);
     let source = source.or_else(|| key.strip_prefix(QUARKUS));
@@ -142,12 +143,12 @@ fn connect_key(key: &str) -> String {
         "quarkus.http.host" => "outboxd.http.host".to_owned(),
         _ if source.is_some() => source.unwrap_or_default().to_owned(),
         _ => {
-            let below = key.strip_prefix("debezium.").unwrap_or_default();
+            let suffix = key.strip_prefix("debezium.").unwrap_or_default();
             if let Some(name) = key.strip_prefix(PRODUCER) {
                 format!("producer.override.{name}")
-            } else if is_transform(below) {
-                below.to_owned()
-            } else if OWN.iter().any(|family| key.starts_with(family)) {
+            } else if is_transform(suffix) {
+                suffix.to_owned()
+            } else if KNOWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
                 key.to_owned()
             } else {
                 format!("{APPLICATION}{key}")
@@ -156,36 +157,48 @@ fn connect_key(key: &str) -> String {
     }
 }
 
-/// `debezium.format.*`: the converters, each JSON with schemas where nothing is said. What is
-/// said for all of them counts where it is not said for one.
+/// Translates `debezium.format.*` to converter properties. Each converter defaults to JSON with
+/// schemas. A shared setting applies unless the converter has its own.
 fn converters(formats: Vec<(String, String, Entry)>) -> Entries {
-    let mut found: BTreeMap<String, (bool, Entry)> = BTreeMap::new();
-    for (rest, written, entry) in formats {
+    let mut settings: BTreeMap<String, (bool, Entry)> = BTreeMap::new();
+    for (rest, original_key, entry) in formats {
         let (role, property) = rest.split_once('.').unwrap_or((&rest, ""));
-        let mut put = |key: String, own: bool, entry: Entry| {
-            let known = found.get(&key).is_some_and(|(known, _)| *known && !own);
-            if !known {
-                found.insert(key, (own, entry));
+        let mut put = |key: String, is_specific: bool, entry: Entry| {
+            let has_specific_value = settings
+                .get(&key)
+                .is_some_and(|(has_specific_value, _)| *has_specific_value && !is_specific);
+            if !has_specific_value {
+                settings.insert(key, (is_specific, entry));
             }
         };
         match (ROLES.contains(&role), property) {
             (true, "") => {
-                let class = format(entry.text()).map(str::to_owned);
+                let class = converter_class(entry.text()).map(str::to_owned);
                 let entry = match class {
-                    Some(class) => entry.saying(&class),
+                    Some(class) => entry.with_text(&class),
                     None => entry,
                 };
-                put(format!("{role}.converter"), false, entry.spelled(written));
+                put(
+                    format!("{role}.converter"),
+                    false,
+                    entry.with_original_key(original_key),
+                );
             }
-            (true, "class") => put(format!("{role}.converter"), true, entry.spelled(written)),
+            (true, "class") => put(
+                format!("{role}.converter"),
+                true,
+                entry.with_original_key(original_key),
+            ),
             (true, property) => put(
                 format!("{role}.converter.{property}"),
                 true,
-                entry.spelled(written),
+                entry.with_original_key(original_key),
             ),
             (false, _) => {
                 for role in ROLES {
-                    let entry = entry.copy().spelled(written.clone());
+                    let entry = entry
+                        .clone_without_template()
+                        .with_original_key(original_key.clone());
                     put(format!("{role}.converter.{rest}"), false, entry);
                 }
             }
@@ -193,60 +206,62 @@ fn converters(formats: Vec<(String, String, Entry)>) -> Entries {
     }
     for role in ROLES {
         let key = format!("{role}.converter");
-        found.entry(key).or_insert_with(|| {
+        settings.entry(key).or_insert_with(|| {
             let default = Entry::new(
                 &format!("{FORMAT}{role}"),
-                JSON.to_owned(),
+                JSON_CONVERTER.to_owned(),
                 Origin::default(),
             );
             (false, default)
         });
     }
-    found
+    settings
         .into_iter()
         .map(|(key, (_, entry))| (key, entry))
         .collect()
 }
 
-/// The converter that a format's name stands for; `None` for one that there is none for here, so
-/// that the name itself is shown.
-fn format(name: &str) -> Option<&'static str> {
+/// Returns the converter class for a format name, or `None` for an unsupported format, so that
+/// messages show the name itself.
+fn converter_class(name: &str) -> Option<&'static str> {
     match name.trim().to_ascii_lowercase().as_str() {
-        "json" | "jsonbytearray" => Some(JSON),
+        "json" | "jsonbytearray" => Some(JSON_CONVERTER),
         "simplestring" => Some("org.apache.kafka.connect.storage.StringConverter"),
         "binary" => Some("io.debezium.converters.BinaryDataConverter"),
         _ => None,
     }
 }
 
-/// What the environment says, by the rule of MicroProfile Config: a variable stands for the key
-/// that is written like it in capitals with `_` for all else, or for its own name in small letters
-/// with dots.
+/// Returns the entries set by environment variables, following MicroProfile Config. A variable
+/// maps to the existing key whose environment variable form (see [`to_variable_name`]) equals its name.
+/// If there is no such key, the name is lowercased and underscores become dots.
 fn variables(entries: &Entries, environment: &Environment) -> Entries {
-    let mut found = Entries::new();
+    let mut overrides = Entries::new();
     let profiles = layers::profiles(entries, environment);
     let prefixes = profiles
         .iter()
-        .map(|name| format!("_{}_", as_variable(name)));
-    // A variable for a profile wins over one for all.
+        .map(|name| format!("_{}_", to_variable_name(name)));
+    // A profile-specific variable overrides a general one.
     for prefix in std::iter::once(String::new()).chain(prefixes) {
         for (variable, value) in environment.iter() {
             let name = variable.strip_prefix(&*prefix).unwrap_or_default();
             let Some(key) = server_key(name) else {
                 continue;
             };
-            let known = entries.iter().find(|(key, _)| as_variable(key) == name);
-            let key = known.map_or(key, |(key, _)| key.clone());
+            let existing = entries
+                .iter()
+                .find(|(key, _)| to_variable_name(key) == name);
+            let key = existing.map_or(key, |(key, _)| key.clone());
             let origin = Origin::variable(variable, environment);
             let entry = Entry::new(&key, value.to_owned(), origin);
-            found.push((key, entry));
+            overrides.push((key, entry));
         }
     }
-    found
+    overrides
 }
 
-/// A key in capitals with `_` for all else.
-fn as_variable(key: &str) -> String {
+/// Converts a key to uppercase, replacing non-alphanumeric characters with `_`.
+fn to_variable_name(key: &str) -> String {
     let replaced = key.chars().map(|c| match c.is_ascii_alphanumeric() {
         true => c.to_ascii_uppercase(),
         false => '_',
@@ -254,28 +269,31 @@ fn as_variable(key: &str) -> String {
     replaced.collect()
 }
 
-/// Property expressions (SmallRye Config): `${NAME}` and `${NAME:default}` are variables of the
-/// environment, or other keys of the file, in which there can be expressions again; `$$` and a
-/// backslash keep a `$` as it is. What a config provider or the router is asked for stays.
-fn expand(entry: &mut Entry, known: &BTreeMap<String, String>, environment: &Environment) {
+/// Expands SmallRye Config property expressions. `${NAME}` and `${NAME:default}` refer to
+/// environment variables or other keys in the file and are expanded recursively. `$$` and a
+/// backslash escape a `$`. Config provider and router placeholders are left unchanged.
+fn expand(entry: &mut Entry, values: &BTreeMap<String, String>, environment: &Environment) {
     if !entry.text().contains('$') {
         return;
     }
-    let lookup = Lookup { known, environment };
-    match lookup.expanded(entry.text(), 0) {
-        Ok((text, from_outside)) => entry.expand(text, from_outside),
-        Err(unresolved) => {
-            let remedy = match unresolved {
-                Unresolved::Missing(_) => "set the variable",
-                Unresolved::Endless(_) => "write its value",
+    let lookup = Lookup {
+        properties: values,
+        environment,
+    };
+    match lookup.expand(entry.text(), 0) {
+        Ok((text, is_external)) => entry.expand(text, is_external),
+        Err(error) => {
+            let fix = match error {
+                ExpressionError::Missing(_) => "set the variable",
+                ExpressionError::Circular(_) => "use a literal value",
             };
-            entry.refuse(unresolved.to_string(), remedy);
+            entry.reject(error.to_string(), fix);
         }
     }
 }
 
-/// What the keys of the file say, for expressions.
-fn known(entries: &Entries) -> BTreeMap<String, String> {
+/// Returns the file's values by key, for use in expressions.
+fn values_by_key(entries: &Entries) -> BTreeMap<String, String> {
     let pair = |(key, entry): &(String, Entry)| (key.clone(), entry.text().to_owned());
     entries.iter().map(pair).collect()
 }
@@ -285,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_spelled_as_they_were_read() {
+    fn key_spelling_round_trips() {
         for key in [
             "debezium.source.slot.name",
             "debezium.transforms",
@@ -295,12 +313,12 @@ mod tests {
             "debezium.sink.type",
             "debezium.api.enabled",
         ] {
-            assert_eq!(Dialect::Server.spelled(&connect_key(key)), key);
+            assert_eq!(Dialect::Server.spell_key(&connect_key(key)), key);
         }
         assert_eq!(
-            Dialect::Server.spelled("key.converter.schemas.enable"),
+            Dialect::Server.spell_key("key.converter.schemas.enable"),
             "debezium.format.key.schemas.enable"
         );
-        assert_eq!(Dialect::Connect.spelled("slot.name"), "slot.name");
+        assert_eq!(Dialect::Connect.spell_key("slot.name"), "slot.name");
     }
 }

@@ -1,79 +1,80 @@
-//! The words of a shell script as the shell would hand them to commands: out of their quotes, with
-//! variables replaced. What stands between `<<EOF` and `EOF` is a word too. Nothing is run.
+//! Splits a shell script into words, removing quotes and expanding variables.
 //!
-//! There are parsers for whole shells. They know no lines for what comes out of quotes, and refuse
-//! what is not a script from end to end, as in a guide.
+//! A here-document counts as one word. Nothing is executed.
+//!
+//! Existing shell parsers are unsuitable: they do not track line numbers inside quotes, and they
+//! reject text that is only partly a script, such as a guide.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use super::document::Remark;
+use super::document::Diagnostic;
 use super::excerpt::Excerpt;
 use crate::config::environment::Environment;
 
 /// One word of a command.
 pub(super) struct Word {
     pub(super) text: Excerpt,
-    /// Which command it belongs to; those joined by a pipe are one.
+    /// The index of the command. A pipeline counts as one command.
     pub(super) command: usize,
 }
 
-/// All words of a script.
+/// Returns all words of a script.
 pub(super) fn words(script: &Excerpt, environment: &Environment) -> Vec<Word> {
     read(script, environment).words
 }
 
-/// The variables that a script sets, as they are at its end.
+/// Returns the final values of the variables that a script sets.
 pub(super) fn variables(script: &Excerpt, environment: &Environment) -> BTreeMap<String, Excerpt> {
     read(script, environment).variables
 }
 
-fn read(script: &Excerpt, environment: &Environment) -> Known {
+fn read(script: &Excerpt, environment: &Environment) -> ParseState {
     let mut shell = Shell {
         rest: script.text().chars().peekable(),
         line: script.line_at(0),
         environment,
-        known: Known::default(),
-        documents: Vec::new(),
+        state: ParseState::default(),
+        pending_heredocs: Vec::new(),
         depth: 0,
     };
-    shell.commands(None);
-    shell.known
+    shell.read_commands(None);
+    shell.state
 }
 
-/// What is learnt on the way.
+/// The state accumulated while parsing.
 #[derive(Default)]
-struct Known {
-    /// What the script itself has set.
+struct ParseState {
+    /// The variables set by the script itself.
     variables: BTreeMap<String, Excerpt>,
     words: Vec<Word>,
     command: usize,
-    /// How many bytes came out of variables: some could double each other without end.
-    replaced: usize,
+    /// The number of bytes produced by variable expansion, which can grow exponentially.
+    expanded_bytes: usize,
 }
 
 struct Shell<'a> {
     rest: Peekable<Chars<'a>>,
     line: usize,
     environment: &'a Environment,
-    known: Known,
-    /// What ends the documents that begin on the next line.
-    documents: Vec<Delimiter>,
+    state: ParseState,
+    /// The delimiters of the here-documents that start on the next line.
+    pending_heredocs: Vec<Delimiter>,
     depth: usize,
 }
 
 struct Delimiter {
     word: String,
-    /// Whether variables are left alone in the document.
+    /// Whether the delimiter is quoted, which disables variable expansion.
     is_quoted: bool,
-    /// Whether tabs before its lines do not count.
+    /// Whether leading tabs are stripped from each line.
     is_indented: bool,
 }
 
-/// Deeper substitutions than anybody writes by hand.
-const DEEPEST: usize = 30;
-const MOST_REPLACED: usize = 1_000_000;
+/// The nesting limit for substitutions, well above that of any handwritten script.
+const MAX_DEPTH: usize = 30;
+const MAX_EXPANDED_BYTES: usize = 1_000_000;
 
 impl Iterator for Shell<'_> {
     type Item = char;
@@ -90,24 +91,24 @@ impl Shell<'_> {
         self.rest.peek().copied()
     }
 
-    fn take_while(&mut self, belongs: impl Fn(char) -> bool) -> String {
-        let mut taken = String::new();
-        while let Some(c) = self.peek().filter(|&c| belongs(c)) {
-            taken.push(c);
+    fn take_while(&mut self, predicate: impl Fn(char) -> bool) -> String {
+        let mut consumed = String::new();
+        while let Some(c) = self.peek().filter(|&c| predicate(c)) {
+            consumed.push(c);
             self.next();
         }
-        taken
+        consumed
     }
 
-    /// Reads commands to the end, or to the bracket that closes a substitution.
-    fn commands(&mut self, closing: Option<char>) {
+    /// Reads commands until the end of input or the closing parenthesis of a substitution.
+    fn read_commands(&mut self, closing: Option<char>) {
         let mut is_first = true;
         while let Some(c) = self.peek().filter(|&c| Some(c) != closing) {
             match c {
                 '\n' => {
                     self.next();
-                    self.read_documents();
-                    self.known.command += 1;
+                    self.read_heredocs();
+                    self.state.command += 1;
                     is_first = true;
                 }
                 ' ' | '\t' => {
@@ -118,34 +119,34 @@ impl Shell<'_> {
                 }
                 ';' | '&' | '|' | '(' | ')' => {
                     self.next();
-                    self.known.command += usize::from(c != '|');
+                    self.state.command += usize::from(c != '|');
                     is_first = true;
                 }
-                '<' | '>' => self.redirection(),
-                _ => is_first = self.word(is_first),
+                '<' | '>' => self.read_redirection(),
+                _ => is_first = self.read_word(is_first),
             }
         }
     }
 
-    /// Reads `>`, `<<EOF` and the like.
-    fn redirection(&mut self) {
-        let arrows = self.take_while(|c| matches!(c, '<' | '>' | '&'));
-        if arrows != "<<" {
+    /// Reads a redirection such as `>` or `<<EOF`.
+    fn read_redirection(&mut self) {
+        let operator = self.take_while(|c| matches!(c, '<' | '>' | '&'));
+        if operator != "<<" {
             return;
         }
         let is_indented = self.rest.next_if_eq(&'-').is_some();
         self.take_while(|c| c == ' ');
-        let written = self.take_while(|c| !c.is_whitespace() && !";&|()<>".contains(c));
-        let word = written.replace(['\'', '"', '\\'], "");
-        self.documents.push(Delimiter {
-            is_quoted: word != written,
+        let raw = self.take_while(|c| !c.is_whitespace() && !";&|()<>".contains(c));
+        let word = raw.replace(['\'', '"', '\\'], "");
+        self.pending_heredocs.push(Delimiter {
+            is_quoted: word != raw,
             word,
             is_indented,
         });
     }
 
-    fn read_documents(&mut self) {
-        for delimiter in std::mem::take(&mut self.documents) {
+    fn read_heredocs(&mut self) {
+        for delimiter in std::mem::take(&mut self.pending_heredocs) {
             let first_line = self.line;
             let mut text = String::new();
             while self.peek().is_some() {
@@ -161,81 +162,81 @@ impl Shell<'_> {
                 text.push('\n');
             }
             let document = match delimiter.is_quoted {
-                true => Excerpt::of(&text, first_line),
+                true => Excerpt::new(&text, first_line),
                 false => {
                     let mut document = Excerpt::default();
-                    self.replaced(&text, first_line, &mut document);
+                    self.push_expanded(&text, first_line, &mut document);
                     document
                 }
             };
-            self.keep(document);
+            self.push_word(document);
         }
     }
 
-    fn keep(&mut self, text: Excerpt) {
-        let command = self.known.command;
+    fn push_word(&mut self, text: Excerpt) {
+        let command = self.state.command;
         if !text.text().is_empty() {
-            self.known.words.push(Word { text, command });
+            self.state.words.push(Word { text, command });
         }
     }
 
-    /// Reads a word. Whether an assignment can follow it.
-    fn word(&mut self, is_first: bool) -> bool {
+    /// Reads a word and returns whether an assignment can follow it.
+    fn read_word(&mut self, is_first: bool) -> bool {
         let mut text = Excerpt::default();
-        self.unquoted(&mut text);
-        let assigned = text.text().split_once('=').map(|(name, _)| name.to_owned());
-        let assigned = assigned.filter(|name| is_first && is_name(name));
-        let goes_on = match assigned {
+        self.read_unquoted(&mut text);
+        let assigned_name = text.text().split_once('=').map(|(name, _)| name.to_owned());
+        let assigned_name = assigned_name.filter(|name| is_first && is_name(name));
+        let allows_assignment = match assigned_name {
             Some(name) => {
-                text = text.behind(name.len() + 1);
-                self.known.variables.insert(name, text.clone());
+                text = text.skip(name.len() + 1);
+                self.state.variables.insert(name, text.clone());
                 true
             }
-            // Nothing is what a joined line leaves.
+            // A line continuation leaves an empty word.
             None => ["", "export", "local", "declare", "readonly"].contains(&text.text()),
         };
-        self.keep(text);
-        goes_on
+        self.push_word(text);
+        allows_assignment
     }
 
-    fn unquoted(&mut self, into: &mut Excerpt) {
+    fn read_unquoted(&mut self, out: &mut Excerpt) {
         while let Some(c) = self.peek() {
             let line = self.line;
             match c {
                 ' ' | '\t' | '\n' | ';' | '&' | '|' | '(' | ')' | '<' | '>' => return,
-                '$' | '`' => self.expansion(into, true),
+                '$' | '`' => self.read_expansion(out, true),
                 _ => {
                     self.next();
                     match c {
-                        '\'' => self.literal('\'', into),
-                        '"' => self.quoted(Some('"'), into),
+                        '\'' => self.read_literal('\'', out),
+                        '"' => self.read_quoted(Some('"'), out),
                         '\\' => match self.next() {
-                            // It only joins the lines.
+                            // Line continuation.
                             Some('\n') | None => {}
-                            Some(c) => into.push(c, line),
+                            Some(c) => out.push(c, line),
                         },
-                        _ => into.push(c, line),
+                        _ => out.push(c, line),
                     }
                 }
             }
         }
     }
 
-    /// Reads to the closing quote; nothing before it has a meaning.
-    fn literal(&mut self, closing: char, into: &mut Excerpt) {
+    /// Reads literal text up to the closing quote.
+    fn read_literal(&mut self, closing: char, out: &mut Excerpt) {
         let mut line = self.line;
         while let Some(c) = self.next().filter(|&c| c != closing) {
-            into.push(c, line);
+            out.push(c, line);
             line = self.line;
         }
     }
 
-    /// Reads what stands in double quotes, or else a document with variables to its end.
-    fn quoted(&mut self, closing: Option<char>, into: &mut Excerpt) {
+    /// Reads a double-quoted string or, if `closing` is `None`, an entire here-document.
+    fn read_quoted(&mut self, closing: Option<char>, out: &mut Excerpt) {
         while let Some(c) = self.peek() {
             let line = self.line;
             if c == '$' || c == '`' {
-                self.expansion(into, false);
+                self.read_expansion(out, false);
                 continue;
             }
             self.next();
@@ -247,133 +248,140 @@ impl Shell<'_> {
                     }
                     Some(c) if "$`\\".contains(c) || Some(c) == closing => {
                         self.next();
-                        into.push(c, line);
+                        out.push(c, line);
                     }
-                    _ => into.push('\\', line),
+                    _ => out.push('\\', line),
                 },
-                _ => into.push(c, line),
+                _ => out.push(c, line),
             }
         }
     }
 
-    /// Reads what begins with a `$` or a backquote.
-    fn expansion(&mut self, into: &mut Excerpt, is_unquoted: bool) {
+    /// Reads an expansion that starts with `$` or a backquote.
+    fn read_expansion(&mut self, out: &mut Excerpt, is_unquoted: bool) {
         let line = self.line;
         if self.next() == Some('`') {
-            self.literal('`', &mut Excerpt::default());
-            return into.miss(output(line));
+            self.read_literal('`', &mut Excerpt::default());
+            return out.mark_missing(command_substitution_error(line));
         }
         match self.peek() {
             Some('\'') if is_unquoted => {
                 self.next();
-                self.with_escapes(into);
+                self.read_ansi_c_quoted(out);
             }
             Some('(') => {
                 self.next();
-                if self.depth < DEEPEST {
+                if self.depth < MAX_DEPTH {
                     self.depth += 1;
-                    self.commands(Some(')'));
+                    self.read_commands(Some(')'));
                     self.depth -= 1;
                 }
                 self.next();
-                into.miss(output(line));
+                out.mark_missing(command_substitution_error(line));
             }
             Some('{') => {
                 self.next();
-                self.braces(into, line);
+                self.read_braced(out, line);
             }
             Some(c) if c.is_ascii_alphabetic() || c == '_' => {
-                let name = self.take_while(is_of_name);
-                self.value(&name, &name, into, line);
+                let name = self.take_while(is_name_char);
+                self.push_variable(&name, &name, out, line);
             }
-            // What a script was called with: most likely a group of a pattern is meant.
+            // A positional parameter, but most likely intended as a regex group reference.
             Some(c) if c.is_ascii_digit() => {
                 self.next();
-                as_written(&format!("${c}"), into, line);
+                push_verbatim(&format!("${c}"), out, line);
             }
-            _ => into.push('$', line),
+            _ => out.push('$', line),
         }
     }
 
-    /// Reads `${…}` from behind its brace on.
-    fn braces(&mut self, into: &mut Excerpt, line: usize) {
-        let mut inside = String::new();
-        let mut open = 0;
+    /// Reads `${…}`, starting after the opening brace.
+    fn read_braced(&mut self, out: &mut Excerpt, line: usize) {
+        let mut expression = String::new();
+        let mut brace_depth = 0;
         for c in self.by_ref() {
             match c {
-                '}' if open == 0 => break,
-                '}' => open -= 1,
-                '{' => open += 1,
+                '}' if brace_depth == 0 => break,
+                '}' => brace_depth -= 1,
+                '{' => brace_depth += 1,
                 _ => {}
             }
-            inside.push(c);
+            expression.push(c);
         }
-        let end = inside.find(|c| !is_of_name(c)).unwrap_or(inside.len());
-        let (name, behind) = inside.split_at(end);
-        // With a colon an empty variable counts as one that is not set.
-        let (operator, needs_text) = match behind.strip_prefix(':') {
+        let end = expression
+            .find(|c| !is_name_char(c))
+            .unwrap_or(expression.len());
+        let (name, modifier) = expression.split_at(end);
+        // With a colon, an empty variable is treated as unset.
+        let (operator, requires_non_empty) = match modifier.strip_prefix(':') {
             Some(operator) => (operator, true),
-            None => (behind, false),
+            None => (modifier, false),
         };
-        let set = self.known.variables.get(name).map(Excerpt::text);
-        let set = set.or_else(|| self.environment.get(name));
-        let counts = set.is_some_and(|text| !needs_text || !text.is_empty());
+        let value = self.state.variables.get(name).map(Excerpt::text);
+        let value = value.or_else(|| self.environment.get(name));
+        let is_set = value.is_some_and(|text| !requires_non_empty || !text.is_empty());
         match operator.chars().next() {
-            None | Some('?') => self.value(name, &inside, into, line),
-            Some('-' | '=') if counts => self.value(name, &inside, into, line),
+            None | Some('?') => self.push_variable(name, &expression, out, line),
+            Some('-' | '=') if is_set => self.push_variable(name, &expression, out, line),
             Some('-' | '=') => {
-                self.replaced(operator.get(1..).unwrap_or_default(), line, into);
+                self.push_expanded(operator.get(1..).unwrap_or_default(), line, out);
             }
-            _ if needs_text => as_written(&format!("${{{inside}}}"), into, line),
+            _ if requires_non_empty => push_verbatim(&format!("${{{expression}}}"), out, line),
             _ => {
-                let what =
-                    format!("the shell makes something else out of the variable {name} here");
-                into.miss(Remark::new(line, what, "write what comes out"));
+                let message =
+                    format!("this form of shell parameter expansion is not supported for {name}");
+                out.mark_missing(Diagnostic::new(
+                    line,
+                    message,
+                    "replace the expression with its result",
+                ));
             }
         }
     }
 
-    /// Adds what a variable says. One that nobody has set is asked for later, if its key counts.
-    fn value(&mut self, name: &str, written: &str, into: &mut Excerpt, line: usize) {
-        if self.known.replaced > MOST_REPLACED {
-            return into.miss(Remark::new(
+    /// Appends a variable's value. An unset variable is resolved later, and only if its key is
+    /// used.
+    fn push_variable(&mut self, name: &str, raw: &str, out: &mut Excerpt, line: usize) {
+        if self.state.expanded_bytes > MAX_EXPANDED_BYTES {
+            return out.mark_missing(Diagnostic::new(
                 line,
-                "too much is replaced",
-                "write the values",
+                "variable expansion exceeds the size limit",
+                "use literal values",
             ));
         }
-        if let Some(value) = self.known.variables.get(name) {
-            self.known.replaced += value.text().len();
-            into.append(value);
+        if let Some(value) = self.state.variables.get(name) {
+            self.state.expanded_bytes += value.text().len();
+            out.append(value);
         } else if let Some(value) = self.environment.get(name) {
-            self.known.replaced += value.len();
-            into.provide(value, line);
+            self.state.expanded_bytes += value.len();
+            out.push_external(value, line);
         } else if name == "routedByValue" {
-            as_written(&format!("${{{written}}}"), into, line);
+            push_verbatim(&format!("${{{raw}}}"), out, line);
         } else {
-            into.push_str(&format!("${{env:{name}}}"), line);
+            out.push_str(&format!("${{env:{name}}}"), line);
         }
     }
 
-    /// Adds a text in which only variables and backslashes have a meaning.
-    fn replaced(&mut self, text: &str, line: usize, into: &mut Excerpt) {
-        if self.depth >= DEEPEST {
+    /// Appends text in which only variables and backslashes are special.
+    fn push_expanded(&mut self, text: &str, line: usize, out: &mut Excerpt) {
+        if self.depth >= MAX_DEPTH {
             return;
         }
         let mut inner = Shell {
             rest: text.chars().peekable(),
             line,
             environment: self.environment,
-            known: std::mem::take(&mut self.known),
-            documents: Vec::new(),
+            state: std::mem::take(&mut self.state),
+            pending_heredocs: Vec::new(),
             depth: self.depth + 1,
         };
-        inner.quoted(None, into);
-        self.known = inner.known;
+        inner.read_quoted(None, out);
+        self.state = inner.state;
     }
 
-    /// Reads `$'…'`, as browsers write a request.
-    fn with_escapes(&mut self, into: &mut Excerpt) {
+    /// Reads a `$'…'` string, which browsers use when copying a request as a command.
+    fn read_ansi_c_quoted(&mut self, out: &mut Excerpt) {
         let mut line = self.line;
         while let Some(c) = self.next().filter(|&c| c != '\'') {
             let c = match c {
@@ -391,32 +399,36 @@ impl Shell<'_> {
                 },
                 c => c,
             };
-            into.push(c, line);
+            out.push(c, line);
             line = self.line;
         }
     }
 }
 
-fn is_of_name(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
 fn is_name(text: &str) -> bool {
     !text.is_empty()
-        && text.chars().all(is_of_name)
+        && text.chars().all(is_name_char)
         && !text.starts_with(|c: char| c.is_ascii_digit())
 }
 
-fn output(line: usize) -> Remark {
-    let what = "a command stands in it, and outboxd runs none";
-    Remark::new(line, what, "write what the command prints")
+fn command_substitution_error(line: usize) -> Diagnostic {
+    let message = "the value contains a command substitution, which outboxd does not execute";
+    Diagnostic::new(line, message, "replace the command with its output")
 }
 
-/// Leaves what the shell would take away, because somebody else is meant to read it.
-fn as_written(text: &str, into: &mut Excerpt, line: usize) {
-    let what = format!("a shell takes {text} away here; it is read as if it stayed");
-    into.remark(Remark::new(line, what, "write a backslash before the $"));
-    into.push_str(text, line);
+/// Keeps text that the shell would expand but that is intended for another program.
+fn push_verbatim(text: &str, out: &mut Excerpt, line: usize) {
+    let message = format!("a shell would expand {text} here; outboxd reads it literally");
+    out.add_warning(Diagnostic::new(
+        line,
+        message,
+        "escape the $ with a backslash",
+    ));
+    out.push_str(text, line);
 }
 
 #[cfg(test)]

@@ -1,83 +1,83 @@
-//! From a file's bytes to text, as editors and shells of all systems save it.
+//! Decodes file contents in the encodings that common editors and shells produce.
 
 use std::io::Read;
 use std::path::Path;
 
-use super::document::Remark;
+use super::document::Diagnostic;
 
-/// No configuration is larger: a thousand connectors fit in.
-const MOST_BYTES: u64 = 10_000_000;
+/// The maximum size of a configuration file, enough for a thousand connectors.
+const MAX_FILE_BYTES: u64 = 10_000_000;
 
-/// How commands are told to read what another one writes.
+/// The path that selects standard input.
 const STANDARD_INPUT: &str = "-";
 
-/// A file's content.
+/// The decoded contents of a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::config) struct Text {
+pub(in crate::config) struct DecodedText {
     pub(in crate::config) content: String,
-    /// The first line that is not UTF-8, where there is one: the whole was then read as ISO-8859-1,
-    /// which only Java's `.properties` are written in.
-    pub(in crate::config) first_other_line: Option<usize>,
+    /// The first line that is not valid UTF-8. If set, the whole file was decoded as ISO-8859-1,
+    /// which only Java `.properties` files use.
+    pub(in crate::config) first_non_utf8_line: Option<usize>,
 }
 
-/// The text of a file.
+/// Reads and decodes a file.
 ///
 /// # Errors
-/// Why there is none.
-pub(super) fn of_file(path: &Path) -> Result<Text, Remark> {
+/// Fails if the path is a directory, or the file is unreadable, too large or not text.
+pub(super) fn read_file(path: &Path) -> Result<DecodedText, Diagnostic> {
     if path.is_dir() {
-        let remedy = "name one of the files in it";
-        return Err(Remark::new(0, "this is a folder", remedy));
+        let fix = "specify a file in the directory";
+        return Err(Diagnostic::new(0, "this is a directory", fix));
     }
     let mut bytes = Vec::new();
-    let mut read = |from: &mut dyn Read| from.take(MOST_BYTES + 1).read_to_end(&mut bytes);
-    let done = match path == STANDARD_INPUT {
+    let mut read = |source: &mut dyn Read| source.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes);
+    let result = match path == STANDARD_INPUT {
         true => read(&mut std::io::stdin()),
         false => std::fs::File::open(path).and_then(|mut file| read(&mut file)),
     };
-    done.map_err(|error| {
-        let what = format!("the file cannot be read ({})", error.kind());
-        Remark::new(0, what, "check its name and its permissions")
+    result.map_err(|error| {
+        let message = format!("could not read the file: {}", error.kind());
+        Diagnostic::new(0, message, "check the path and the file permissions")
     })?;
-    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > MOST_BYTES {
-        let what = format!(
-            "this is no configuration, since it is larger than {} MB",
-            MOST_BYTES / 1_000_000
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > MAX_FILE_BYTES {
+        let message = format!(
+            "the file is larger than {} MB, so it is not a configuration file",
+            MAX_FILE_BYTES / 1_000_000
         );
-        return Err(Remark::new(0, what, "name the connector's file"));
+        return Err(Diagnostic::new(0, message, "specify the connector file"));
     }
-    plain(bytes)
+    from_bytes(bytes)
 }
 
-/// The text of these bytes with one kind of line end.
+/// Decodes bytes and normalises line endings.
 ///
 /// # Errors
-/// When they are no text.
-pub(super) fn plain(bytes: Vec<u8>) -> Result<Text, Remark> {
+/// Fails if the bytes are not text.
+pub(super) fn from_bytes(bytes: Vec<u8>) -> Result<DecodedText, Diagnostic> {
     let mut text = decode(bytes).ok_or_else(|| {
-        let remedy = "name the connector's file";
-        Remark::new(0, "this is no text, so no configuration", remedy)
+        let fix = "specify the connector file";
+        Diagnostic::new(0, "this is a binary file, not a configuration file", fix)
     })?;
-    text.content = with_one_line_end(text.content);
+    text.content = normalise_line_endings(text.content);
     Ok(text)
 }
 
-/// Every line ended by a line feed alone, as all readers take it.
-fn with_one_line_end(text: String) -> String {
+/// Converts all line endings to LF, as the readers expect.
+fn normalise_line_endings(text: String) -> String {
     match text.contains('\r') {
         true => text.replace("\r\n", "\n").replace('\r', "\n"),
         false => text,
     }
 }
 
-/// UTF-8 and UTF-16, each with and without a byte order mark, else ISO-8859-1; `None` where it is
-/// no text at all.
-pub(in crate::config) fn decode(bytes: Vec<u8>) -> Option<Text> {
-    let unicode = |content| Text {
+/// Decodes UTF-8 or UTF-16, with or without a byte order mark, falling back to ISO-8859-1. Returns
+/// `None` for binary data.
+pub(in crate::config) fn decode(bytes: Vec<u8>) -> Option<DecodedText> {
+    let unicode = |content| DecodedText {
         content,
-        first_other_line: None,
+        first_non_utf8_line: None,
     };
-    if let Some(content) = utf16(&bytes) {
+    if let Some(content) = decode_utf16(&bytes) {
         return content.map(unicode);
     }
     if bytes.contains(&0) {
@@ -91,38 +91,38 @@ pub(in crate::config) fn decode(bytes: Vec<u8>) -> Option<Text> {
             unicode(content)
         }
         Err(error) => {
-            let valid = error.utf8_error().valid_up_to();
+            let valid_len = error.utf8_error().valid_up_to();
             let bytes = error.into_bytes();
-            let before = bytes.get(..valid).unwrap_or_default();
+            let before = bytes.get(..valid_len).unwrap_or_default();
             let before = String::from_utf8_lossy(before).into_owned();
-            let lines = with_one_line_end(before).matches('\n').count();
-            Text {
+            let lines = normalise_line_endings(before).matches('\n').count();
+            DecodedText {
                 content: bytes.into_iter().map(char::from).collect(),
-                first_other_line: Some(lines + 1),
+                first_non_utf8_line: Some(lines + 1),
             }
         }
     };
     Some(text)
 }
 
-/// What is UTF-16 by its mark, or because every second byte of its beginning is 0, as in English
-/// text; the inner `None` where it is broken.
-fn utf16(bytes: &[u8]) -> Option<Option<String>> {
-    let (is_little, content) = match bytes {
+/// Decodes UTF-16, detected by its byte order mark or by alternating zero bytes at the start, as in
+/// ASCII text. Returns `Some(None)` for invalid UTF-16.
+fn decode_utf16(bytes: &[u8]) -> Option<Option<String>> {
+    let (is_little_endian, content) = match bytes {
         [0xff, 0xfe, content @ ..] => (true, content),
         [0xfe, 0xff, content @ ..] => (false, content),
         [a, 0, b, 0, ..] if *a > 0 && *b > 0 => (true, bytes),
         [0, a, 0, b, ..] if *a > 0 && *b > 0 => (false, bytes),
         _ => return None,
     };
-    let (pairs, odd) = content.as_chunks::<2>();
-    let unit = |pair: &[u8; 2]| match is_little {
+    let (pairs, remainder) = content.as_chunks::<2>();
+    let unit = |pair: &[u8; 2]| match is_little_endian {
         true => u16::from_le_bytes(*pair),
         false => u16::from_be_bytes(*pair),
     };
     let units: Vec<u16> = pairs.iter().map(unit).collect();
     let text = String::from_utf16(&units).ok();
-    Some(text.filter(|text| odd.is_empty() && !text.contains('\0')))
+    Some(text.filter(|text| remainder.is_empty() && !text.contains('\0')))
 }
 
 #[cfg(test)]
@@ -130,32 +130,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_text_comes_out_of_every_encoding() {
+    fn all_encodings_decode_to_the_same_text() {
         let text = "a=ä😀\r\n";
-        let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        let marked = |mark: &[u8], bytes: &[u8]| [mark, bytes].concat();
+        let little_endian: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big_endian: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let with_bom = |bom: &[u8], bytes: &[u8]| [bom, bytes].concat();
         for bytes in [
             text.as_bytes().to_vec(),
-            marked(&[0xef, 0xbb, 0xbf], text.as_bytes()),
-            marked(&[0xff, 0xfe], &little),
-            marked(&[0xfe, 0xff], &big),
-            little,
-            big,
+            with_bom(&[0xef, 0xbb, 0xbf], text.as_bytes()),
+            with_bom(&[0xff, 0xfe], &little_endian),
+            with_bom(&[0xfe, 0xff], &big_endian),
+            little_endian,
+            big_endian,
         ] {
-            let found = decode(bytes).unwrap();
+            let decoded = decode(bytes).unwrap();
             assert_eq!(
-                (found.content.as_str(), found.first_other_line),
+                (decoded.content.as_str(), decoded.first_non_utf8_line),
                 (text, None)
             );
         }
     }
 
     #[test]
-    fn the_first_line_that_is_not_utf8_is_known() {
-        let found = decode(b"# a\nb=\xe4\n".to_vec()).unwrap();
+    fn first_non_utf8_line_is_recorded() {
+        let decoded = decode(b"# a\nb=\xe4\n".to_vec()).unwrap();
         assert_eq!(
-            (found.content.as_str(), found.first_other_line),
+            (decoded.content.as_str(), decoded.first_non_utf8_line),
             ("# a\nb=ä\n", Some(2))
         );
         for binary in [&b"\x7fELF\x02\0\0\0"[..], b"\xff\xfea", b"\xff\xfe\0\xd8"] {

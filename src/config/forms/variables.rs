@@ -1,32 +1,31 @@
-//! What the variables of a container stand for: keys of a Debezium Server, or of the Connect
-//! worker.
+//! Maps container environment variables to Debezium Server or Connect worker keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::document::{Document, Member, Remark, Value};
+use super::document::{Diagnostic, Document, RawProperty, Value};
 
-/// One variable and where it is written.
+/// An environment variable and the location of its definition.
 #[derive(Debug, Clone)]
-pub(super) struct Variable {
+pub(super) struct ContainerVariable {
     pub(super) name: String,
     pub(super) value: Value,
     pub(super) line: usize,
-    /// The file, where that is another one than the one that is read.
+    /// The source file, if it differs from the file being read.
     pub(super) file: Option<Arc<str>>,
 }
 
-/// The variables that Debezium's image for Connect has, and no other.
-const OF_DEBEZIUM: [&str; 4] = [
+/// Variables that are specific to Debezium's Connect image.
+const DEBEZIUM_IMAGE_VARIABLES: [&str; 4] = [
     "CONFIG_STORAGE_TOPIC",
     "KEY_CONVERTER",
     "OFFSET_STORAGE_TOPIC",
     "VALUE_CONVERTER",
 ];
 
-/// What Debezium's image takes by other names than `CONNECT_…`, and sets over those
-/// (`docker-entrypoint.sh`).
-const PLAIN: [(&str, &str); 9] = [
+/// Variables that Debezium's image accepts without the `CONNECT_` prefix. They override the
+/// prefixed ones (`docker-entrypoint.sh`).
+const UNPREFIXED_VARIABLES: [(&str, &str); 9] = [
     ("BOOTSTRAP_SERVERS", "bootstrap.servers"),
     ("CONFIG_STORAGE_TOPIC", "config.storage.topic"),
     ("GROUP_ID", "group.id"),
@@ -38,23 +37,23 @@ const PLAIN: [(&str, &str); 9] = [
     ("VALUE_CONVERTER", "value.converter"),
 ];
 
-/// The key of a Debezium Server that a variable stands for (`DebeziumServer.configToProperties`):
-/// its name in small letters with dots, or as it is where it has dots already.
+/// Returns the Debezium Server key for a variable (`DebeziumServer.configToProperties`): the name
+/// in lowercase with dots, or unchanged if it already contains dots.
 pub(in crate::config) fn server_key(name: &str) -> Option<String> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let key = match name.contains('_') && name.chars().all(is_word) {
         true => name.to_lowercase().replace('_', "."),
         false => name.to_owned(),
     };
-    let families = ["debezium.", "quarkus."];
-    families
+    let prefixes = ["debezium.", "quarkus."];
+    prefixes
         .iter()
-        .any(|family| key.starts_with(family))
+        .any(|prefix| key.starts_with(prefix))
         .then_some(key)
 }
 
-/// The worker's key that a variable `CONNECT_…` stands for (`env_to_props` of Confluent's images):
-/// `_` is a dot, `__` an underscore, `___` a dash. Debezium's image knows the first alone.
+/// Returns the worker key for a `CONNECT_…` variable (`env_to_props` in Confluent's images): `_`
+/// becomes a dot, `__` an underscore and `___` a dash. Debezium's image supports only the first.
 fn worker_key(name: &str) -> Option<String> {
     let rest = name.strip_prefix("CONNECT_")?.to_lowercase();
     let mut key = String::new();
@@ -77,91 +76,104 @@ fn worker_key(name: &str) -> Option<String> {
     Some(key)
 }
 
-/// What the variables of one container say.
-pub(super) fn document(variables: Vec<Variable>, image: Option<&str>) -> Document {
+/// Converts the variables of one container to a document.
+pub(super) fn document(variables: Vec<ContainerVariable>, image: Option<&str>) -> Document {
     let mut document = Document::default();
-    let server: Vec<Member> = variables
+    let server_properties: Vec<RawProperty> = variables
         .iter()
-        .filter_map(|variable| Some(variable.member(server_key(&variable.name)?)))
+        .filter_map(|variable| Some(variable.to_property(server_key(&variable.name)?)))
         .collect();
-    if server
+    if server_properties
         .iter()
-        .any(|member| member.key.starts_with("debezium."))
+        .any(|property| property.key.starts_with("debezium."))
     {
-        document.connectors.push(server);
+        document.connectors.push(server_properties);
         return document;
     }
-    let (worker, remarks) = worker(&variables, image);
+    let (worker, warnings) = worker(&variables, image);
     if !worker.is_empty() {
         document.worker = Some(worker);
-        document.remarks = remarks;
+        document.warnings = warnings;
     }
     document
 }
 
-/// The worker's keys, one each, and what of the variables has no effect.
-pub(super) fn worker(variables: &[Variable], image: Option<&str>) -> (Vec<Member>, Vec<Remark>) {
-    let named = |name: &str| variables.iter().any(|variable| variable.name == name);
-    let is_of_debezium = match image {
+/// Returns the worker properties, without duplicates, and warnings for variables with no effect.
+pub(super) fn worker(
+    variables: &[ContainerVariable],
+    image: Option<&str>,
+) -> (Vec<RawProperty>, Vec<Diagnostic>) {
+    let is_defined = |name: &str| variables.iter().any(|variable| variable.name == name);
+    let is_debezium_image = match image {
         Some(image) if image.contains("debezium") => true,
         Some(image) if image.contains("cp-") || image.contains("confluent") => false,
-        _ => OF_DEBEZIUM.iter().any(|name| named(name)),
+        _ => DEBEZIUM_IMAGE_VARIABLES.iter().any(|name| is_defined(name)),
     };
-    let mut found: BTreeMap<String, Member> = BTreeMap::new();
-    let mut remarks = Vec::new();
+    let mut properties: BTreeMap<String, RawProperty> = BTreeMap::new();
+    let mut warnings = Vec::new();
     for variable in variables {
-        if is_of_debezium && is_below_a_converter(&variable.name) {
-            let what = format!("{} has no effect in Debezium's image", variable.name);
-            let remedy = format!("write CONNECT_{}, if it was meant", variable.name);
-            remarks.push(Remark::new(variable.line, what, remedy));
+        if is_debezium_image && is_unprefixed_converter_option(&variable.name) {
+            let message = format!("{} has no effect in Debezium's image", variable.name);
+            let fix = format!(
+                "to apply the setting, rename the variable to CONNECT_{}",
+                variable.name
+            );
+            warnings.push(Diagnostic::new(variable.line, message, fix));
         }
         let key = worker_key(&variable.name).filter(|key| !key.starts_with("log4j"));
         let Some(key) = key else { continue };
-        let plain = PLAIN.iter().find(|(_, known)| *known == key);
-        // Its entry point sets these again, if need be to its own defaults.
-        if let (true, Some((plain, _))) = (is_of_debezium, plain) {
-            let what = format!(
-                "{} has no effect in Debezium's image, which sets it by {plain}",
+        let unprefixed = UNPREFIXED_VARIABLES
+            .iter()
+            .find(|(_, mapped_key)| *mapped_key == key);
+        // The image's entry point overwrites these, with its own defaults if necessary.
+        if let (true, Some((unprefixed, _))) = (is_debezium_image, unprefixed) {
+            let message = format!(
+                "{} has no effect in Debezium's image, which takes the value from {unprefixed}",
                 variable.name
             );
-            let remedy = format!("write {plain}, if it was meant, or leave it out");
-            remarks.push(Remark::new(variable.line, what, remedy));
+            let fix = format!("rename the variable to {unprefixed} to apply it, or remove it");
+            warnings.push(Diagnostic::new(variable.line, message, fix));
             continue;
         }
-        found.insert(key.clone(), variable.member(key));
+        properties.insert(key.clone(), variable.to_property(key));
     }
     for variable in variables {
-        let plain = PLAIN.iter().find(|(name, _)| *name == variable.name);
-        let Some((_, key)) = plain else { continue };
-        // Elsewhere such a name can mean anything, and what says the same clearly counts.
-        if is_of_debezium || !found.contains_key(*key) {
-            found.insert((*key).to_owned(), variable.member((*key).to_owned()));
+        let unprefixed = UNPREFIXED_VARIABLES
+            .iter()
+            .find(|(name, _)| *name == variable.name);
+        let Some((_, key)) = unprefixed else { continue };
+        // In other images the unprefixed name is ambiguous, so the `CONNECT_` variable wins.
+        if is_debezium_image || !properties.contains_key(*key) {
+            properties.insert((*key).to_owned(), variable.to_property((*key).to_owned()));
         }
     }
-    if is_of_debezium {
-        defaults(variables, &mut found);
+    if is_debezium_image {
+        add_default_converters(variables, &mut properties);
     }
-    (found.into_values().collect(), remarks)
+    (properties.into_values().collect(), warnings)
 }
 
-/// Whether a variable names a converter to Debezium's image.
+/// Returns whether the variable selects a converter in Debezium's image.
 pub(super) fn is_converter(name: &str) -> bool {
     ["KEY_CONVERTER", "VALUE_CONVERTER"].contains(&name)
 }
 
-/// Whether it is meant as a converter's option, and lacks `CONNECT_`.
-fn is_below_a_converter(name: &str) -> bool {
+/// Returns whether the variable is a converter option that lacks the `CONNECT_` prefix.
+fn is_unprefixed_converter_option(name: &str) -> bool {
     ["KEY_CONVERTER_", "VALUE_CONVERTER_"]
         .iter()
-        .any(|family| name.starts_with(family))
+        .any(|prefix| name.starts_with(prefix))
 }
 
-/// The converters that Debezium's image sets where its variables name none.
-fn defaults(variables: &[Variable], found: &mut BTreeMap<String, Member>) {
-    let of = |name: &str| variables.iter().find(|variable| variable.name == name);
-    let registry = of("APICURIO_REGISTRY")
-        .filter(|registry| registry.value.text().is_some_and(|it| !it.is_empty()));
-    let (class, place) = match registry {
+/// Adds the converters that Debezium's image sets when its variables specify none.
+fn add_default_converters(
+    variables: &[ContainerVariable],
+    properties: &mut BTreeMap<String, RawProperty>,
+) {
+    let find_variable = |name: &str| variables.iter().find(|variable| variable.name == name);
+    let registry = find_variable("APICURIO_REGISTRY")
+        .filter(|registry| registry.value.text().is_some_and(|text| !text.is_empty()));
+    let (class, source) = match registry {
         Some(registry) => (
             "io.apicurio.registry.utils.converter.AvroConverter",
             Some(registry),
@@ -171,19 +183,19 @@ fn defaults(variables: &[Variable], found: &mut BTreeMap<String, Member>) {
             variables.first(),
         ),
     };
-    let Some(place) = place else { return };
+    let Some(source) = source else { return };
     for key in ["key.converter", "value.converter"] {
-        if registry.is_some() || !found.contains_key(key) {
-            let mut member = place.member(key.to_owned());
-            member.value = Value::Text(class.to_owned());
-            found.insert(key.to_owned(), member);
+        if registry.is_some() || !properties.contains_key(key) {
+            let mut property = source.to_property(key.to_owned());
+            property.value = Value::Text(class.to_owned());
+            properties.insert(key.to_owned(), property);
         }
     }
 }
 
-impl Variable {
-    pub(super) fn member(&self, key: String) -> Member {
-        Member {
+impl ContainerVariable {
+    pub(super) fn to_property(&self, key: String) -> RawProperty {
+        RawProperty {
             key,
             value: self.value.clone(),
             line: self.line,
@@ -196,26 +208,26 @@ impl Variable {
 mod tests {
     use super::*;
 
-    /// What the worker's properties say, and how many variables have no effect.
-    fn worker_of(names: &[(&str, &str)], image: &str) -> (BTreeMap<String, String>, usize) {
-        let variable = |(name, text): &(&str, &str)| Variable {
+    /// Returns the worker properties and the number of variables that have no effect.
+    fn worker_properties(names: &[(&str, &str)], image: &str) -> (BTreeMap<String, String>, usize) {
+        let variable = |(name, text): &(&str, &str)| ContainerVariable {
             name: (*name).to_owned(),
             value: Value::Text((*text).to_owned()),
             line: 1,
             file: None,
         };
         let variables: Vec<_> = names.iter().map(variable).collect();
-        let (members, remarks) = worker(&variables, Some(image));
-        let text = |member: Member| Some((member.key, member.value.text()?.to_owned()));
+        let (properties, warnings) = worker(&variables, Some(image));
+        let text = |property: RawProperty| Some((property.key, property.value.text()?.to_owned()));
         (
-            members.into_iter().filter_map(text).collect(),
-            remarks.len(),
+            properties.into_iter().filter_map(text).collect(),
+            warnings.len(),
         )
     }
 
     #[test]
-    fn each_image_reads_its_variables_by_its_own_rules() {
-        let both = [
+    fn each_image_applies_its_own_variable_rules() {
+        let variables = [
             ("CONNECT_KEY_CONVERTER", "String"),
             ("CONNECT_KEY_CONVERTER_SCHEMAS_ENABLE", "false"),
             ("CONNECT_PRODUCER_A__B___C", "x"),
@@ -223,23 +235,28 @@ mod tests {
             ("BOOTSTRAP_SERVERS", "plain:1"),
             ("CONNECT_BOOTSTRAP_SERVERS", "connect:1"),
         ];
-        let (confluent, idle) = worker_of(&both, "confluentinc/cp-kafka-connect:8.0.0");
-        assert_eq!((confluent["key.converter"].as_str(), idle), ("String", 0));
+        let (confluent, warning_count) =
+            worker_properties(&variables, "confluentinc/cp-kafka-connect:8.0.0");
+        assert_eq!(
+            (confluent["key.converter"].as_str(), warning_count),
+            ("String", 0)
+        );
         assert_eq!(confluent["bootstrap.servers"], "connect:1");
         assert_eq!(confluent["producer.a_b-c"], "x");
         assert!(!confluent.contains_key("log4j.loggers"));
-        // Its entry point sets KEY_CONVERTER, or its default, over CONNECT_KEY_CONVERTER.
-        let (debezium, idle) = worker_of(&both, "quay.io/debezium/connect:3.6");
+        // The entry point overrides CONNECT_KEY_CONVERTER with KEY_CONVERTER or its default.
+        let (debezium, warning_count) =
+            worker_properties(&variables, "quay.io/debezium/connect:3.6");
         assert!(debezium["key.converter"].ends_with(".JsonConverter"));
         assert_eq!(debezium["key.converter.schemas.enable"], "false");
         assert_eq!(
-            (debezium["bootstrap.servers"].as_str(), idle),
+            (debezium["bootstrap.servers"].as_str(), warning_count),
             ("plain:1", 2)
         );
     }
 
     #[test]
-    fn a_debezium_server_s_variables_are_its_keys_in_capitals() {
+    fn uppercase_variables_map_to_debezium_server_keys() {
         for (name, key) in [
             ("DEBEZIUM_SINK_TYPE", Some("debezium.sink.type")),
             (

@@ -1,4 +1,4 @@
-//! YAML text as small trees that know their lines.
+//! Parses YAML into a tree that records line numbers.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -7,19 +7,19 @@ use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
 mod scalar;
 
-pub(super) use scalar::{Scalar, Schema};
+pub(super) use scalar::{YamlScalar, YamlSchema};
 
-/// One value and the line it begins on, counted from 1.
+/// A YAML value and the 1-based line on which it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     pub(super) line: usize,
     pub(super) content: Content,
 }
 
-/// What a value is made of.
+/// The content of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Content {
-    Scalar(Scalar),
+    Scalar(YamlScalar),
     List(Vec<Node>),
     Map(Vec<Pair>),
 }
@@ -33,48 +33,48 @@ impl Default for Node {
     }
 }
 
-/// A key of a map with its value, and the line of the key.
+/// A map entry and the line of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pair {
     pub(super) line: usize,
-    pub(super) key: Scalar,
+    pub(super) key: YamlScalar,
     pub(super) node: Node,
 }
 
-/// Why a text is no YAML, or none that is read. Quotes nothing of it.
+/// An error for invalid or unsupported YAML. It never quotes the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct YamlError {
     pub(super) line: usize,
-    pub(super) what: String,
+    pub(super) message: String,
 }
 
-/// The documents of a text, of which none is empty.
+/// Parses all non-empty documents in the text.
 pub(super) fn documents(text: &str) -> Result<Vec<Node>, YamlError> {
     let mut builder = Builder::default();
     for event in Parser::new_from_str(text) {
-        // After an error it would come again and again.
+        // Stop at the first error, because the parser would repeat it indefinitely.
         let (event, span) = event.map_err(|error| YamlError {
             line: error.marker().line(),
-            what: format!("this is not valid YAML ({})", error.info()),
+            message: format!("the text is not valid YAML ({})", error.info()),
         })?;
-        builder.take(event, span)?;
+        builder.handle_event(event, span)?;
     }
     Ok(builder.documents)
 }
 
 impl Node {
-    /// The value of a key; of two the last one.
+    /// Returns the value of `key`. The last duplicate wins.
     pub(super) fn get(&self, key: &str) -> Option<&Node> {
         let pair = self.pairs().iter().rfind(|pair| pair.key.text() == key);
         pair.map(|pair| &pair.node)
     }
 
-    /// The value at the end of these keys.
+    /// Returns the value at a path of nested keys.
     pub(super) fn at(&self, path: &[&str]) -> Option<&Node> {
         path.iter().try_fold(self, |node, key| node.get(key))
     }
 
-    /// A map's keys with their values; nothing of anything else.
+    /// Returns the entries of a map, or an empty slice for any other node.
     pub(super) fn pairs(&self) -> &[Pair] {
         match &self.content {
             Content::Map(pairs) => pairs,
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    /// A list's values; nothing of anything else.
+    /// Returns the items of a list, or an empty slice for any other node.
     pub(super) fn items(&self) -> &[Node] {
         match &self.content {
             Content::List(items) => items,
@@ -90,36 +90,39 @@ impl Node {
         }
     }
 
-    pub(super) fn scalar(&self) -> Option<&Scalar> {
+    pub(super) fn scalar(&self) -> Option<&YamlScalar> {
         match &self.content {
             Content::Scalar(scalar) => Some(scalar),
             _ => None,
         }
     }
 
-    /// The text as it is written, where it is a text that is not empty.
+    /// Returns the literal text of a non-empty scalar.
     pub(super) fn text(&self) -> Option<&str> {
         let text = self.scalar()?.text();
         (!text.is_empty()).then_some(text)
     }
 
-    /// Whether it is a map or a list.
+    /// Returns whether the node is a map or a list.
     pub(super) fn is_nested(&self) -> bool {
         self.scalar().is_none()
     }
 
-    /// The same with other texts in place of some.
-    pub(super) fn with(mut self, replace: &impl Fn(&Scalar) -> Option<Scalar>) -> Self {
+    /// Replaces each scalar value for which `replace` returns `Some`.
+    pub(super) fn map_scalars(
+        mut self,
+        replace: &impl Fn(&YamlScalar) -> Option<YamlScalar>,
+    ) -> Self {
         self.content = match self.content {
             Content::Scalar(scalar) => Content::Scalar(replace(&scalar).unwrap_or(scalar)),
             Content::List(items) => {
                 let items = items.into_iter();
-                Content::List(items.map(|item| item.with(replace)).collect())
+                Content::List(items.map(|item| item.map_scalars(replace)).collect())
             }
             Content::Map(mut pairs) => {
                 for pair in &mut pairs {
                     let node = std::mem::take(&mut pair.node);
-                    pair.node = node.with(replace);
+                    pair.node = node.map_scalars(replace);
                 }
                 Content::Map(pairs)
             }
@@ -127,44 +130,46 @@ impl Node {
         self
     }
 
-    /// How many values it is made of, itself included.
+    /// Returns the number of values in the tree, including this node.
     fn size(&self) -> usize {
-        let below: usize = match &self.content {
+        let descendants: usize = match &self.content {
             Content::Scalar(_) => 0,
             Content::List(items) => items.iter().map(Node::size).sum(),
             Content::Map(pairs) => pairs.iter().map(|pair| 1 + pair.node.size()).sum(),
         };
-        1 + below
+        1 + descendants
     }
 }
 
-/// Puts documents together from the parser's events.
+/// Builds documents from parser events.
 #[derive(Default)]
 struct Builder {
     documents: Vec<Node>,
-    /// The maps and lists that are not at their end yet.
-    open: Vec<Open>,
-    /// What aliases stand for.
+    /// The stack of unfinished maps and lists.
+    open: Vec<OpenCollection>,
+    /// The anchored nodes, by anchor ID.
     anchors: HashMap<usize, Node>,
-    /// How many values there are, those behind aliases counted each time.
+    /// The total number of values, counting aliased values on each use.
     size: usize,
 }
 
-/// A map or a list that is not at its end yet.
-struct Open {
+/// An unfinished map or list.
+struct OpenCollection {
     node: Node,
     anchor: usize,
-    /// A map's key that has no value yet.
-    key: Option<(usize, Scalar)>,
+    /// A map key whose value has not been read yet.
+    key: Option<(usize, YamlScalar)>,
 }
 
 impl Builder {
-    /// Deeper than any configuration, and shallow enough to be walked through by recursion.
+    /// The nesting limit. High enough for any real configuration, and low enough to prevent a stack
+    /// overflow.
     const MAX_DEPTH: usize = 64;
-    /// More than any configuration has, and too few for a text whose aliases multiply.
+    /// The size limit. High enough for any real configuration, and low enough to stop exponential
+    /// alias expansion.
     const MAX_SIZE: usize = 200_000;
 
-    fn take(&mut self, event: Event<'_>, span: Span) -> Result<(), YamlError> {
+    fn handle_event(&mut self, event: Event<'_>, span: Span) -> Result<(), YamlError> {
         let line = span.start.line();
         match event {
             Event::Scalar {
@@ -180,10 +185,10 @@ impl Builder {
             }
             Event::Alias { anchor_id, .. } => {
                 let node = self.anchors.get(&anchor_id).cloned();
-                // Inside of itself an anchor stands for nothing yet.
+                // An anchor is not defined until its node is complete.
                 let node = node.ok_or_else(|| YamlError {
                     line,
-                    what: "an alias stands for a value that it is a part of".to_owned(),
+                    message: "an alias refers to a value that contains it".to_owned(),
                 })?;
                 self.count(node.size(), line)?;
                 self.complete(node, 0)
@@ -195,7 +200,7 @@ impl Builder {
                 self.open(line, Content::Map(Vec::new()), anchor_id)
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => match self.open.pop() {
-                Some(Open {
+                Some(OpenCollection {
                     mut node, anchor, ..
                 }) => {
                     merge(&mut node);
@@ -213,11 +218,14 @@ impl Builder {
 
     fn open(&mut self, line: usize, content: Content, anchor: usize) -> Result<(), YamlError> {
         if self.open.len() == Self::MAX_DEPTH {
-            let what = format!("it is nested deeper than {} levels", Self::MAX_DEPTH);
-            return Err(YamlError { line, what });
+            let message = format!(
+                "the document is nested deeper than {} levels",
+                Self::MAX_DEPTH
+            );
+            return Err(YamlError { line, message });
         }
         self.count(1, line)?;
-        self.open.push(Open {
+        self.open.push(OpenCollection {
             node: Node { line, content },
             anchor,
             key: None,
@@ -225,11 +233,11 @@ impl Builder {
         Ok(())
     }
 
-    fn count(&mut self, more: usize, line: usize) -> Result<(), YamlError> {
-        self.size += more;
+    fn count(&mut self, value_count: usize, line: usize) -> Result<(), YamlError> {
+        self.size += value_count;
         if self.size > Self::MAX_SIZE {
-            let what = format!("it has more than {} values", Self::MAX_SIZE);
-            return Err(YamlError { line, what });
+            let message = format!("the file has more than {} values", Self::MAX_SIZE);
+            return Err(YamlError { line, message });
         }
         Ok(())
     }
@@ -239,15 +247,15 @@ impl Builder {
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
         }
-        let Some(open) = self.open.last_mut() else {
-            let is_nothing = |scalar: &Scalar| scalar.read(Schema::Quarkus).is_none();
-            if !node.scalar().is_some_and(is_nothing) {
+        let Some(parent) = self.open.last_mut() else {
+            let is_null = |scalar: &YamlScalar| scalar.read(YamlSchema::Quarkus).is_none();
+            if !node.scalar().is_some_and(is_null) {
                 self.documents.push(node);
             }
             return Ok(());
         };
-        match &mut open.node.content {
-            Content::Map(pairs) => match (open.key.take(), node.content) {
+        match &mut parent.node.content {
+            Content::Map(pairs) => match (parent.key.take(), node.content) {
                 (Some((line, key)), content) => pairs.push(Pair {
                     line,
                     key,
@@ -256,11 +264,11 @@ impl Builder {
                         content,
                     },
                 }),
-                (None, Content::Scalar(key)) => open.key = Some((line, key)),
-                // Such as {{ .Values.name }}, which is handled before.
+                (None, Content::Scalar(key)) => parent.key = Some((line, key)),
+                // For example {{ .Values.name }}, which is reported as a template instead.
                 (None, _) => {
-                    let what = "a map or a list stands where a key is expected".to_owned();
-                    return Err(YamlError { line, what });
+                    let message = "found a map or a list where a key is expected".to_owned();
+                    return Err(YamlError { line, message });
                 }
             },
             Content::List(items) => items.push(node),
@@ -270,16 +278,16 @@ impl Builder {
     }
 }
 
-fn scalar(text: Cow<'_, str>, style: ScalarStyle, tag: Option<&Tag>) -> Scalar {
+fn scalar(text: Cow<'_, str>, style: ScalarStyle, tag: Option<&Tag>) -> YamlScalar {
     let is_text = tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
     match style {
-        ScalarStyle::Plain { .. } if !is_text => Scalar::plain(text),
-        ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. } => Scalar::block(text),
-        _ => Scalar::quoted(text),
+        ScalarStyle::Plain { .. } if !is_text => YamlScalar::plain(text),
+        ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. } => YamlScalar::block(text),
+        _ => YamlScalar::quoted(text),
     }
 }
 
-/// Puts the keys of other maps, which `<<` names, behind those of the map itself.
+/// Resolves `<<` merge keys by appending the referenced maps' entries after the map's own.
 fn merge(node: &mut Node) {
     let Content::Map(pairs) = &mut node.content else {
         return;
@@ -295,7 +303,7 @@ fn merge(node: &mut Node) {
             for pair in map.pairs() {
                 if !pairs
                     .iter()
-                    .any(|known| known.key.text() == pair.key.text())
+                    .any(|existing| existing.key.text() == pair.key.text())
                 {
                     pairs.push(pair.clone());
                 }

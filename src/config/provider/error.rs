@@ -1,43 +1,51 @@
+//! Config provider errors and their fixes.
+
 use std::io;
 use std::path::PathBuf;
 
 use super::secret_store::SecretStore;
 
-/// Why a variable has no value. Names the place, never what was found there.
+/// An error resolving a variable. Includes the location but never the content.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProviderError {
-    #[error("there is no config provider {provider:?} here{}", .store.said())]
+    #[error("config provider {provider:?}{} is not supported", .store.description())]
     UnknownProvider {
         provider: String,
         store: SecretStore,
     },
-    #[error("a ${{{provider}:…}} variable has no key")]
-    NoKey { provider: String },
-    #[error("the file {} cannot be read ({})", .path.display(), .source.kind())]
+    #[error("missing key in ${{{provider}:…}} reference")]
+    EmptyKey { provider: String },
+    #[error("could not read file {}: {}", .path.display(), .source.kind())]
     Unreadable { path: PathBuf, source: io::Error },
-    #[error("line {line} of the file {} has a malformed \\u escape", .path.display())]
-    Malformed { path: PathBuf, line: usize },
-    #[error("line {line} of the file {} is not UTF-8", .path.display())]
-    OtherEncoding { path: PathBuf, line: usize },
-    #[error("the file {} has no key {key:?}", .path.display())]
-    KeyMissing { path: PathBuf, key: String },
-    #[error("{key:?} is not the name of a file in {}", .path.display())]
-    NotInside { path: PathBuf, key: String },
-    #[error("the environment variable {name} is not set")]
-    VariableMissing { name: String },
+    #[error("invalid \\u escape on line {line} of {}", .path.display())]
+    InvalidEscape { path: PathBuf, line: usize },
+    #[error("invalid UTF-8 on line {line} of {}", .path.display())]
+    InvalidEncoding { path: PathBuf, line: usize },
+    #[error("key {key:?} does not exist in {}", .path.display())]
+    MissingKey { path: PathBuf, key: String },
+    #[error("{key:?} is not a valid file name in directory {}", .path.display())]
+    InvalidFileName { path: PathBuf, key: String },
+    #[error("environment variable {name} is not set")]
+    MissingVariable { name: String },
 }
 
 impl ProviderError {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Self::UnknownProvider { store, .. } => store.remedy(),
-            Self::NoKey { .. } => "write what is to be looked up behind the last colon",
-            Self::Unreadable { .. } => "create it, or let the user that outboxd runs as read it",
-            Self::Malformed { .. } => "write \\\\ for a backslash there",
-            Self::OtherEncoding { .. } => "save the file as UTF-8",
-            Self::KeyMissing { .. } => "add the key to the file, or correct its name here",
-            Self::NotInside { .. } => "write a file name without folders",
-            Self::VariableMissing { .. } => "set it for the process, or correct its name here",
+            Self::EmptyKey { .. } => "specify the key to look up after the last colon",
+            Self::Unreadable { .. } => {
+                "create the file, or make it readable by the user that runs outboxd"
+            }
+            Self::InvalidEscape { .. } => "escape a backslash as \\\\",
+            Self::InvalidEncoding { .. } => "save the file as UTF-8",
+            Self::MissingKey { .. } => {
+                "add the key to the file, or correct the key name in the reference"
+            }
+            Self::InvalidFileName { .. } => "specify a file name without a directory",
+            Self::MissingVariable { .. } => {
+                "set the variable, or correct its name in the reference"
+            }
         }
     }
 }

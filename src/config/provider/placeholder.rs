@@ -1,5 +1,6 @@
-//! Placeholders that another program was to fill in before anybody reads the file: `envsubst`, Helm,
-//! a pipeline. Kafka Connect takes them as they stand, so that `${DB_PASSWORD}` goes out as a password.
+//! Detects placeholders that `envsubst`, Helm or a pipeline should have substituted.
+//!
+//! Kafka Connect treats them literally, so it would send `${DB_PASSWORD}` as the password.
 
 use std::sync::LazyLock;
 
@@ -7,164 +8,188 @@ use fancy_regex::{Captures, Regex};
 
 use crate::config::environment::Environment;
 
-/// What becomes of a value with a placeholder.
+/// The outcome for a value that contains a placeholder.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Placeholder {
-    /// The environment has what it names; this is the value then.
-    Filled { text: String, said: Said },
-    /// It may be one, or the value itself, which it counts as.
-    Perhaps(Said),
-    /// Nobody has filled it in.
-    Open(Said),
+    /// The placeholder was substituted from the environment; `text` is the result.
+    Substituted {
+        text: String,
+        diagnostic: PlaceholderDiagnostic,
+    },
+    /// The value may be a placeholder or a literal, and is treated as a literal.
+    Ambiguous(PlaceholderDiagnostic),
+    /// The placeholder cannot be substituted.
+    Unresolved(PlaceholderDiagnostic),
 }
 
-/// What to tell of it.
+/// A message about a placeholder, with its fix.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Said {
-    pub(super) what: String,
+pub(super) struct PlaceholderDiagnostic {
+    pub(super) message: String,
     pub(super) remedy: String,
 }
 
-/// `${NAME}`, with a default behind `:-` or `:` perhaps, `$(NAME)` and `%NAME%`. With a colon it can be
-/// a config provider's, whose names are not in capitals.
-const VARIABLE: &str = concat!(
+/// Matches `${NAME}` with an optional default after `:-` or `:`, `$(NAME)` and `%NAME%`. The `:`
+/// form requires an upper-case name, which distinguishes it from a config provider reference.
+const VARIABLE_PATTERN: &str = concat!(
     r"(?:\$\{(?<plain>[A-Za-z_][\w.-]*)(?::-(?<default>[^}]*))?\}",
     r"|\$\{(?<spring>[A-Z][A-Z0-9_]*):(?<otherwise>[^}:]*)\}",
     r"|\$\((?<kubernetes>[A-Za-z_]\w*)\)|%(?<windows>[A-Z_][A-Z0-9_]*)%)",
 );
-/// `{{ … }}`, `<%= … %>` and `#{…}`.
-const TEMPLATE: &str = r"(?:\{\{[^{}]+\}\}|<%=?[^%]+%>|#\{[^{}]+\}#?)";
-/// A password can have any of these characters in it: there only a placeholder that is the whole of
-/// it counts, or the whole between quotation marks.
-const BEGIN: &str = r#"(?<![^"'])"#;
-const END: &str = r#"(?![^"'])"#;
+/// Matches `{{ … }}`, `<%= … %>` and `#{…}`.
+const TEMPLATE_PATTERN: &str = r"(?:\{\{[^{}]+\}\}|<%=?[^%]+%>|#\{[^{}]+\}#?)";
+/// A password can contain any of these characters, so in a secret a placeholder is recognised only
+/// if it spans the whole value or a whole quoted string.
+const LEFT_BOUNDARY: &str = r#"(?<![^"'])"#;
+const RIGHT_BOUNDARY: &str = r#"(?![^"'])"#;
 
-static ANYWHERE: LazyLock<[Regex; 2]> = LazyLock::new(|| [VARIABLE, TEMPLATE].map(pattern));
-static WHOLE: LazyLock<[Regex; 2]> =
-    LazyLock::new(|| [VARIABLE, TEMPLATE].map(|inner| pattern(&format!("{BEGIN}{inner}{END}"))));
-/// `$NAME`, as a shell has it.
-static BARE: LazyLock<Regex> = LazyLock::new(|| pattern(r"^\$([A-Z][A-Z0-9_]+)$"));
-/// `${name}`, as a topic's name has the groups of its pattern.
-static GROUP: LazyLock<Regex> = LazyLock::new(|| pattern(r"\$\{([A-Za-z_]\w*)\}"));
-/// `<your password>`, as examples have it.
-static EXAMPLE: LazyLock<Regex> = LazyLock::new(|| pattern(r"^<[A-Za-z][\w .-]*>$"));
+static SUBSTRING_PATTERNS: LazyLock<[Regex; 2]> =
+    LazyLock::new(|| [VARIABLE_PATTERN, TEMPLATE_PATTERN].map(pattern));
+static WHOLE_VALUE_PATTERNS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
+    [VARIABLE_PATTERN, TEMPLATE_PATTERN]
+        .map(|inner| pattern(&format!("{LEFT_BOUNDARY}{inner}{RIGHT_BOUNDARY}")))
+});
+/// Matches a shell variable, `$NAME`.
+static SHELL_VARIABLE: LazyLock<Regex> = LazyLock::new(|| pattern(r"^\$([A-Z][A-Z0-9_]+)$"));
+/// Matches `${name}`, a reference to a capture group in a topic name.
+static GROUP_REFERENCE: LazyLock<Regex> = LazyLock::new(|| pattern(r"\$\{([A-Za-z_]\w*)\}"));
+/// Matches a placeholder from sample configurations, such as `<your password>`.
+static EXAMPLE_PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| pattern(r"^<[A-Za-z][\w .-]*>$"));
 
 fn pattern(text: &str) -> Regex {
-    Regex::new(text).expect("a pattern")
+    Regex::new(text).expect("the pattern is valid")
 }
 
-/// What there is to say of a value; nothing where it has no placeholder.
+/// Classifies the placeholder in a value. Returns `None` if the value has no placeholder.
 pub(super) fn find(text: &str, is_secret: bool, environment: &Environment) -> Option<Placeholder> {
-    let has = |pattern: &Regex| pattern.is_match(text).unwrap_or_default();
-    let [variable, template] = if is_secret { &*WHOLE } else { &*ANYWHERE };
-    if has(variable) {
-        return Some(variables(text, variable, environment));
+    let is_match = |pattern: &Regex| pattern.is_match(text).unwrap_or_default();
+    let [variable, template] = if is_secret {
+        &*WHOLE_VALUE_PATTERNS
+    } else {
+        &*SUBSTRING_PATTERNS
+    };
+    if is_match(variable) {
+        return Some(expand_variables(text, variable, environment));
     }
-    if let Ok(Some(found)) = BARE.captures(text) {
-        return Some(bare(&found, environment));
+    if let Ok(Some(captures)) = SHELL_VARIABLE.captures(text) {
+        return Some(expand_shell_variable(&captures, environment));
     }
-    let what = if has(template) {
-        "it is a template's placeholder, which a program such as Helm, Ansible or a pipeline has to fill in first"
-    } else if has(&EXAMPLE) {
-        "it is an example's placeholder"
+    let message = if is_match(template) {
+        "the value is a template placeholder that must first be substituted by a tool such as Helm, Ansible or a CI pipeline"
+    } else if is_match(&EXAMPLE_PLACEHOLDER) {
+        "the value is a placeholder copied from an example configuration"
     } else {
         return None;
     };
-    Some(Placeholder::Open(Said {
-        what: what.to_owned(),
+    Some(Placeholder::Unresolved(PlaceholderDiagnostic {
+        message: message.to_owned(),
         remedy:
-            "write the value itself, ${env:NAME} for a variable, or ${file:/path/of.properties:key}"
+            "specify the actual value, or reference it with ${env:NAME} or ${file:/path/to/file.properties:key}"
                 .to_owned(),
     }))
 }
 
-/// A topic's name with what the environment has for those of its variables that are no groups of the
-/// pattern, and the first of them; nothing where there is none.
-pub(super) fn fill_topic(
+/// Substitutes environment variables in a topic name, except for the pattern's capture groups.
+/// Returns the new name and a warning about the first substitution, or `None` if there was none.
+pub(super) fn expand_topic(
     text: &str,
     pattern: &str,
     environment: &Environment,
-) -> Option<(String, Said)> {
-    let value = |found: &Captures<'_, str>| {
-        let name = found.get(1)?.as_str();
+) -> Option<(String, PlaceholderDiagnostic)> {
+    let value = |captures: &Captures<'_, str>| {
+        let name = captures.get(1)?.as_str();
         let is_group = pattern.contains(&format!("(?<{name}>"));
         let value = environment.get(name).filter(|_| !is_group)?;
         Some((name.to_owned(), value.to_owned()))
     };
-    let mut all = GROUP.captures_iter(text).flatten();
-    let (name, _) = all.find_map(|found| value(&found))?;
-    let filled = GROUP.replace_all(text, |found: &Captures<'_, str>| match value(found) {
-        Some((_, value)) => value,
-        None => found.get(0).map_or("", |whole| whole.as_str()).to_owned(),
-    });
+    let mut matches = GROUP_REFERENCE.captures_iter(text).flatten();
+    let (name, _) = matches.find_map(|captures| value(&captures))?;
+    let expanded_text =
+        GROUP_REFERENCE.replace_all(text, |captures: &Captures<'_, str>| match value(captures) {
+            Some((_, value)) => value,
+            None => captures
+                .get(0)
+                .map_or("", |full_match| full_match.as_str())
+                .to_owned(),
+        });
     Some((
-        filled.into_owned(),
-        from_environment(&format!("${{{name}}}"), &name),
+        expanded_text.into_owned(),
+        substitution_warning(&format!("${{{name}}}"), &name),
     ))
 }
 
-fn from_environment(written: &str, name: &str) -> Said {
-    Said {
-        what: format!(
-            "{written} is filled in from the environment; Kafka Connect would take it as it stands"
+fn substitution_warning(placeholder: &str, name: &str) -> PlaceholderDiagnostic {
+    PlaceholderDiagnostic {
+        message: format!(
+            "{placeholder} was substituted from the environment; Kafka Connect would treat it literally"
         ),
-        remedy: format!("write ${{env:{name}}}, which both replace"),
+        remedy: format!("use ${{env:{name}}}, which works in both outboxd and Kafka Connect"),
     }
 }
 
-/// The name in a match, and what counts where there is no such variable.
-fn named<'t>(found: &Captures<'t, str>) -> (&'t str, Option<&'t str>) {
-    let one_of = |groups: &[&str]| {
+/// Returns the variable name in a match, and its default value if any.
+fn name_and_default<'t>(captures: &Captures<'t, str>) -> (&'t str, Option<&'t str>) {
+    let first_group = |groups: &[&str]| {
         let mut groups = groups.iter();
-        groups.find_map(|group| found.name(group).map(|part| part.as_str()))
+        groups.find_map(|group| captures.name(group).map(|part| part.as_str()))
     };
-    let name = one_of(&["plain", "spring", "kubernetes", "windows"]);
-    (name.unwrap_or_default(), one_of(&["default", "otherwise"]))
+    let name = first_group(&["plain", "spring", "kubernetes", "windows"]);
+    (
+        name.unwrap_or_default(),
+        first_group(&["default", "otherwise"]),
+    )
 }
 
-fn variables(text: &str, pattern: &Regex, environment: &Environment) -> Placeholder {
-    let all = || pattern.captures_iter(text).flatten();
-    let value = |found: &Captures<'_, str>| {
-        let (name, otherwise) = named(found);
-        let value = environment.get(name).or(otherwise);
+fn expand_variables(text: &str, pattern: &Regex, environment: &Environment) -> Placeholder {
+    let matches = || pattern.captures_iter(text).flatten();
+    let value = |captures: &Captures<'_, str>| {
+        let (name, default) = name_and_default(captures);
+        let value = environment.get(name).or(default);
         value.map(str::to_owned)
     };
-    let (written, name) = match all().find(|found| value(found).is_none()).or(all().next()) {
-        Some(found) => {
-            let written = found.get(0).map_or("", |whole| whole.as_str());
-            (written.to_owned(), named(&found).0.to_owned())
+    let (placeholder, name) = match matches()
+        .find(|captures| value(captures).is_none())
+        .or(matches().next())
+    {
+        Some(captures) => {
+            let placeholder = captures.get(0).map_or("", |full_match| full_match.as_str());
+            (
+                placeholder.to_owned(),
+                name_and_default(&captures).0.to_owned(),
+            )
         }
         None => Default::default(),
     };
-    if all().all(|found| value(&found).is_some()) {
-        let filled = pattern.replace_all(text, |found: &Captures<'_, str>| {
-            value(found).unwrap_or_default()
+    if matches().all(|captures| value(&captures).is_some()) {
+        let expanded_text = pattern.replace_all(text, |captures: &Captures<'_, str>| {
+            value(captures).unwrap_or_default()
         });
-        return Placeholder::Filled {
-            text: filled.into_owned(),
-            said: from_environment(&written, &name),
+        return Placeholder::Substituted {
+            text: expanded_text.into_owned(),
+            diagnostic: substitution_warning(&placeholder, &name),
         };
     }
-    let what = format!(
-        "{written} is a placeholder that nobody has filled in, as envsubst or a pipeline would, and there is no variable {name}"
+    let message = format!(
+        "placeholder {placeholder} was not substituted by envsubst or a CI pipeline, and environment variable {name} is not set"
     );
     let variable = name.replace(['.', '-'], "_").to_uppercase();
     let remedy =
-        format!("set the variable and write ${{env:{variable}}}, or write the value itself");
-    Placeholder::Open(Said { what, remedy })
+        format!("set the variable and use ${{env:{variable}}}, or specify the actual value");
+    Placeholder::Unresolved(PlaceholderDiagnostic { message, remedy })
 }
 
-/// All of a password can look like this, if seldom; a variable of that name tells.
-fn bare(found: &Captures<'_, str>, environment: &Environment) -> Placeholder {
-    let name = found.get(1).map_or("", |name| name.as_str());
+/// Handles `$NAME`. In rare cases this is a literal password, so it is substituted only if the
+/// variable exists.
+fn expand_shell_variable(captures: &Captures<'_, str>, environment: &Environment) -> Placeholder {
+    let name = captures.get(1).map_or("", |name| name.as_str());
     match environment.get(name) {
-        Some(value) => Placeholder::Filled {
+        Some(value) => Placeholder::Substituted {
             text: value.to_owned(),
-            said: from_environment(&format!("${name}"), name),
+            diagnostic: substitution_warning(&format!("${name}"), name),
         },
-        None => Placeholder::Perhaps(Said {
-            what: "it looks like a shell's variable, and is taken as it stands".to_owned(),
-            remedy: format!("if a variable is meant, write ${{env:{name}}}"),
+        None => Placeholder::Ambiguous(PlaceholderDiagnostic {
+            message: "the value looks like a shell variable but is treated literally".to_owned(),
+            remedy: format!("to refer to an environment variable, use ${{env:{name}}}"),
         }),
     }
 }
@@ -173,7 +198,7 @@ fn bare(found: &Captures<'_, str>, environment: &Environment) -> Placeholder {
 mod tests {
     use super::*;
 
-    fn found(text: &str, is_secret: bool) -> Option<Placeholder> {
+    fn find_placeholder(text: &str, is_secret: bool) -> Option<Placeholder> {
         find(
             text,
             is_secret,
@@ -182,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_environment_has_is_filled_in_and_said() {
+    fn placeholders_are_substituted_from_environment_with_warning() {
         for (text, is_secret, expected) in [
             ("${DB_PASSWORD}", true, "hush"),
             ("$(DB_PASSWORD)", true, "hush"),
@@ -197,12 +222,16 @@ mod tests {
             ("${BROKERS:-kafka:9092}", false, "kafka:9092"),
             ("${DB_HOST:db}", false, "db"),
         ] {
-            match found(text, is_secret) {
-                Some(Placeholder::Filled { text: filled, said }) => {
-                    assert_eq!(filled, expected, "{text}");
+            match find_placeholder(text, is_secret) {
+                Some(Placeholder::Substituted {
+                    text: expanded_text,
+                    diagnostic,
+                }) => {
+                    assert_eq!(expanded_text, expected, "{text}");
                     assert!(
-                        said.remedy.contains("${env:") && !said.what.contains("hush"),
-                        "{said:?}"
+                        diagnostic.remedy.contains("${env:")
+                            && !diagnostic.message.contains("hush"),
+                        "{diagnostic:?}"
                     );
                 }
                 other => panic!("{text}: {other:?}"),
@@ -211,42 +240,44 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_fills_in_is_named() {
+    fn unresolved_placeholders_are_reported() {
         for (text, expected) in [
-            ("${NOTHING}", "no variable NOTHING"),
-            ("${var.db_password}", "no variable var.db_password"),
-            ("$(NOTHING)", "no variable NOTHING"),
+            ("${NOTHING}", "variable NOTHING is not set"),
+            ("${var.db_password}", "variable var.db_password is not set"),
+            ("$(NOTHING)", "variable NOTHING is not set"),
             ("{{ .Values.database.password }}", "Helm"),
             ("{{ db_password }}", "Ansible"),
             ("#{DbPassword}#", "pipeline"),
             ("<your password>", "example"),
         ] {
-            match found(text, true) {
-                Some(Placeholder::Open(said)) => assert!(said.what.contains(expected), "{said:?}"),
+            match find_placeholder(text, true) {
+                Some(Placeholder::Unresolved(diagnostic)) => {
+                    assert!(diagnostic.message.contains(expected), "{diagnostic:?}")
+                }
                 other => panic!("{text}: {other:?}"),
             }
         }
         assert!(matches!(
-            found("$SECRET", true),
-            Some(Placeholder::Perhaps(_))
+            find_placeholder("$SECRET", true),
+            Some(Placeholder::Ambiguous(_))
         ));
     }
 
     #[test]
-    fn a_topics_groups_are_left_to_the_router() {
+    fn topic_capture_groups_are_not_substituted() {
         let environment = Environment::from([("ZONE", "a"), ("routedByValue", "x")]);
         let regex = "(?<routedByValue>.*)";
-        let filled = |text| fill_topic(text, regex, &environment).map(|(text, _)| text);
+        let expand = |text| expand_topic(text, regex, &environment).map(|(text, _)| text);
         let topic = "${ZONE}.${routedByValue}.${other}";
         assert_eq!(
-            filled(topic).as_deref(),
+            expand(topic).as_deref(),
             Some("a.${routedByValue}.${other}")
         );
-        assert_eq!(filled("${routedByValue}.events"), None);
+        assert_eq!(expand("${routedByValue}.events"), None);
     }
 
     #[test]
-    fn passwords_can_have_every_character() {
+    fn special_characters_in_passwords_are_not_placeholders() {
         for text in [
             "pa$$w{o}rd",
             "a${DB_PASSWORD}b",
@@ -257,7 +288,7 @@ mod tests {
             "$1",
             "",
         ] {
-            assert_eq!(found(text, true), None, "{text}");
+            assert_eq!(find_placeholder(text, true), None, "{text}");
         }
     }
 }

@@ -1,4 +1,6 @@
-/// What keeps secrets for others, and is not asked by outboxd.
+//! Recognises unsupported config providers in order to suggest an alternative.
+
+/// An external secret store that outboxd does not query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SecretStore {
     Kubernetes,
@@ -10,27 +12,31 @@ pub(super) enum SecretStore {
 }
 
 impl SecretStore {
-    /// Which one a provider asks, by its class or by the name that it usually has.
-    pub(super) fn of(provider: &str) -> Self {
+    /// Infers the store from a provider's class or conventional name.
+    pub(super) fn from_provider(provider: &str) -> Self {
         let provider = provider.to_lowercase();
-        let is = |words: &[&str]| words.iter().any(|word| provider.contains(word));
+        let contains_any = |keywords: &[&str]| keywords.iter().any(|word| provider.contains(word));
         match () {
-            () if is(&["kubernetes", "configmap"]) || provider == "secrets" => Self::Kubernetes,
-            () if is(&["azure", "keyvault"]) => Self::Azure,
-            () if is(&["gcp", "google"]) => Self::Google,
-            () if is(&["vault"]) => Self::Vault,
-            () if is(&["aws", "amazon", "secretsmanager", "secretmanager", "ssm"]) => Self::Aws,
+            () if contains_any(&["kubernetes", "configmap"]) || provider == "secrets" => {
+                Self::Kubernetes
+            }
+            () if contains_any(&["azure", "keyvault"]) => Self::Azure,
+            () if contains_any(&["gcp", "google"]) => Self::Google,
+            () if contains_any(&["vault"]) => Self::Vault,
+            () if contains_any(&["aws", "amazon", "secretsmanager", "secretmanager", "ssm"]) => {
+                Self::Aws
+            }
             () => Self::Unknown,
         }
     }
 
-    pub(super) fn said(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
-            Self::Kubernetes => ": it reads Secrets and ConfigMaps of Kubernetes for Strimzi",
-            Self::Vault => ": it asks HashiCorp Vault",
-            Self::Aws => ": it asks AWS for a secret",
-            Self::Azure => ": it asks Azure Key Vault",
-            Self::Google => ": it asks Google Cloud for a secret",
+            Self::Kubernetes => " (Strimzi's provider for Kubernetes Secrets and ConfigMaps)",
+            Self::Vault => " (HashiCorp Vault)",
+            Self::Aws => " (AWS)",
+            Self::Azure => " (Azure Key Vault)",
+            Self::Google => " (Google Cloud)",
             Self::Unknown => "",
         }
     }
@@ -38,16 +44,16 @@ impl SecretStore {
     pub(super) fn remedy(self) -> &'static str {
         match self {
             Self::Kubernetes => {
-                "mount it into the container as a folder and write ${dir:/path:key}, or hand it over as a variable (secretKeyRef) and write ${env:NAME}"
+                "mount the Secret or ConfigMap into the container as a directory and use ${dir:/path:key}, or expose it as an environment variable (secretKeyRef) and use ${env:NAME}"
             }
             Self::Vault => {
-                "let Vault's agent write it to a file, and write ${file:/path/of.properties:key} or ${dir:/path:file}"
+                "have Vault Agent write the secret to a file, and use ${file:/path/to/file.properties:key} or ${dir:/path:file}"
             }
             Self::Aws | Self::Azure | Self::Google => {
-                "let the platform hand it over as a variable or a file, and write ${env:NAME} or ${dir:/path:file}"
+                "have the platform expose the secret as an environment variable or a file, and use ${env:NAME} or ${dir:/path:file}"
             }
             Self::Unknown => {
-                "write ${file:/path/of.properties:key}, ${dir:/path:file} or ${env:NAME}"
+                "use ${file:/path/to/file.properties:key}, ${dir:/path:file} or ${env:NAME}"
             }
         }
     }

@@ -1,61 +1,64 @@
+//! Parses and expands values that contain config provider references.
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
 use super::error::ProviderError;
-use super::files::{from_directory, from_properties};
+use super::files::{read_directory_entry, read_property};
 use super::secret_store::SecretStore;
 use crate::config::environment::Environment;
 
-/// The providers by their names, and where one of them looks.
+/// The config providers by name, and the environment that the `env` provider reads.
 pub(super) struct Providers<'e> {
-    kinds: BTreeMap<String, Kind>,
-    others: BTreeMap<String, SecretStore>,
+    kinds: BTreeMap<String, ConfigProviderKind>,
+    unsupported: BTreeMap<String, SecretStore>,
     environment: &'e Environment,
 }
 
-/// The providers that Kafka brings.
+/// Kafka's built-in providers.
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum ConfigProviderKind {
     /// `FileConfigProvider`: keys of properties files.
     File,
-    /// `DirectoryConfigProvider`: files in a folder.
+    /// `DirectoryConfigProvider`: files in a directory.
     Directory,
     /// `EnvVarConfigProvider`.
-    Variable,
+    Env,
 }
 
 impl<'e> Providers<'e> {
-    /// Those with their usual names.
+    /// Creates the built-in providers under their usual names.
     pub(super) fn new(environment: &'e Environment) -> Self {
-        let usual = [
-            ("file", Kind::File),
-            ("dir", Kind::Directory),
-            ("env", Kind::Variable),
-            // Those that Strimzi sets up in every worker.
-            ("strimzifile", Kind::File),
-            ("strimzidir", Kind::Directory),
-            ("strimzienv", Kind::Variable),
+        let builtins = [
+            ("file", ConfigProviderKind::File),
+            ("dir", ConfigProviderKind::Directory),
+            ("env", ConfigProviderKind::Env),
+            // Strimzi configures these in every worker.
+            ("strimzifile", ConfigProviderKind::File),
+            ("strimzidir", ConfigProviderKind::Directory),
+            ("strimzienv", ConfigProviderKind::Env),
         ];
         Self {
-            kinds: usual.map(|(name, kind)| (name.to_owned(), kind)).into(),
-            others: BTreeMap::new(),
+            kinds: builtins.map(|(name, kind)| (name.to_owned(), kind)).into(),
+            unsupported: BTreeMap::new(),
             environment,
         }
     }
 
-    /// Takes a key of the worker's for what it says of a provider.
-    pub(super) fn learn(&mut self, key: &str, value: &str) {
-        let below = key.strip_prefix("config.providers.");
-        let Some(name) = below.and_then(|below| below.strip_suffix(".class")) else {
+    /// Registers a provider if the key is `config.providers.NAME.class`.
+    pub(super) fn register(&mut self, key: &str, value: &str) {
+        let rest = key.strip_prefix("config.providers.");
+        let Some(name) = rest.and_then(|rest| rest.strip_suffix(".class")) else {
             return;
         };
         let kind = match value.rsplit('.').next() {
-            Some("FileConfigProvider") => Kind::File,
-            Some("DirectoryConfigProvider") => Kind::Directory,
-            Some("EnvVarConfigProvider") => Kind::Variable,
+            Some("FileConfigProvider") => ConfigProviderKind::File,
+            Some("DirectoryConfigProvider") => ConfigProviderKind::Directory,
+            Some("EnvVarConfigProvider") => ConfigProviderKind::Env,
             _ => {
-                self.others.insert(name.to_owned(), SecretStore::of(value));
+                self.unsupported
+                    .insert(name.to_owned(), SecretStore::from_provider(value));
                 return;
             }
         };
@@ -63,127 +66,131 @@ impl<'e> Providers<'e> {
     }
 }
 
-/// A text with variables in it, to be read as often as wanted. What the environment gave stays,
-/// since it cannot change while the process runs; files are read again each time.
+/// A value with provider references, which can be expanded repeatedly. Environment variables are
+/// resolved once, because they cannot change at run time. Files are reread on every expansion.
 #[derive(Debug, Clone)]
-pub(in crate::config) struct Template(Vec<Part>);
+pub(in crate::config) struct Template(Vec<TemplatePart>);
 
 #[derive(Clone)]
-enum Part {
+enum TemplatePart {
     Text(String),
     /// A key of a properties file.
     Property {
         file: PathBuf,
         key: String,
     },
-    /// A file in a folder.
+    /// A file in a directory.
     File {
-        folder: PathBuf,
+        dir: PathBuf,
         name: String,
     },
 }
 
-/// Shows no text: it can be a secret.
-impl fmt::Debug for Part {
+/// Omits the text, because it may be a secret.
+impl fmt::Debug for TemplatePart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Part")
     }
 }
 
 impl Template {
-    /// `None` when there is no variable in the text.
+    /// Parses a value. Returns `None` if it contains no provider reference.
     pub(super) fn parse(
         text: &str,
         providers: &Providers<'_>,
     ) -> Result<Option<Self>, ProviderError> {
         let mut parts = Vec::new();
         let mut literal = String::new();
-        let mut found = false;
+        let mut has_reference = false;
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             literal.push_str(before);
-            let variable = after.split_once('}').and_then(|(inside, behind)| {
-                let (provider, wanted) = inside.split_once(':')?;
-                Some((provider, wanted, behind))
+            let variable = after.split_once('}').and_then(|(body, remainder)| {
+                let (provider, reference) = body.split_once(':')?;
+                Some((provider, reference, remainder))
             });
-            if let Some((provider, wanted, behind)) = variable {
-                parts.push(Part::Text(std::mem::take(&mut literal)));
-                parts.push(Part::parse(provider, wanted, providers)?);
-                found = true;
-                rest = behind;
+            if let Some((provider, reference, remainder)) = variable {
+                parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
+                parts.push(TemplatePart::parse(provider, reference, providers)?);
+                has_reference = true;
+                rest = remainder;
             } else {
                 literal.push_str("${");
                 rest = after;
             }
         }
         literal.push_str(rest);
-        parts.push(Part::Text(literal));
-        Ok(found.then_some(Self(parts)))
+        parts.push(TemplatePart::Text(literal));
+        Ok(has_reference.then_some(Self(parts)))
     }
 
-    /// The text with its variables replaced, once: what a provider gives is not looked at again.
+    /// Expands all references. Expansion is not recursive.
     pub(super) fn expand(&self) -> Result<String, ProviderError> {
-        let mut expanded = String::new();
+        let mut output = String::new();
         for part in &self.0 {
             match part {
-                Part::Text(text) => expanded.push_str(text),
-                Part::Property { file, key } => expanded.push_str(&from_properties(file, key)?),
-                Part::File { folder, name } => expanded.push_str(&from_directory(folder, name)?),
+                TemplatePart::Text(text) => output.push_str(text),
+                TemplatePart::Property { file, key } => output.push_str(&read_property(file, key)?),
+                TemplatePart::File { dir, name } => {
+                    output.push_str(&read_directory_entry(dir, name)?)
+                }
             }
         }
-        Ok(expanded)
+        Ok(output)
     }
 
-    /// The text as the providers give it now.
+    /// Returns the current value from the providers.
     ///
     /// # Errors
-    /// Which place has nothing, and what to do about it.
+    /// Returns a message that names the failed lookup and its fix.
     pub(in crate::config) fn read(&self) -> Result<String, String> {
         self.expand()
             .map_err(|error| format!("{error}; {}", error.remedy()))
     }
 
-    /// Whether all of it came from the environment, which cannot change.
-    pub(in crate::config) fn is_lasting(&self) -> bool {
-        self.0.iter().all(|part| matches!(part, Part::Text(_)))
+    /// Returns whether the value is constant because it does not depend on any file.
+    pub(in crate::config) fn is_constant(&self) -> bool {
+        self.0
+            .iter()
+            .all(|part| matches!(part, TemplatePart::Text(_)))
     }
 }
 
-impl Part {
+impl TemplatePart {
     pub(super) fn parse(
         provider: &str,
-        wanted: &str,
+        reference: &str,
         providers: &Providers<'_>,
     ) -> Result<Self, ProviderError> {
-        let (path, key) = wanted.split_once(':').unwrap_or(("", wanted));
+        let (path, key) = reference.split_once(':').unwrap_or(("", reference));
         let Some(kind) = providers.kinds.get(provider) else {
-            let store = providers.others.get(provider).copied();
+            let store = providers.unsupported.get(provider).copied();
             return Err(ProviderError::UnknownProvider {
                 provider: provider.to_owned(),
-                store: store.unwrap_or_else(|| SecretStore::of(provider)),
+                store: store.unwrap_or_else(|| SecretStore::from_provider(provider)),
             });
         };
         if key.is_empty() {
             let provider = provider.to_owned();
-            return Err(ProviderError::NoKey { provider });
+            return Err(ProviderError::EmptyKey { provider });
         }
         match kind {
-            Kind::File => Ok(Self::Property {
+            ConfigProviderKind::File => Ok(Self::Property {
                 file: path.into(),
                 key: key.to_owned(),
             }),
-            Kind::Directory => Ok(Self::File {
-                folder: path.into(),
+            ConfigProviderKind::Directory => Ok(Self::File {
+                dir: path.into(),
                 name: key.to_owned(),
             }),
-            Kind::Variable => {
+            ConfigProviderKind::Env => {
                 let value = providers.environment.get(key);
-                let missing = || ProviderError::VariableMissing {
+                let missing_variable = || ProviderError::MissingVariable {
                     name: key.to_owned(),
                 };
                 value
                     .map(|value| Self::Text(value.to_owned()))
-                    .ok_or_else(missing)
+                    .ok_or_else(missing_variable)
             }
         }
     }
@@ -197,33 +204,36 @@ mod tests {
         Environment::from([("USER", "u${env:PASSWORD}"), ("PASSWORD", "p")])
     }
 
-    fn expanded(text: &str) -> Result<Option<String>, String> {
+    fn expand_text(text: &str) -> Result<Option<String>, String> {
         let environment = environment();
         let mut providers = Providers::new(&environment);
-        providers.learn(
+        providers.register(
             "config.providers.variables.class",
             "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
         );
         Template::parse(text, &providers)
-            .and_then(|found| found.map(|template| template.expand()).transpose())
+            .and_then(|parsed| parsed.map(|template| template.expand()).transpose())
             .map_err(|error| error.to_string())
     }
 
     #[test]
-    fn replaces_variables_and_leaves_the_routers_alone() {
-        assert_eq!(expanded("${env:PASSWORD}"), Ok(Some("p".to_owned())));
-        assert_eq!(expanded("${variables:PASSWORD}"), Ok(Some("p".to_owned())));
+    fn expands_provider_references_but_not_router_variables() {
+        assert_eq!(expand_text("${env:PASSWORD}"), Ok(Some("p".to_owned())));
         assert_eq!(
-            expanded("a${env:PASSWORD}b${env:PASSWORD}}"),
+            expand_text("${variables:PASSWORD}"),
+            Ok(Some("p".to_owned()))
+        );
+        assert_eq!(
+            expand_text("a${env:PASSWORD}b${env:PASSWORD}}"),
             Ok(Some("apbp}".to_owned()))
         );
         assert_eq!(
-            expanded("${env:USER}"),
+            expand_text("${env:USER}"),
             Ok(Some("u${env:PASSWORD}".to_owned())),
-            "once only"
+            "expansion is not recursive"
         );
         assert_eq!(
-            expanded("${x}-${env:PASSWORD}"),
+            expand_text("${x}-${env:PASSWORD}"),
             Ok(Some("${x}-p".to_owned()))
         );
         for text in [
@@ -234,55 +244,67 @@ mod tests {
             "a:b",
             "${env:x",
         ] {
-            assert_eq!(expanded(text), Ok(None), "{text}");
+            assert_eq!(expand_text(text), Ok(None), "{text}");
         }
     }
 
     #[test]
-    fn files_are_read_as_kafka_reads_them() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("db.properties");
+    fn reads_properties_files_and_directories_like_kafka() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("db.properties");
         std::fs::write(&path, "# secrets\npassword : a b\nother=\\u00e4\nother=ö\n").unwrap();
-        std::fs::write(folder.path().join("token"), "line 1\nline 2\r\n").unwrap();
-        let file = |key: &str| expanded(&format!("${{file:{}:{key}}}", path.display()));
-        let dir = |name: &str| expanded(&format!("${{dir:{}:{name}}}", folder.path().display()));
-        assert_eq!(file("password"), Ok(Some("a b".to_owned())));
-        assert_eq!(file("other"), Ok(Some("ö".to_owned())));
-        assert_eq!(dir("token"), Ok(Some("line 1\nline 2".to_owned())));
-        assert!(
-            file("nothing")
-                .unwrap_err()
-                .ends_with("has no key \"nothing\"")
+        std::fs::write(dir.path().join("token"), "line 1\nline 2\r\n").unwrap();
+        let read_key = |key: &str| expand_text(&format!("${{file:{}:{key}}}", path.display()));
+        let read_dir_entry =
+            |name: &str| expand_text(&format!("${{dir:{}:{name}}}", dir.path().display()));
+        assert_eq!(read_key("password"), Ok(Some("a b".to_owned())));
+        assert_eq!(read_key("other"), Ok(Some("ö".to_owned())));
+        assert_eq!(
+            read_dir_entry("token"),
+            Ok(Some("line 1\nline 2".to_owned()))
         );
-        assert!(dir("nothing").unwrap_err().contains("cannot be read"));
         assert!(
-            dir("../token")
+            read_key("nothing")
                 .unwrap_err()
-                .contains("is not the name of a file")
+                .starts_with("key \"nothing\" does not exist in")
+        );
+        assert!(
+            read_dir_entry("nothing")
+                .unwrap_err()
+                .contains("could not read file")
+        );
+        assert!(
+            read_dir_entry("../token")
+                .unwrap_err()
+                .contains("is not a valid file name")
         );
     }
 
     #[test]
-    fn files_come_in_the_encodings_of_editors() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("db.properties");
-        let password = || expanded(&format!("${{file:{}:password}}", path.display()));
+    fn accepts_utf8_and_utf16_with_byte_order_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("db.properties");
+        let password = || expand_text(&format!("${{file:{}:password}}", path.display()));
         std::fs::write(&path, "\u{feff}password=ä\r\n").unwrap();
         assert_eq!(password(), Ok(Some("ä".to_owned())));
         let units = "\u{feff}password=ä\r\n".encode_utf16();
         std::fs::write(&path, units.flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
         assert_eq!(password(), Ok(Some("ä".to_owned())));
         std::fs::write(&path, b"# \npassword=\xe4\n").unwrap();
-        assert!(password().unwrap_err().starts_with("line 2 of the file"));
+        assert!(
+            password()
+                .unwrap_err()
+                .starts_with("invalid UTF-8 on line 2 of")
+        );
     }
 
     #[test]
-    fn a_file_that_was_changed_is_read_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let password = folder.path().join("password");
+    fn changed_file_is_reread() {
+        let dir = tempfile::tempdir().unwrap();
+        let password = dir.path().join("password");
         let text = format!(
             "${{dir:{}:password}}-${{env:PASSWORD}}",
-            folder.path().display()
+            dir.path().display()
         );
         let environment = environment();
         let providers = Providers::new(&environment);
@@ -292,34 +314,31 @@ mod tests {
             assert_eq!(template.read(), Ok(format!("{secret}-p")));
         }
         std::fs::remove_file(&password).unwrap();
-        let said = template.read().unwrap_err();
-        assert!(said.contains(password.to_str().unwrap()), "{said}");
+        let message = template.read().unwrap_err();
+        assert!(message.contains(password.to_str().unwrap()), "{message}");
         assert!(!format!("{template:?}").contains("-p"));
     }
 
     #[test]
-    fn says_what_is_missing() {
-        for (text, what) in [
+    fn errors_name_the_missing_provider_or_value() {
+        for (text, expected) in [
             (
                 "${vault:secret/db:password}",
-                "there is no config provider \"vault\" here: it asks HashiCorp Vault",
+                "config provider \"vault\" (HashiCorp Vault) is not supported",
             ),
             (
                 "${secrets:ns/db:password}",
-                "there is no config provider \"secrets\" here: it reads Secrets and ConfigMaps of Kubernetes for Strimzi",
+                "config provider \"secrets\" (Strimzi's provider for Kubernetes Secrets and ConfigMaps) is not supported",
             ),
-            (
-                "${env:NOTHING}",
-                "the environment variable NOTHING is not set",
-            ),
+            ("${env:NOTHING}", "environment variable NOTHING is not set"),
             (
                 "${file:/nowhere/db.properties:password}",
-                "the file /nowhere/db.properties cannot be read (entity not found)",
+                "could not read file /nowhere/db.properties: entity not found",
             ),
-            ("${file:/nowhere:}", "a ${file:…} variable has no key"),
-            ("${env:}", "a ${env:…} variable has no key"),
+            ("${file:/nowhere:}", "missing key in ${file:…} reference"),
+            ("${env:}", "missing key in ${env:…} reference"),
         ] {
-            assert_eq!(expanded(text).unwrap_err(), what);
+            assert_eq!(expand_text(text).unwrap_err(), expected);
         }
     }
 }

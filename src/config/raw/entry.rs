@@ -1,65 +1,67 @@
+//! A single configured value, with its origin and visibility.
+
 use std::fmt;
 
 use crate::config::options;
 use crate::config::origin::Origin;
 use crate::config::provider::template::Template;
 
-/// One key's value as written. Its text is shown to no one who does not ask for it.
+/// The unparsed value of one key. `Debug` output never includes the text.
 #[derive(Clone)]
 pub(in crate::config) struct Entry {
     text: String,
     template: Option<Template>,
     origin: Origin,
     visibility: Visibility,
-    /// The key as it is written, where that is not a connector's.
-    pub(super) written: Option<String>,
-    /// Why it cannot be used and what to do, to be told if it counts in the end.
-    pub(super) trouble: Option<(String, String)>,
+    /// The key as the user specified it, if that differs from the canonical key.
+    pub(super) original_key: Option<String>,
+    /// An error message and its fix, reported only if the entry is not overridden.
+    pub(super) error: Option<(String, String)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Visibility {
-    /// May be quoted in a message.
-    Open,
-    /// A secret, or something that came from a config provider.
+    /// The value may be quoted in messages.
+    Visible,
+    /// The value is a secret or came from a config provider.
     Hidden,
-    /// Already reported as unusable, so that nothing more need be said about it.
-    Unusable,
+    /// The value was already reported as invalid, so further errors are suppressed.
+    Invalid,
 }
 
-/// The keys of one file or of the command line, in order.
+/// The entries of one file or of the command line, in order.
 pub(in crate::config) type Entries = Vec<(String, Entry)>;
 
 impl Entry {
     pub(in crate::config) fn new(key: &str, text: String, origin: Origin) -> Self {
-        let visibility = if options::is_secret(key) || options::has_a_password(&text) {
+        let visibility = if options::is_secret(key) || options::contains_password(&text) {
             Visibility::Hidden
         } else {
-            Visibility::Open
+            Visibility::Visible
         };
         Self {
             text,
             template: None,
             origin,
             visibility,
-            written: None,
-            trouble: None,
+            original_key: None,
+            error: None,
         }
     }
 
-    /// One whose value cannot be used.
-    pub(in crate::config) fn unusable(origin: Origin, what: &str, remedy: &str) -> Self {
+    /// Creates an entry whose value is invalid.
+    pub(in crate::config) fn invalid(origin: Origin, message: &str, remedy: &str) -> Self {
         Self {
             text: String::new(),
             template: None,
             origin,
-            visibility: Visibility::Unusable,
-            written: None,
-            trouble: Some((what.to_owned(), remedy.to_owned())),
+            visibility: Visibility::Invalid,
+            original_key: None,
+            error: Some((message.to_owned(), remedy.to_owned())),
         }
     }
 
-    /// The value as written, blanks and all.
+    /// Returns the untrimmed value.
     pub(in crate::config) fn text(&self) -> &str {
         &self.text
     }
@@ -68,102 +70,101 @@ impl Entry {
         &self.origin
     }
 
-    /// What to ask the config providers for once more; absent where none was asked.
+    /// Returns the template for reloading the value, or `None` if no config provider was used.
     pub(in crate::config) fn template(&self) -> Option<&Template> {
         self.template.as_ref()
     }
 
-    /// The same with what the config providers give now.
-    pub(in crate::config) fn now_saying(&self, text: String) -> Self {
+    /// Returns a copy with a value reloaded from the config providers.
+    pub(in crate::config) fn with_reloaded_text(&self, text: String) -> Self {
         Self {
             text,
             ..self.clone()
         }
     }
 
-    /// Replaces the text by what config providers gave.
-    pub(in crate::config) fn provide(&mut self, template: Template, text: String) {
+    /// Replaces the text with the value from the config providers.
+    pub(in crate::config) fn set_provider_value(&mut self, template: Template, text: String) {
         self.text = text;
         self.template = Some(template);
         self.visibility = Visibility::Hidden;
     }
 
-    /// The same, written with another key than the one it has in a connector. What is known of it
-    /// already stays.
-    pub(in crate::config) fn spelled(mut self, written: String) -> Self {
-        self.written.get_or_insert(written);
+    /// Records the key as the user specified it, unless a spelling is already recorded.
+    pub(in crate::config) fn with_original_key(mut self, original_key: String) -> Self {
+        self.original_key.get_or_insert(original_key);
         self
     }
 
-    /// The same, saying something else in a connector.
-    pub(in crate::config) fn saying(mut self, text: &str) -> Self {
+    /// Replaces the text with its equivalent in a connector's file.
+    pub(in crate::config) fn with_text(mut self, text: &str) -> Self {
         text.clone_into(&mut self.text);
         self
     }
 
-    /// Another one like it.
-    pub(in crate::config) fn copy(&self) -> Self {
+    /// Returns a copy without the provider template.
+    pub(in crate::config) fn clone_without_template(&self) -> Self {
         Self {
             text: self.text.clone(),
             template: None,
             origin: self.origin.clone(),
             visibility: self.visibility,
-            written: self.written.clone(),
-            trouble: self.trouble.clone(),
+            original_key: self.original_key.clone(),
+            error: self.error.clone(),
         }
     }
 
-    /// Replaces the text by what its expressions stand for, which is not shown where it comes
-    /// from outside of the text.
-    pub(in crate::config) fn expand(&mut self, text: String, from_outside: bool) {
+    /// Replaces the text with the result of expanding its expressions. The result is hidden if it
+    /// includes values from outside the file.
+    pub(in crate::config) fn expand(&mut self, text: String, is_external: bool) {
         self.text = text;
-        if from_outside {
+        if is_external {
             self.hide();
         }
     }
 
-    /// Its text is not shown from now on.
+    /// Hides the text from all messages.
     pub(in crate::config) fn hide(&mut self) {
-        if self.visibility == Visibility::Open {
+        if self.visibility == Visibility::Visible {
             self.visibility = Visibility::Hidden;
         }
     }
 
-    /// The key as it is written, where that is not a connector's.
-    pub(in crate::config) fn written(&self) -> Option<&str> {
-        self.written.as_deref()
+    /// Returns the key as the user specified it, if that differs from the canonical key.
+    pub(in crate::config) fn original_key(&self) -> Option<&str> {
+        self.original_key.as_deref()
     }
 
-    /// Notes why its value cannot be used.
-    pub(in crate::config) fn refuse(&mut self, what: String, remedy: &str) {
-        self.visibility = Visibility::Unusable;
-        self.trouble = Some((what, remedy.to_owned()));
+    /// Marks the value as invalid and records the error.
+    pub(in crate::config) fn reject(&mut self, message: String, remedy: &str) {
+        self.visibility = Visibility::Invalid;
+        self.error = Some((message, remedy.to_owned()));
     }
 
-    /// Notes that a problem with it has been reported.
-    pub(in crate::config) fn spoil(&mut self) {
-        self.visibility = Visibility::Unusable;
+    /// Marks the value as invalid after its error has been reported.
+    pub(in crate::config) fn mark_invalid(&mut self) {
+        self.visibility = Visibility::Invalid;
     }
 
     pub(in crate::config) fn is_usable(&self) -> bool {
-        self.visibility != Visibility::Unusable
+        self.visibility != Visibility::Invalid
     }
 
     pub(in crate::config) fn is_hidden(&self) -> bool {
-        self.visibility != Visibility::Open
+        self.visibility != Visibility::Visible
     }
 
-    /// The value as a message may show it.
-    pub(in crate::config) fn shown(&self) -> String {
+    /// Returns the value formatted for a message, or a substitute if it is hidden.
+    pub(in crate::config) fn display_value(&self) -> String {
         if self.is_hidden() {
-            "its value (not shown)".to_owned()
+            "the value (not shown)".to_owned()
         } else {
             format!("{:?}", self.text)
         }
     }
 }
 
-/// Shows no text: it can be a secret.
+/// Omits the text, because it may be a secret.
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.origin)

@@ -1,49 +1,51 @@
-//! Keys that Debezium 2 gave other names. It passes over the old ones, and so does outboxd; but a file
-//! that has only the old name of `topic.prefix`, without which Debezium 2 does not start, is one for
-//! Debezium 1, and there they all count. Microsoft's connector for Cosmos DB has two generations of names,
-//! which both count.
+//! Support for the old names of renamed options.
+//!
+//! Debezium 2 renamed some options and ignores their old names, as does outboxd. However, Debezium
+//! 2 requires `topic.prefix`, so a file that has only that option's old name must have been written
+//! for Debezium 1. In such a file, all old names are honoured. Microsoft's Cosmos DB connector has
+//! two generations of option names, and both are honoured.
 
 use super::RawConfig;
-use crate::config::options::product::Product;
 use crate::config::options::{OPTIONS, Status};
-use crate::config::report::Report;
-use crate::config::resolve::cosmos::FIRST_NAMES;
+use crate::config::report::ConfigReport;
+use crate::config::resolve::cosmos::V1_KEYS;
 use crate::config::resolve::polling::MODE;
+use crate::model::{ConnectorClass, SourceKind};
 
-const PREFIX: &str = "topic.prefix";
-const OLD_PREFIX: &str = "database.server.name";
+const TOPIC_PREFIX_KEY: &str = "topic.prefix";
+const LEGACY_TOPIC_PREFIX_KEY: &str = "database.server.name";
 
-/// Lets the old names count, in a file for Debezium 1.
-pub(in crate::config) fn take_over(raw: &mut RawConfig, report: &mut Report) {
-    if raw.get(PREFIX).is_some() || raw.get(OLD_PREFIX).is_none() {
+/// Maps old names to new ones if the file is for Debezium 1.
+pub(in crate::config) fn apply_debezium_aliases(raw: &mut RawConfig, report: &mut ConfigReport) {
+    if raw.get(TOPIC_PREFIX_KEY).is_some() || raw.get(LEGACY_TOPIC_PREFIX_KEY).is_none() {
         return;
     }
     for option in OPTIONS {
         let Status::Renamed(name) = option.status else {
             continue;
         };
-        let written = raw.spelled(option.key);
+        let display_key = raw.display_key(option.key);
         if let Some(entry) = raw.rename(option.key, name) {
             let origin = entry.origin().clone();
-            let new = raw.dialect().spelled(name);
-            let what = format!("it counts as {new}, its name since Debezium 2");
-            report.warning(&origin, &written, what, format!("write {new}"));
+            let new_key = raw.dialect().spell_key(name);
+            let message = format!(
+                "this option was renamed to {new_key} in Debezium 2 and is treated as an alias"
+            );
+            report.warning(&origin, &display_key, message, format!("use {new_key}"));
         }
     }
 }
 
-/// Lets both generations' names count, and what follows from the connector's class: events are polled, and need
-/// neither a router nor a converter.
-pub(in crate::config) fn take_over_of_cosmos(raw: &mut RawConfig) {
-    let class = raw.get("connector.class");
-    let Some(class) =
-        class.filter(|class| Product::of(class.text().trim()) == Some(Product::Cosmos))
-    else {
+/// Maps first-generation Cosmos DB option names to the current ones. Also enables polling, which
+/// is implied by the connector class and makes the router and converters optional.
+pub(in crate::config) fn apply_cosmos_aliases(raw: &mut RawConfig) {
+    let class = raw.get(ConnectorClass::KEY);
+    let Some(class) = class.filter(|_| raw.source() == SourceKind::Cosmos) else {
         return;
     };
-    let polls = class.copy().saying("poll");
-    raw.imply(MODE, polls);
-    for (old, new) in FIRST_NAMES {
-        raw.rename(old, new);
+    let poll_mode = class.clone_without_template().with_text("poll");
+    raw.insert_implied(MODE, poll_mode);
+    for (old_key, new_key) in V1_KEYS {
+        raw.rename(old_key, new_key);
     }
 }

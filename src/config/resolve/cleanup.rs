@@ -1,52 +1,56 @@
+//! Resolves `outboxd.cleanup.after`.
+
 use std::time::Duration;
 
-use super::{Reader, polling};
+use super::{ConfigReader, polling};
 
 const KEY: &str = "outboxd.cleanup.after";
 
-/// How old the records of rows are that are deleted; the inner `None` deletes none.
-pub(super) fn after(reader: &mut Reader<'_>) -> Option<Option<Duration>> {
+/// Returns the age at which rows are deleted, or `Some(None)` if cleanup is disabled.
+pub(super) fn retention(reader: &mut ConfigReader<'_>) -> Option<Option<Duration>> {
     if reader.text(KEY).is_none() {
-        return reader.may_be_absent(KEY).then_some(None);
+        return reader.has_no_error(KEY).then_some(None);
     }
-    let is = |reader: &Reader<'_>, key, words: &[&str]| {
+    let is_one_of = |reader: &ConfigReader<'_>, key, values: &[&str]| {
         let text = reader.text(key).unwrap_or_default();
-        words.iter().any(|word| word.eq_ignore_ascii_case(text))
+        values.iter().any(|value| value.eq_ignore_ascii_case(text))
     };
-    if is(reader, polling::MODE, &["poll"]) {
-        let what = "it is for tables whose log is read; a polled one is cleaned by its marks";
-        reader.problem(KEY, what, "write outboxd.poll.keep.days instead");
+    if is_one_of(reader, polling::MODE, &["poll"]) {
+        let message = "this option applies only to log-based capture, because polled tables are cleaned up \
+                       based on their processed markers";
+        reader.problem(KEY, message, "set outboxd.poll.keep.days instead");
         return None;
     }
-    if !is(reader, "outboxd.sink.type", &["kafka", "eventhubs"]) {
-        let what = "a row is deleted when its record is seen in its topic, and there is none that can be read again";
+    if !is_one_of(reader, "outboxd.sink.type", &["kafka", "eventhubs"]) {
+        let message = "rows are deleted only after their records are found in the topic, but this sink does \
+                       not support reading records back";
         reader.problem(
             KEY,
-            what,
-            "leave it out, and delete old rows with sql/cleanup.sql",
+            message,
+            "remove this option and delete old rows with sql/cleanup.sql",
         );
         return None;
     }
-    let remedy = "write a number and its unit, such as 2 days or 36 hours";
-    reader.parsed(KEY, remedy, duration).map(Some)
+    let fix = "specify a number and a unit, such as 2 days or 36 hours";
+    reader.parse_with(KEY, fix, parse_duration).map(Some)
 }
 
-fn duration(text: &str) -> Result<Duration, &'static str> {
+fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     let digits = text.chars().take_while(char::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let number: u64 = number
         .parse()
-        .map_err(|_| "it does not begin with a number")?;
+        .map_err(|_| "expected a number before the unit")?;
     let seconds = match unit.trim().to_ascii_lowercase().as_str() {
         "s" | "second" | "seconds" => 1,
         "m" | "min" | "minute" | "minutes" => 60,
         "h" | "hour" | "hours" => 60 * 60,
         "d" | "day" | "days" => 24 * 60 * 60,
-        _ => return Err("it does not end with a unit"),
+        _ => return Err("missing or unknown unit"),
     };
     match number.checked_mul(seconds) {
-        None | Some(0) => Err("it is no length of time"),
-        // A thousand years are enough.
+        None | Some(0) => Err("the duration is out of range"),
+        // Cap at 1,000 years.
         Some(seconds) => Ok(Duration::from_secs(seconds.min(31_556_952_000))),
     }
 }
@@ -56,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_length_of_time_has_a_number_and_a_unit() {
+    fn duration_requires_number_and_unit() {
         for (text, hours) in [
             ("2 days", 48),
             ("36h", 36),
@@ -64,10 +68,10 @@ mod tests {
             ("60 min", 1),
         ] {
             let expected = Duration::from_secs(hours * 3600);
-            assert_eq!(duration(text), Ok(expected), "{text}");
+            assert_eq!(parse_duration(text), Ok(expected), "{text}");
         }
         for text in ["2", "days", "", "0 days", "-1 days", "1 fortnight"] {
-            assert!(duration(text).is_err(), "{text}");
+            assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 }

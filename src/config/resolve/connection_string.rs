@@ -1,28 +1,37 @@
-//! What Azure shows for a namespace of Event Hubs or Service Bus (its documentation, "Get connection
-//! string").
+//! Parses Event Hubs and Service Bus connection strings.
+//!
+//! See "Get connection string" in the Azure documentation.
 
-pub(super) struct ConnectionString {
+pub(super) struct NamespaceConnectionString {
     pub(super) host: String,
-    /// Where it is not the usual one.
+    /// The port, if the endpoint specifies one.
     pub(super) port: Option<u16>,
     /// The shared access policy's name.
     pub(super) policy: String,
     pub(super) key: String,
-    /// The hub, queue or topic that it is for.
+    /// The event hub, queue or topic to which the string is scoped.
     pub(super) entity: Option<String>,
-    /// Microsoft's emulators speak no TLS.
+    /// Whether the string targets one of Microsoft's emulators, which do not support TLS.
     pub(super) is_emulator: bool,
 }
 
-impl ConnectionString {
+impl NamespaceConnectionString {
+    /// Parses a connection string.
+    ///
     /// # Errors
-    /// Why it cannot be used; never quotes it.
+    /// Returns the reason the string is unusable, without quoting it.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let (mut endpoint, mut entity) = (None, None);
         let (mut policy, mut key, mut is_emulator) = ("", "", false);
-        for part in text.split(';').map(str::trim).filter(|it| !it.is_empty()) {
-            // A key's value ends in =.
-            let (name, value) = part.split_once('=').ok_or("a part of it has no =")?;
+        for part in text
+            .split(';')
+            .map(str::trim)
+            .filter(|part| !part.is_empty())
+        {
+            // Split at the first =, because a key's value ends in =.
+            let (name, value) = part
+                .split_once('=')
+                .ok_or("the connection string contains a part that is not a key=value pair")?;
             let value = value.trim();
             match name.trim().to_ascii_lowercase().as_str() {
                 "endpoint" => endpoint = Some(value),
@@ -30,30 +39,30 @@ impl ConnectionString {
                 "sharedaccesskeyname" => policy = value,
                 "sharedaccesskey" => key = value,
                 "sharedaccesssignature" => {
-                    return Err("a SharedAccessSignature expires, and has to be made by us");
+                    return Err("SharedAccessSignature is not supported because signatures expire");
                 }
                 "usedevelopmentemulator" => is_emulator = value.eq_ignore_ascii_case("true"),
                 _ => {}
             }
         }
-        let endpoint = endpoint.ok_or("it has no Endpoint")?;
+        let endpoint = endpoint.ok_or("the connection string has no Endpoint")?;
         let (_, rest) = endpoint
             .split_once("://")
-            .ok_or("its Endpoint does not begin with sb://")?;
+            .ok_or("the connection string's Endpoint does not start with sb://")?;
         let authority = rest.split('/').next().unwrap_or_default();
         let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
         if host.is_empty() {
-            return Err("its Endpoint has no host");
+            return Err("the connection string's Endpoint has no host");
         }
         let port = match port {
             "" => None,
             port => Some(
                 port.parse()
-                    .map_err(|_| "its Endpoint has no usable port")?,
+                    .map_err(|_| "the connection string's Endpoint has an invalid port")?,
             ),
         };
         if key.is_empty() {
-            return Err("it has no SharedAccessKey");
+            return Err("the connection string has no SharedAccessKey");
         }
         Ok(Self {
             host: host.to_owned(),
@@ -71,20 +80,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_read_whatever_its_order_and_case() {
+    fn parsing_ignores_order_and_case() {
         let text = "endpoint=sb://claims.servicebus.windows.net/;SharedAccessKeyName=send;SharedAccessKey=ab+c/d==;EntityPath=hub;";
-        let read = ConnectionString::parse(text).ok().unwrap();
+        let parsed = NamespaceConnectionString::parse(text).ok().unwrap();
         assert_eq!(
-            (read.host.as_str(), read.port),
+            (parsed.host.as_str(), parsed.port),
             ("claims.servicebus.windows.net", None)
         );
         assert_eq!(
-            (read.policy.as_str(), read.key.as_str()),
+            (parsed.policy.as_str(), parsed.key.as_str()),
             ("send", "ab+c/d==")
         );
-        assert_eq!(read.entity.as_deref(), Some("hub"));
+        assert_eq!(parsed.entity.as_deref(), Some("hub"));
         let text = "SharedAccessKey=x;UseDevelopmentEmulator=true;Endpoint=sb://localhost:5672";
-        let emulator = ConnectionString::parse(text).ok().unwrap();
+        let emulator = NamespaceConnectionString::parse(text).ok().unwrap();
         assert_eq!(
             (emulator.host.as_str(), emulator.port),
             ("localhost", Some(5672))
@@ -93,30 +102,36 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_told_without_the_string() {
+    fn errors_do_not_quote_the_connection_string() {
         for (text, expected) in [
-            ("Endpoint=sb://a", "it has no SharedAccessKey"),
-            ("SharedAccessKey=x", "it has no Endpoint"),
+            (
+                "Endpoint=sb://a",
+                "the connection string has no SharedAccessKey",
+            ),
+            ("SharedAccessKey=x", "the connection string has no Endpoint"),
             (
                 "Endpoint=a;SharedAccessKey=x",
-                "its Endpoint does not begin with sb://",
+                "the connection string's Endpoint does not start with sb://",
             ),
             (
                 "Endpoint=sb:///;SharedAccessKey=x",
-                "its Endpoint has no host",
+                "the connection string's Endpoint has no host",
             ),
             (
                 "Endpoint=sb://a:b;SharedAccessKey=x",
-                "its Endpoint has no usable port",
+                "the connection string's Endpoint has an invalid port",
             ),
-            ("nonsense", "a part of it has no ="),
+            (
+                "nonsense",
+                "the connection string contains a part that is not a key=value pair",
+            ),
             (
                 "Endpoint=sb://a;SharedAccessSignature=x",
-                "a SharedAccessSignature expires, and has to be made by us",
+                "SharedAccessSignature is not supported because signatures expire",
             ),
         ] {
             assert_eq!(
-                ConnectionString::parse(text).err(),
+                NamespaceConnectionString::parse(text).err(),
                 Some(expected),
                 "{text}"
             );

@@ -1,4 +1,6 @@
-use super::Reader;
+//! Resolves the key, value and header converters and the type handling modes.
+
+use super::ConfigReader;
 use crate::convert::{
     BinaryMode, Converter, ConverterError, DecimalMode, HstoreMode, IntervalMode, Modes, Options,
     Role, TimeMode,
@@ -6,13 +8,14 @@ use crate::convert::{
 
 const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
-/// A role without a converter sends text as it is. Where Connect's own are in play, its default
-/// for headers is too (`WorkerConfig.HEADER_CONVERTER_CLASS_DEFAULT`).
-pub(super) fn options(reader: &mut Reader<'_>) -> Option<Options> {
-    let named = |key: &str| reader.text(key).is_some();
-    let as_in_connect =
-        reader.raw().has_worker() || named("key.converter") || named("value.converter");
-    let header_default = as_in_connect.then_some(SIMPLE_HEADER_CONVERTER);
+/// Resolves the converters. A role without a converter sends text unchanged. If a worker or a
+/// Connect converter is configured, headers use Connect's default converter
+/// (`WorkerConfig.HEADER_CONVERTER_CLASS_DEFAULT`).
+pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<Options> {
+    let is_set = |key: &str| reader.text(key).is_some();
+    let uses_connect_defaults =
+        reader.raw().has_worker() || is_set("key.converter") || is_set("value.converter");
+    let header_default = uses_connect_defaults.then_some(SIMPLE_HEADER_CONVERTER);
     let key = converter(reader, Role::Key, "key.converter", None);
     let value = converter(reader, Role::Value, "value.converter", None);
     let header = converter(reader, Role::Header, "header.converter", header_default);
@@ -25,8 +28,8 @@ pub(super) fn options(reader: &mut Reader<'_>) -> Option<Options> {
     })
 }
 
-/// How values of some types are represented before a converter sees them.
-fn modes(reader: &mut Reader<'_>) -> Option<Modes> {
+/// Resolves the modes that control how certain types are represented before conversion.
+fn modes(reader: &mut ConfigReader<'_>) -> Option<Modes> {
     let time = reader.choice(
         "time.precision.mode",
         &[
@@ -79,7 +82,7 @@ fn modes(reader: &mut Reader<'_>) -> Option<Modes> {
 }
 
 fn converter(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     role: Role,
     key: &str,
     default: Option<&str>,
@@ -87,27 +90,27 @@ fn converter(
     let Some(class) = reader.text(key).or(default) else {
         return Some(Converter::plain(role));
     };
-    // What Debezium 1 called its converter for bytes.
+    // The name of the binary converter in Debezium 1.x.
     let class = match class {
         "io.debezium.converters.ByteBufferConverter" => {
             "io.debezium.converters.BinaryDataConverter"
         }
         class => class,
     };
-    let raw = reader.raw();
-    let below = |name: &str| format!("{key}.{name}");
+    let property_key = |name: &str| format!("{key}.{name}");
     let property = |name: &str| {
-        let entry = raw.get(&below(name)).filter(|entry| entry.is_usable())?;
-        Some(entry.text().trim().to_owned())
+        reader
+            .configured_value(&property_key(name))
+            .map(str::to_owned)
     };
     match Converter::from_class(role, class, &property) {
         Ok(converter) => Some(converter),
         Err(error @ ConverterError::Property { property, .. }) => {
-            reader.unusable(&below(property), &error, "or leave it out");
+            reader.report_invalid(&property_key(property), &error, "or remove this option");
             None
         }
         Err(error) => {
-            reader.unusable(key, &error, "write one of them, or leave it out");
+            reader.report_invalid(key, &error, "or remove this option");
             None
         }
     }

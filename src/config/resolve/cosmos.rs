@@ -1,15 +1,16 @@
-//! Azure Cosmos DB, by the keys of Microsoft's own source connector.
+//! Resolves the Azure Cosmos DB source, using the keys of Microsoft's source connector.
 
 use secrecy::SecretString;
 
-use super::Reader;
+use super::ConfigReader;
 use super::tokens;
-use crate::config::again::Written;
+use crate::config::reload::ReloadableConfig;
 use crate::config::{OnRefusal, Polling};
 use crate::model::{Renewal, TableSelection, TopicName};
 use crate::router::{self, Place, Placement};
 use crate::source::cosmos::{
-    CosmosOptions, Login, Memory, Names, OutboxOptions, PARTITION_KEY, WRITTEN,
+    CREATED_AT_COLUMN, CosmosCredentials, CosmosOptions, EventTracker, OutboxOptions,
+    PARTITION_KEY, PropertyNames,
 };
 use crate::source::postgres::{Keep, TableFilter};
 use crate::token::{Azure, AzureIdentity, Provider, Tokens};
@@ -20,14 +21,14 @@ const AUTH: &str = "azure.cosmos.auth.type";
 const CONTAINERS: &str = "azure.cosmos.source.containers.includedList";
 const TOPICS: &str = "azure.cosmos.source.containers.topicMap";
 const LOGIN: &str = "outboxd.cosmos.login";
-/// What Entra's tokens are for, whatever the account.
+/// The Microsoft Entra token scope, which is the same for every account.
 const SCOPE: &str = "https://cosmos.azure.com/.default";
 
-/// What tells events from other documents, as `Type=OutboxEvent`.
+/// The option that distinguishes events from other documents, such as `Type=OutboxEvent`.
 const EVENTS: &str = "outboxd.cosmos.events";
 
-/// Keys of the connector's first generation, and what they are called in the second.
-pub(in crate::config) const FIRST_NAMES: [(&str, &str); 5] = [
+/// Keys of the V1 connector, paired with their V2 equivalents.
+pub(in crate::config) const V1_KEYS: [(&str, &str); 5] = [
     ("connect.cosmos.connection.endpoint", ENDPOINT),
     ("connect.cosmos.master.key", KEY),
     (
@@ -41,39 +42,39 @@ pub(in crate::config) const FIRST_NAMES: [(&str, &str); 5] = [
     ),
 ];
 
-/// The source, and the topic for its events.
+/// Resolves the source options and the topic for its events.
 pub(super) fn options(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     polling: Option<&Polling>,
 ) -> Option<(CosmosOptions, TopicName)> {
     let endpoint = endpoint(reader);
     let login = login(reader);
     let database = reader.required(
         "azure.cosmos.source.database.name",
-        "write the database that has the container with the events",
+        "specify the database that contains the event container",
     );
     let container = container(reader);
     let names = names(reader);
     let (endpoint, login, (container, topic)) = (endpoint?, login?, container?);
     let polling = polling?;
     const DAY: u32 = 24 * 60 * 60;
-    let written = Written::of(reader.raw(), |key| {
+    let snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("azure.cosmos.") || key.starts_with("outboxd.")
     });
     let login = match login {
-        WayIn::Key(key) => Login::Key(key),
-        WayIn::Tokens(provider) => {
-            let written = written.clone();
-            let renewal = Renewal::new(move |_| match written.read(self::login)? {
-                WayIn::Tokens(provider) => Ok(provider),
-                WayIn::Key(_) => Err("nothing says any more where tokens come from".to_owned()),
+        CosmosAuth::Key(key) => CosmosCredentials::Key(key),
+        CosmosAuth::Tokens(provider) => {
+            let snapshot = snapshot.clone();
+            let renewal = Renewal::new(move |_| match snapshot.read(self::login)? {
+                CosmosAuth::Tokens(provider) => Ok(provider),
+                CosmosAuth::Key(_) => Err("a token source is no longer configured".to_owned()),
             });
-            Login::Tokens(Tokens::new(provider, Some(renewal)))
+            CosmosCredentials::Tokens(Tokens::new(provider, Some(renewal)))
         }
     };
-    let renewal = Renewal::new(move |before| match written.read(self::login)? {
-        WayIn::Key(key) => Ok(Login::Key(key)),
-        WayIn::Tokens(_) => Ok(Login::clone(before)),
+    let renewal = Renewal::new(move |previous| match snapshot.read(self::login)? {
+        CosmosAuth::Key(key) => Ok(CosmosCredentials::Key(key)),
+        CosmosAuth::Tokens(_) => Ok(CosmosCredentials::clone(previous)),
     });
     let options = CosmosOptions {
         endpoint,
@@ -87,55 +88,55 @@ pub(super) fn options(
             names: names?,
             keep: match polling.queue.keep {
                 Keep::Forever => None,
-                // The shortest time there is.
+                // The shortest possible TTL.
                 Keep::NotAtAll => Some(1),
                 Keep::Days(days) => Some(days.saturating_mul(DAY).min(i32::MAX.cast_unsigned())),
             },
             max_attempts: polling.queue.max_attempts,
             holds: polling.on_refusal == OnRefusal::Hold,
         },
-        memory: Memory::default(),
+        memory: EventTracker::default(),
     };
     Some((options, topic))
 }
 
-fn endpoint(reader: &mut Reader<'_>) -> Option<String> {
-    let remedy = "write the account's address, such as https://shop.documents.azure.com:443/";
-    let text = reader.required(ENDPOINT, remedy)?;
+fn endpoint(reader: &mut ConfigReader<'_>) -> Option<String> {
+    let fix = "specify the account endpoint, such as https://shop.documents.azure.com:443/";
+    let text = reader.required(ENDPOINT, fix)?;
     let text = part(text, "AccountEndpoint").unwrap_or(text);
     let address = text
         .strip_prefix("https://")
         .or_else(|| text.strip_prefix("http://"));
     if address.is_none_or(|address| address.trim_matches('/').is_empty()) {
-        reader.problem(ENDPOINT, "it is no address", remedy);
+        reader.problem(ENDPOINT, "the value is not a valid URL", fix);
         return None;
     }
     Some(text.to_owned())
 }
 
-/// A part of a connection string, which has address and key in one line.
+/// Returns one field of a connection string, which contains both the endpoint and the key.
 fn part<'t>(text: &'t str, name: &str) -> Option<&'t str> {
     let parts = text.split(';').filter_map(|part| part.split_once('='));
-    let mut named = parts.filter(|(found, _)| found.trim().eq_ignore_ascii_case(name));
-    named.next().map(|(_, value)| value.trim())
+    let mut matching_parts = parts.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
+    matching_parts.next().map(|(_, value)| value.trim())
 }
 
-enum WayIn {
+enum CosmosAuth {
     Key(SecretString),
     Tokens(Provider),
 }
 
-fn login(reader: &mut Reader<'_>) -> Option<WayIn> {
-    let has_identity = [("MasterKey", Ok(false)), ("ServicePrincipal", Ok(true))];
-    if reader.choice(AUTH, &has_identity)? {
-        let required = |reader: &mut Reader<'_>, key| {
-            let remedy = format!("write it, since {AUTH} is ServicePrincipal");
-            reader.required(key, &remedy).map(str::to_owned)
+fn login(reader: &mut ConfigReader<'_>) -> Option<CosmosAuth> {
+    let auth_types = [("MasterKey", Ok(false)), ("ServicePrincipal", Ok(true))];
+    if reader.choice(AUTH, &auth_types)? {
+        let required = |reader: &mut ConfigReader<'_>, key| {
+            let fix = format!("specify a value when {AUTH} is ServicePrincipal");
+            reader.required(key, &fix).map(str::to_owned)
         };
         let tenant = required(reader, "azure.cosmos.account.tenantId");
         let client_id = required(reader, "azure.cosmos.auth.aad.clientId");
         let secret = required(reader, "azure.cosmos.auth.aad.clientSecret");
-        return Some(WayIn::Tokens(Provider::Azure(Azure {
+        return Some(CosmosAuth::Tokens(Provider::Azure(Azure {
             scope: SCOPE.to_owned(),
             identity: AzureIdentity::Secret {
                 authority: tokens::authority(reader),
@@ -145,88 +146,97 @@ fn login(reader: &mut Reader<'_>) -> Option<WayIn> {
             },
         })));
     }
-    let login = tokens::Login {
+    let login = tokens::TokenTarget {
         key: LOGIN,
         azure_scope: Some(SCOPE.to_owned()),
         aws: None,
         aws_region: None,
     };
     if let Some(provider) = tokens::provider(reader, &login)? {
-        return Some(WayIn::Tokens(provider));
+        return Some(CosmosAuth::Tokens(provider));
     }
-    let beside_address = reader.text(ENDPOINT).and_then(|it| part(it, "AccountKey"));
-    if let (None, Some(key)) = (reader.written(KEY), beside_address) {
-        return Some(WayIn::Key(key.into()));
+    let embedded_key = reader
+        .text(ENDPOINT)
+        .and_then(|text| part(text, "AccountKey"));
+    if let (None, Some(key)) = (reader.configured_value(KEY), embedded_key) {
+        return Some(CosmosAuth::Key(key.into()));
     }
-    let remedy = format!(
-        "write one of the account's keys; or {LOGIN}=azure to log in with the identity that outboxd runs with"
+    let fix = format!(
+        "specify one of the account keys, or set {LOGIN}=azure to authenticate with outboxd's Azure \
+         identity"
     );
-    let key = reader.required(KEY, &remedy)?;
-    Some(WayIn::Key(part(key, "AccountKey").unwrap_or(key).into()))
+    let key = reader.required(KEY, &fix)?;
+    Some(CosmosAuth::Key(
+        part(key, "AccountKey").unwrap_or(key).into(),
+    ))
 }
 
-/// The container, and the topic that its events go to.
-fn container(reader: &mut Reader<'_>) -> Option<(String, TopicName)> {
+/// Resolves the container and the topic for its events.
+fn container(reader: &mut ConfigReader<'_>) -> Option<(String, TopicName)> {
     let list = |key| {
-        let text = reader.written(key).unwrap_or_default();
-        let bare = text.trim_start_matches('[').trim_end_matches(']');
-        let entries = bare.split(',').map(|entry| entry.trim().trim_matches('"'));
+        let text = reader.configured_value(key).unwrap_or_default();
+        let unbracketed = text.trim_start_matches('[').trim_end_matches(']');
+        let entries = unbracketed
+            .split(',')
+            .map(|entry| entry.trim().trim_matches('"'));
         entries
             .filter(|entry| !entry.is_empty())
             .collect::<Vec<_>>()
     };
     let topics: Vec<(&str, &str)> = list(TOPICS)
         .iter()
-        .filter_map(|it| it.split_once('#'))
+        .filter_map(|entry| entry.split_once('#'))
         .collect();
     let mut containers = list(CONTAINERS);
     if containers.is_empty() {
         containers = topics.iter().map(|(_, container)| *container).collect();
     }
-    let remedy = "write the name of the container with the events; each further one needs a connector of its own";
+    let fix = "specify the container that stores the events; each additional container needs its \
+        own connector";
     let [container] = containers.as_slice() else {
-        let what = match containers.len() {
-            0 => "it is required".to_owned(),
-            count => format!("it names {count} containers, and a connector reads one"),
+        let message = match containers.len() {
+            0 => "this option is required".to_owned(),
+            count => format!("{count} containers are listed, but a connector can read only one"),
         };
-        reader.problem(CONTAINERS, what, remedy);
+        reader.problem(CONTAINERS, message, fix);
         return None;
     };
     let topic = topics
         .iter()
-        .find(|(_, of)| of == container)
+        .find(|(_, mapped_container)| mapped_container == container)
         .map(|(topic, _)| *topic);
     match TopicName::new(topic.unwrap_or(container).to_owned()) {
         Ok(topic) => Some(((*container).to_owned(), topic)),
         Err(error) => {
-            reader.unusable(
+            reader.report_invalid(
                 TOPICS,
                 &error,
-                "write TOPIC#CONTAINER with a topic of another name",
+                "use TOPIC#CONTAINER with a different topic name",
             );
             None
         }
     }
 }
 
-/// What the properties of documents are called.
-fn names(reader: &mut Reader<'_>) -> Option<Names> {
-    let usual = Names::default();
-    let name = |key: &str, usual: String| {
-        let written = reader.text(key).map(str::to_owned);
-        written.unwrap_or(usual)
+/// Resolves the names of the document properties.
+fn names(reader: &mut ConfigReader<'_>) -> Option<PropertyNames> {
+    let default = PropertyNames::default();
+    let name = |key: &str, default: String| {
+        let configured = reader.text(key).map(str::to_owned);
+        configured.unwrap_or(default)
     };
-    let published = name("outboxd.poll.column.processed", usual.published);
-    let created = name("outboxd.poll.column.created", usual.created);
-    let attempts = name("outboxd.poll.column.attempts", usual.attempts);
-    let error = name("outboxd.poll.column.error", usual.error);
-    let published_at = name("outboxd.cosmos.published.at", usual.published_at);
+    let published = name("outboxd.poll.column.processed", default.published);
+    let created = name("outboxd.poll.column.created", default.created);
+    let attempts = name("outboxd.poll.column.attempts", default.attempts);
+    let error = name("outboxd.poll.column.error", default.error);
+    let published_at = name("outboxd.cosmos.published.at", default.published_at);
     let Some((kind, events)) = reader.text(EVENTS)?.split_once('=') else {
-        let remedy = "write the property that tells events from other documents, and its value, as Type=OutboxEvent";
-        reader.problem(EVENTS, "there is no = in it", remedy);
+        let fix = "specify the property and value that distinguish events from other documents, \
+            such as Type=OutboxEvent";
+        reader.problem(EVENTS, "the value is not a property=value pair", fix);
         return None;
     };
-    Some(Names {
+    Some(PropertyNames {
         kind: kind.trim().to_owned(),
         events: events.trim().to_owned(),
         published,
@@ -237,23 +247,22 @@ fn names(reader: &mut Reader<'_>) -> Option<Names> {
     })
 }
 
-/// Lets events be routed by the properties that most people's documents have, where no event router names
-/// others.
-pub(super) fn route(reader: &Reader<'_>, router: &mut router::Options) {
-    let unnamed = std::mem::take(&mut router.unnamed);
+/// Defaults the router's columns to the conventional document properties, unless configured.
+pub(super) fn apply_router_defaults(reader: &ConfigReader<'_>, router: &mut router::Options) {
+    let auto_detect = std::mem::take(&mut router.unnamed);
     let name = |key| reader.text(key).unwrap_or_default().to_owned();
     let event_type = name("outboxd.cosmos.event.type");
-    if unnamed.id {
+    if auto_detect.id {
         router.id_column = "id".to_owned();
     }
-    if unnamed.key {
+    if auto_detect.key {
         router.key_column = PARTITION_KEY.to_owned();
     }
-    if unnamed.payload {
+    if auto_detect.payload {
         router.payload_column = name("outboxd.cosmos.payload");
     }
-    if unnamed.route {
-        // All events have it, and they go to one topic.
+    if auto_detect.route {
+        // Every event has the same value for this property, so all events go to one topic.
         let events = name(EVENTS);
         router.route_column = events
             .split('=')
@@ -262,14 +271,14 @@ pub(super) fn route(reader: &Reader<'_>, router: &mut router::Options) {
             .trim()
             .to_owned();
     }
-    if unnamed.event_type {
+    if auto_detect.event_type {
         let header = |column: &str, name: &str| Placement {
             column: column.to_owned(),
             place: Place::Header,
             name: name.to_owned(),
         };
         router.placements.push(header(&event_type, "eventType"));
-        // Elsewhere the key says it.
+        // With other sinks, the record key carries this value.
         if reader.text("outboxd.sink.type") == Some("servicebus") {
             let correlation = header(PARTITION_KEY, "correlation-id");
             router.placements.push(correlation);
@@ -277,17 +286,17 @@ pub(super) fn route(reader: &Reader<'_>, router: &mut router::Options) {
     }
 }
 
-/// The properties of which an event's row consists.
+/// Returns the document properties that make up an event's row.
 pub(super) fn columns(router: &router::Options) -> Vec<String> {
-    let named = [
+    let router_columns = [
         &router.id_column,
         &router.key_column,
         &router.payload_column,
         &router.route_column,
     ];
-    let placed = router.placements.iter().map(|placement| &placement.column);
-    let mut columns = vec![WRITTEN.to_owned()];
-    for column in named.into_iter().chain(placed) {
+    let placement_columns = router.placements.iter().map(|placement| &placement.column);
+    let mut columns = vec![CREATED_AT_COLUMN.to_owned()];
+    for column in router_columns.into_iter().chain(placement_columns) {
         if !columns.contains(column) {
             columns.push(column.clone());
         }

@@ -1,10 +1,11 @@
-//! Debezium Server's sink for Azure Event Hubs (`EventHubsChangeConsumer`), over the namespace's
-//! Kafka endpoint.
+//! Resolves Debezium Server's Azure Event Hubs sink (`EventHubsChangeConsumer`).
+//!
+//! outboxd connects through the namespace's Kafka endpoint.
 
-use super::Reader;
-use super::connection_string::ConnectionString;
+use super::ConfigReader;
+use super::connection_string::NamespaceConnectionString;
 use crate::model::TopicName;
-use crate::sink::{KafkaOptions, Placement};
+use crate::sink::{FixedPartition, KafkaOptions};
 
 const PREFIX: &str = "debezium.sink.eventhubs.";
 const CONNECTION: &str = "debezium.sink.eventhubs.connectionstring";
@@ -12,24 +13,24 @@ const HUB: &str = "debezium.sink.eventhubs.hubname";
 const PARTITION: &str = "debezium.sink.eventhubs.partitionid";
 const PARTITION_KEY: &str = "debezium.sink.eventhubs.partitionkey";
 const ROUTING: &str = "debezium.sink.eventhubs.dynamicpartitionrouting";
-const BATCH: &str = "debezium.sink.eventhubs.maxbatchsize";
-/// What a batch may have at most (the service's limit of 1 MB, with room for what surrounds it).
-const MOST_BATCH_BYTES: u64 = 1_000_000;
-/// Where Kafka's protocol is spoken; the emulator has another port, and no TLS.
+const MAX_BATCH_SIZE_KEY: &str = "debezium.sink.eventhubs.maxbatchsize";
+/// The maximum batch size: the service's 1 MB limit, less a margin for protocol overhead.
+const MAX_BATCH_BYTES: u64 = 1_000_000;
+/// The port of the Kafka endpoint. The emulator uses a different port, without TLS.
 const PORT: u16 = 9093;
 const EMULATOR_PORT: u16 = 9092;
 
-/// What the sink's own keys say.
+/// The resolved `debezium.sink.eventhubs.*` settings.
 pub(super) struct EventHubs {
-    /// How the namespace is reached.
+    /// The Kafka client options for the namespace.
     pub(super) kafka: KafkaOptions,
-    /// The hub that all events go to.
+    /// The event hub that receives all events.
     pub(super) hub: TopicName,
 }
 
-/// Where the namespace speaks Kafka's protocol; the port of AMQP, which the string can name, is
-/// another.
-fn bootstrap_servers(connection: &ConnectionString) -> String {
+/// Returns the address of the namespace's Kafka endpoint. Any port in the connection string is the
+/// AMQP port and is ignored.
+fn bootstrap_servers(connection: &NamespaceConnectionString) -> String {
     let port = match connection.is_emulator {
         true => EMULATOR_PORT,
         false => PORT,
@@ -37,23 +38,25 @@ fn bootstrap_servers(connection: &ConnectionString) -> String {
     format!("{}:{port}", connection.host)
 }
 
-/// The sink, from its own keys; what is said of the Kafka client besides goes over it.
-pub(super) fn options(reader: &mut Reader<'_>) -> Option<EventHubs> {
-    let remedy = "write the namespace's connection string, with its SharedAccessKey";
-    let text = reader.required(CONNECTION, remedy);
-    let connection = text.and_then(|text| match ConnectionString::parse(text) {
+/// Resolves the sink's own keys. Kafka client settings are applied on top of the result.
+pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<EventHubs> {
+    let fix = "specify the namespace's connection string, including its SharedAccessKey";
+    let text = reader.required(CONNECTION, fix);
+    let connection = text.and_then(|text| match NamespaceConnectionString::parse(text) {
         Ok(connection) => Some((text, connection)),
-        Err(why) => {
-            reader.problem(CONNECTION, why, remedy);
+        Err(reason) => {
+            reader.problem(CONNECTION, reason, fix);
             None
         }
     });
     let hub = hub(
         reader,
-        connection.as_ref().and_then(|(_, it)| it.entity.as_deref()),
+        connection
+            .as_ref()
+            .and_then(|(_, parsed)| parsed.entity.as_deref()),
     );
     let placement = placement(reader);
-    let batch = reader.number(BATCH, 0..=u64::from(u32::MAX));
+    let batch = reader.number(MAX_BATCH_SIZE_KEY, 0..=u64::from(u32::MAX));
     let (text, connection) = connection?;
     let protocol = match connection.is_emulator {
         true => "sasl_plaintext",
@@ -68,7 +71,7 @@ pub(super) fn options(reader: &mut Reader<'_>) -> Option<EventHubs> {
     .map(|(name, value)| (name.to_owned(), value.to_owned()))
     .into();
     if let bytes @ 1.. = batch? {
-        let bytes = bytes.min(MOST_BATCH_BYTES).to_string();
+        let bytes = bytes.min(MAX_BATCH_BYTES).to_string();
         properties.push(("batch.size".to_owned(), bytes));
     }
     Some(EventHubs {
@@ -84,42 +87,57 @@ pub(super) fn options(reader: &mut Reader<'_>) -> Option<EventHubs> {
     })
 }
 
-fn hub(reader: &mut Reader<'_>, of_connection: Option<&str>) -> Option<TopicName> {
-    let written = reader.written(HUB).filter(|text| !text.is_empty());
-    let name = match (written, of_connection) {
+fn hub(reader: &mut ConfigReader<'_>, entity_path: Option<&str>) -> Option<TopicName> {
+    let configured = reader.configured_value(HUB).filter(|text| !text.is_empty());
+    let name = match (configured, entity_path) {
         (Some(name), Some(other)) if name != other => {
-            let what = format!("it is not the EntityPath of {CONNECTION}");
-            reader.problem(HUB, what, "name the same hub, or leave the EntityPath out");
+            let message =
+                format!("the event hub name does not match the EntityPath in {CONNECTION}");
+            reader.problem(
+                HUB,
+                message,
+                "specify the same event hub, or remove the EntityPath",
+            );
             return None;
         }
         (Some(name), _) | (None, Some(name)) => name,
-        (None, None) => reader.required(HUB, "name the hub that all events go to")?,
+        (None, None) => reader.required(HUB, "specify the event hub that receives all events")?,
     };
     TopicName::new(name)
-        .map_err(|error| reader.unusable(HUB, &error, "write the hub's name"))
+        .map_err(|error| reader.report_invalid(HUB, &error, "specify the event hub name"))
         .ok()
 }
 
-/// `partitionid` goes before `partitionkey`; the outer `None` is a problem.
-fn placement(reader: &mut Reader<'_>) -> Option<Option<Placement>> {
-    if let Some(text) = reader.written(PARTITION).filter(|text| !text.is_empty()) {
+/// Resolves the placement; `partitionid` overrides `partitionkey`. Returns `None` on error.
+fn placement(reader: &mut ConfigReader<'_>) -> Option<Option<FixedPartition>> {
+    if let Some(text) = reader
+        .configured_value(PARTITION)
+        .filter(|text| !text.is_empty())
+    {
         return match text.parse::<i32>() {
-            Ok(partition) if partition >= 0 => Some(Some(Placement::Partition(partition))),
+            Ok(partition) if partition >= 0 => Some(Some(FixedPartition::Partition(partition))),
             _ => {
-                let what = format!("{} is no partition", reader.shown(PARTITION));
-                reader.problem(PARTITION, what, "write its number, from 0 on");
+                let message = format!(
+                    "{} is not a valid partition",
+                    reader.display_value(PARTITION)
+                );
+                reader.problem(
+                    PARTITION,
+                    message,
+                    "specify a partition number, starting from 0",
+                );
                 None
             }
         };
     }
     let key = reader
-        .written(PARTITION_KEY)
+        .configured_value(PARTITION_KEY)
         .filter(|text| !text.is_empty());
-    Some(key.map(|key| Placement::Key(key.to_owned())))
+    Some(key.map(|key| FixedPartition::Key(key.to_owned())))
 }
 
-/// Whether the placement `partition` chooses the partition, and not the key.
-pub(super) fn goes_by_placement(reader: &mut Reader<'_>) -> bool {
+/// Returns whether the `partition` placement, rather than the key, selects the partition.
+pub(super) fn routes_by_partition_id(reader: &mut ConfigReader<'_>) -> bool {
     let modes = [
         ("default", Ok(false)),
         ("key", Ok(false)),
@@ -129,15 +147,15 @@ pub(super) fn goes_by_placement(reader: &mut Reader<'_>) -> bool {
         && reader.choice(ROUTING, &modes) == Some(true)
 }
 
-/// Warns of the sink's keys where it is another sink.
-pub(super) fn warn_without(reader: &mut Reader<'_>) {
+/// Warns about Event Hubs keys when a different sink is configured.
+pub(super) fn warn_unused_keys(reader: &mut ConfigReader<'_>) {
     let keys = reader.raw().iter().map(|(key, _)| key);
     let keys: Vec<String> = keys
         .filter(|key| key.starts_with(PREFIX))
         .cloned()
         .collect();
     for key in keys {
-        let what = "it has no effect, since debezium.sink.type is not eventhubs";
-        reader.warning(&key, what, "leave it out");
+        let message = "this option has no effect because debezium.sink.type is not eventhubs";
+        reader.warning(&key, message, "remove it");
     }
 }

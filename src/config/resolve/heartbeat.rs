@@ -1,29 +1,31 @@
+//! Resolves the heartbeat settings.
+
 use crate::config::Heartbeat;
-use crate::config::reader::Reader;
+use crate::config::reader::ConfigReader;
 use crate::convert;
 use crate::model::TopicName;
 
 const INTERVAL: &str = "heartbeat.interval.ms";
 const PREFIX: &str = "topic.heartbeat.prefix";
-/// What Debezium 1 called it.
+/// The name of the prefix option in Debezium 1.x.
 const OLD_PREFIX: &str = "heartbeat.topics.prefix";
 const NAME: &str = "topic.heartbeat.name";
 
-/// The outer `None` is a problem, the inner one a connector without heartbeats.
+/// Resolves the heartbeat options. Returns `None` on error and `Some(None)` if they are disabled.
 pub(super) fn options(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     topic_prefix: Option<&str>,
     is_server: bool,
     converters: Option<&convert::Options>,
 ) -> Option<Option<Heartbeat>> {
-    let every = reader.milliseconds(INTERVAL, 0)?;
+    let interval = reader.milliseconds(INTERVAL, 0)?;
     let action = reader.text("heartbeat.action.query");
     let action = action.filter(|sql| !sql.is_empty()).map(str::to_owned);
-    if every.is_zero() {
+    if interval.is_zero() {
         if action.is_some() {
-            let what = "it does not run, since heartbeat.interval.ms is 0".to_owned();
-            let remedy = "write heartbeat.interval.ms beside it".to_owned();
-            reader.warning("heartbeat.action.query", what, remedy);
+            let message = "the query will never run because heartbeat.interval.ms is 0".to_owned();
+            let fix = "set heartbeat.interval.ms as well".to_owned();
+            reader.warning("heartbeat.action.query", message, fix);
         }
         return Some(None);
     }
@@ -32,32 +34,32 @@ pub(super) fn options(
     let [key, value] = [convert::heartbeat::key(), convert::heartbeat::value()];
     for (converter, schema) in [(&converters.key, key), (&converters.value, value)] {
         if let Err(error) = converter.check(&schema) {
-            let remedy = "choose another converter, or 0 to send no heartbeats";
-            reader.unusable(
+            let fix = "choose another converter, or set this option to 0 to disable heartbeats";
+            reader.report_invalid(
                 INTERVAL,
-                &format_args!("heartbeats cannot be written: {error}"),
-                remedy,
+                &format_args!("could not serialise heartbeats: {error}"),
+                fix,
             );
             return None;
         }
     }
     Some(Some(Heartbeat {
-        every,
+        every: interval,
         topic,
         partition: (!is_server).then_some(0),
         action,
     }))
 }
 
-/// `<prefix>.<topic.prefix>`, unless it has a name of its own (`AbstractTopicNamingStrategy`).
-fn topic(reader: &mut Reader<'_>, topic_prefix: &str) -> Option<TopicName> {
+/// Returns the configured topic name, or `<prefix>.<topic.prefix>` (`AbstractTopicNamingStrategy`).
+fn topic(reader: &mut ConfigReader<'_>, topic_prefix: &str) -> Option<TopicName> {
     let name = reader.text(NAME).filter(|name| !name.is_empty());
     let (key, name) = match name {
         Some(name) => (NAME, name.to_owned()),
         None => {
             let mut names = [PREFIX, OLD_PREFIX].into_iter();
-            let written = names.find(|name| reader.written(name).is_some());
-            let key = written.unwrap_or(PREFIX);
+            let configured = names.find(|name| reader.configured_value(name).is_some());
+            let key = configured.unwrap_or(PREFIX);
             let parts = [reader.text(key)?, topic_prefix];
             (key, parts.join(reader.text("topic.delimiter")?))
         }
@@ -65,7 +67,7 @@ fn topic(reader: &mut Reader<'_>, topic_prefix: &str) -> Option<TopicName> {
     match TopicName::new(name) {
         Ok(topic) => Some(topic),
         Err(error) => {
-            reader.unusable(key, &error, "name a topic");
+            reader.report_invalid(key, &error, "specify a valid topic name");
             None
         }
     }

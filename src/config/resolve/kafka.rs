@@ -1,10 +1,13 @@
-//! The producer's settings: `values` has what Java's mean, `java` and `ciphers` what they are called here,
-//! `stores`, `jaas`, `logins` and `oauth` how it logs in, `namespace` what Event Hubs needs.
+//! Resolves the Kafka producer settings.
+//!
+//! - `values`, `java` and `ciphers` translate Java client settings for librdkafka.
+//! - `stores`, `jaas`, `auth` and `oauth` handle authentication.
+//! - `namespace` applies the Event Hubs defaults and limits.
 
+mod auth;
 mod ciphers;
 mod jaas;
 mod java;
-mod logins;
 mod namespace;
 mod oauth;
 mod stores;
@@ -15,44 +18,47 @@ mod values;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::tokens::{self, Login};
-use super::{Reader, eventhubs, topics};
-use crate::config::again::Written;
+use super::tokens::{self, TokenTarget};
+use super::{ConfigReader, eventhubs, topics};
 use crate::config::options::{self, Section, Status};
 use crate::config::origin::Layer;
+use crate::config::reload::ReloadableConfig;
 use crate::model::Renewal;
 use crate::sink::KafkaOptions;
 use crate::token::{AwsService, Provider, Tokens};
 
 const BOOTSTRAP: &str = "bootstrap.servers";
 
-/// A setting of the client, and the key it is written with.
-struct Setting<'a> {
-    /// Of several keys for one setting the greatest counts.
+/// A client setting and the key that specifies it.
+struct ClientSetting<'a> {
+    /// The precedence. If several keys specify the same setting, the highest rank wins.
     rank: (bool, bool, usize),
     key: &'a str,
     text: &'a str,
 }
 
-/// How the brokers are reached, and how topics are made. All that is written of the client goes
-/// over what the sink for Event Hubs says, where it is that one.
-pub(super) fn options(reader: &mut Reader<'_>, hubs: Option<KafkaOptions>) -> Option<KafkaOptions> {
-    let is_sink = hubs.is_some();
+/// Resolves the broker connection and topic creation options. Explicit client settings override
+/// those derived from the Event Hubs sink (`hubs`).
+pub(super) fn options(
+    reader: &mut ConfigReader<'_>,
+    hubs: Option<KafkaOptions>,
+) -> Option<KafkaOptions> {
+    let is_event_hubs_sink = hubs.is_some();
     let client = client(reader, hubs);
     let creation = topics::creation(reader);
     let (client, mut creation) = (client?, creation?);
     if client.is_event_hubs && creation.take().is_some() {
-        let what = "it has no effect: Event Hubs are not made by their senders";
+        let message = "this option has no effect because producers cannot create event hubs";
         reader.warning(
             "topic.creation.default.partitions",
-            what,
-            "leave topic.creation.* out",
+            message,
+            "remove topic.creation.*",
         );
     }
-    let written = Written::of(reader.raw(), |key| !key.starts_with("database."));
-    let again = move || {
-        written.read(|reader| {
-            let hubs = match is_sink {
+    let snapshot = ReloadableConfig::new(reader.raw(), |key| !key.starts_with("database."));
+    let reload = move || {
+        snapshot.read(|reader| {
+            let hubs = match is_event_hubs_sink {
                 true => Some(eventhubs::options(reader)?.kafka),
                 false => None,
             };
@@ -60,53 +66,57 @@ pub(super) fn options(reader: &mut Reader<'_>, hubs: Option<KafkaOptions>) -> Op
         })
     };
     let tokens = client.tokens.map(|provider| {
-        let again = again.clone();
+        let reload = reload.clone();
         let renewal = Renewal::new(move |_| {
-            let tokens = again()?.tokens;
-            tokens.ok_or_else(|| "nothing says any more where tokens come from".to_owned())
+            let tokens = reload()?.tokens;
+            tokens.ok_or_else(|| "a token source is no longer configured".to_owned())
         });
         Tokens::new(provider, Some(renewal))
     });
     Some(KafkaOptions {
         creation: creation.map(Arc::new),
         tokens,
-        renewal: Some(Renewal::new(move |before| {
-            Ok(with_login_of(before, again()?.options))
+        renewal: Some(Renewal::new(move |previous| {
+            Ok(with_credentials_from(previous, reload()?.options))
         })),
         ..client.options
     })
 }
 
-/// The same client with another login.
-fn with_login_of(before: &KafkaOptions, now: KafkaOptions) -> KafkaOptions {
-    let is_of_login = |(name, _): &(String, String)| {
-        let families = ["security.", "sasl.", "ssl."];
-        families.iter().any(|family| name.starts_with(family))
+/// Returns the existing options with the brokers and security settings replaced.
+fn with_credentials_from(previous: &KafkaOptions, current: KafkaOptions) -> KafkaOptions {
+    let is_security_property = |(name, _): &(String, String)| {
+        let prefixes = ["security.", "sasl.", "ssl."];
+        prefixes.iter().any(|prefix| name.starts_with(prefix))
     };
-    let mut options = before.clone();
-    options.bootstrap_servers = now.bootstrap_servers;
-    options.properties.retain(|property| !is_of_login(property));
+    let mut options = previous.clone();
+    options.bootstrap_servers = current.bootstrap_servers;
     options
         .properties
-        .extend(now.properties.into_iter().filter(is_of_login));
+        .retain(|property| !is_security_property(property));
+    options
+        .properties
+        .extend(current.properties.into_iter().filter(is_security_property));
     options
 }
 
-/// What is written of the client.
-struct Client {
+/// The resolved client settings.
+struct ResolvedClient {
     options: KafkaOptions,
-    /// Where access tokens come from, if it logs in with them.
+    /// The access token provider, if the client authenticates with tokens.
     tokens: Option<Provider>,
     is_event_hubs: bool,
 }
 
-/// The Kafka client's settings: those of the connector (`producer.override.`) over those of the
-/// worker's producers (`producer.`) over TLS and SASL of the worker itself, and `--set` over
-/// all. As in Connect (`Worker.baseProducerConfigs`), but that there a worker's TLS and SASL do
-/// not reach its producers. All of them go over what `base` has, where there is one.
-fn client(reader: &mut Reader<'_>, base: Option<KafkaOptions>) -> Option<Client> {
-    let mut settings: BTreeMap<&str, Setting<'_>> = BTreeMap::new();
-    for (key, entry) in reader.raw().iter().filter(|(_, entry)| entry.is_usable()) {
+/// Resolves the Kafka client settings.
+///
+/// From highest to lowest precedence: `--set`, the connector (`producer.override.`), the worker's
+/// producers (`producer.`), the worker's own TLS and SASL settings, and `base`. This matches
+/// Connect (`Worker.baseProducerConfigs`), except that Connect does not pass a worker's TLS and
+/// SASL settings to its producers.
+fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<ResolvedClient> {
+    let mut settings: BTreeMap<&str, ClientSetting<'_>> = BTreeMap::new();
+    for (key, entry) in reader.raw().iter() {
         let layer = entry.origin().layer();
         let Some(name) = options::client_name(key, layer) else {
             continue;
@@ -117,47 +127,48 @@ fn client(reader: &mut Reader<'_>, base: Option<KafkaOptions>) -> Option<Client>
         }) {
             continue;
         }
-        // The longer the prefix, the more it is about this connector.
+        // A longer prefix is more specific to this connector.
         let rank = (
             layer == Layer::Set,
             entry.origin().is_argument(),
             key.len() - name.len(),
         );
         let text = if options::is_secret(name) {
-            entry.text()
+            reader.untrimmed(key)
         } else {
-            entry.text().trim()
+            reader.configured_value(key)
         };
+        let Some(text) = text else { continue };
         if settings.get(name).is_none_or(|other| rank > other.rank) {
-            settings.insert(name, Setting { rank, key, text });
+            settings.insert(name, ClientSetting { rank, key, text });
         }
     }
-    let written = settings.remove(BOOTSTRAP);
-    let bootstrap_servers = match (written, &base) {
+    let configured = settings.remove(BOOTSTRAP);
+    let bootstrap_servers = match (configured, &base) {
         (Some(setting), _) => brokers(reader, setting.key, setting.text).map(str::to_owned),
         (None, Some(base)) => Some(base.bootstrap_servers.clone()),
         (None, None) => reader.text(BOOTSTRAP).map(str::to_owned),
     };
     let is_event_hubs = is_event_hubs(reader, base.is_some(), bootstrap_servers.as_deref());
-    let is_emulator = base.as_ref().is_some_and(is_in_the_clear);
-    let is_taken = match is_event_hubs {
+    let is_emulator = base.as_ref().is_some_and(is_plaintext);
+    let is_valid = match is_event_hubs {
         Some(true) => namespace::check(reader, &settings, is_emulator),
         _ => true,
     };
-    let own = java::properties(reader, settings);
-    let login = Login {
+    let translated = java::properties(reader, settings);
+    let login = TokenTarget {
         key: "outboxd.kafka.login",
         azure_scope: bootstrap_servers.as_deref().and_then(namespace::scope),
         aws: Some(&|| AwsService::Kafka),
         aws_region: bootstrap_servers.as_deref().and_then(aws_region),
     };
-    let is_aws = own
+    let is_aws = translated
         .iter()
         .flatten()
-        .any(|(_, value)| value.eq_ignore_ascii_case(logins::AWS));
+        .any(|(_, value)| value.eq_ignore_ascii_case(auth::MSK_IAM_MECHANISM));
     let tokens = match tokens::provider(reader, &login) {
         Some(None) if is_aws => tokens::aws(reader, &login).map(Some),
-        said => said,
+        configured_value => configured_value,
     };
     let bootstrap_servers = bootstrap_servers?;
     let is_event_hubs = is_event_hubs?;
@@ -171,10 +182,10 @@ fn client(reader: &mut Reader<'_>, base: Option<KafkaOptions>) -> Option<Client>
         properties.extend(preset.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     properties.extend(base);
-    properties.extend(own?);
+    properties.extend(translated?);
     let tokens = oauth::provider(reader, &mut properties, tokens?)?;
     if tokens.is_none() && !is_event_hubs {
-        logins::check(reader, &properties)?;
+        auth::check(reader, &properties)?;
     }
     let options = KafkaOptions {
         bootstrap_servers,
@@ -184,18 +195,18 @@ fn client(reader: &mut Reader<'_>, base: Option<KafkaOptions>) -> Option<Client>
         placement,
         renewal: None,
     };
-    is_taken.then_some(Client {
+    is_valid.then_some(ResolvedClient {
         options,
         tokens,
         is_event_hubs,
     })
 }
 
-/// Whether the brokers are a namespace of Event Hubs: by the sink, by their names, or because it
-/// is said (`outboxd.kafka.preset`), as of one behind a name of one's own.
+/// Returns whether the brokers are an Event Hubs namespace. This is detected from the sink or the
+/// host names, or set with `outboxd.kafka.preset`, for example when using a custom domain.
 fn is_event_hubs(
-    reader: &mut Reader<'_>,
-    is_sink: bool,
+    reader: &mut ConfigReader<'_>,
+    is_event_hubs_sink: bool,
     bootstrap_servers: Option<&str>,
 ) -> Option<bool> {
     let presets = [
@@ -203,39 +214,39 @@ fn is_event_hubs(
         ("event-hubs", Ok(Some(true))),
         ("none", Ok(Some(false))),
     ];
-    let said = reader.choice("outboxd.kafka.preset", &presets)?;
-    let found = is_sink || bootstrap_servers.is_some_and(namespace::is_among);
-    Some(said.unwrap_or(found))
+    let configured_value = reader.choice("outboxd.kafka.preset", &presets)?;
+    let is_detected = is_event_hubs_sink || bootstrap_servers.is_some_and(namespace::is_event_hubs);
+    Some(configured_value.unwrap_or(is_detected))
 }
 
-/// The key that a setting of the client is written with, or would be.
-fn written_as(reader: &Reader<'_>, name: &str) -> String {
-    let written = reader.raw().iter();
-    let written =
-        written.filter(|(key, it)| options::client_name(key, it.origin().layer()) == Some(name));
-    // The longer the prefix, the more it is about this connector.
-    let longest = written.max_by_key(|(key, _)| key.len());
-    longest.map_or_else(
+/// Returns the key that specifies a client setting, or the key to use if it is unset.
+fn configured_key(reader: &ConfigReader<'_>, name: &str) -> String {
+    let entries = reader.raw().iter();
+    let entries = entries
+        .filter(|(key, entry)| options::client_name(key, entry.origin().layer()) == Some(name));
+    // A longer prefix is more specific to this connector.
+    let most_specific_entry = entries.max_by_key(|(key, _)| key.len());
+    most_specific_entry.map_or_else(
         || format!("producer.override.{name}"),
         |(key, _)| key.clone(),
     )
 }
 
-/// The region that a broker of Amazon MSK names itself with.
+/// Extracts the region from the host name of an Amazon MSK broker.
 fn aws_region(bootstrap_servers: &str) -> Option<String> {
     let (host, _) = bootstrap_servers.split(',').next()?.rsplit_once(':')?;
     let (_, region) = host.split_once(".amazonaws.com")?.0.rsplit_once('.')?;
     Some(region.to_owned())
 }
 
-/// As the emulator of Event Hubs.
-fn is_in_the_clear(base: &KafkaOptions) -> bool {
+/// Returns whether the connection is unencrypted, as with the Event Hubs emulator.
+fn is_plaintext(base: &KafkaOptions) -> bool {
     let mut properties = base.properties.iter();
     properties.any(|(name, value)| name == "security.protocol" && value == "sasl_plaintext")
 }
 
-/// The list as it is, once each broker in it has a host and a port.
-fn brokers<'a>(reader: &mut Reader<'_>, key: &str, servers: &'a str) -> Option<&'a str> {
+/// Returns the list unchanged if every broker has a host and a port.
+fn brokers<'a>(reader: &mut ConfigReader<'_>, key: &str, servers: &'a str) -> Option<&'a str> {
     let is_broker = |broker: &str| {
         let (host, port) = broker.trim().rsplit_once(':').unwrap_or_default();
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
@@ -243,7 +254,11 @@ fn brokers<'a>(reader: &mut Reader<'_>, key: &str, servers: &'a str) -> Option<&
     if servers.split(',').all(is_broker) {
         return Some(servers);
     }
-    let what = format!("{} is not a list of brokers", reader.shown(key));
-    reader.problem(key, what, "write host:port, further ones behind commas");
+    let message = format!("{} is not a valid broker list", reader.display_value(key));
+    reader.problem(
+        key,
+        message,
+        "use a comma-separated list of host:port pairs",
+    );
     None
 }

@@ -1,17 +1,23 @@
-use super::Reader;
+//! Resolves pairs of include and exclude lists.
+
+use super::ConfigReader;
 use crate::model::{NameFilter, PatternList};
 
-/// The filter of an include list and its exclude list, in this order. Debezium takes one of them.
-pub(super) fn name_filter(reader: &mut Reader<'_>, keys: [&str; 2]) -> Option<NameFilter> {
+/// Builds a filter from the keys `[include, exclude]`. As in Debezium, only one may be set.
+pub(super) fn name_filter(reader: &mut ConfigReader<'_>, keys: [&str; 2]) -> Option<NameFilter> {
     let [include, exclude] = keys;
     let mut list = |key: &str| {
         let Some(text) = reader.text(key) else {
-            return reader.may_be_absent(key).then_some(None);
+            return reader.has_no_error(key).then_some(None);
         };
         match PatternList::new(text) {
             Ok(list) => Some(Some(list)),
             Err(error) => {
-                reader.unusable(key, &error, "correct the list");
+                reader.report_invalid(
+                    key,
+                    &error,
+                    "expected a comma-separated list of Java regular expressions",
+                );
                 None
             }
         }
@@ -21,8 +27,8 @@ pub(super) fn name_filter(reader: &mut Reader<'_>, keys: [&str; 2]) -> Option<Na
         (Some(list), None) => Some(NameFilter::Include(list)),
         (None, Some(list)) => Some(NameFilter::Exclude(list)),
         (Some(_), Some(_)) => {
-            let what = format!("{include} is given too");
-            reader.problem(exclude, what, "keep one of them");
+            let message = format!("{include} is also set");
+            reader.problem(exclude, message, "remove one of the two options");
             None
         }
     }

@@ -1,51 +1,60 @@
+//! Resolves the table polling options.
+
 use std::time::Duration;
 
-use super::Reader;
+use super::ConfigReader;
 use crate::config::{Instances, OnRefusal, Polling};
 use crate::source::postgres::{Keep, QueueColumns, QueueOptions};
 
-/// Says that outboxd itself is meant, not Debezium: then columns and topics need no transform.
+/// The source mode option. Setting it marks the configuration as a native outboxd one, in which
+/// columns and topics do not need a transform.
 pub(in crate::config) const MODE: &str = "outboxd.source.mode";
 
-/// The first pause after rows have come, where a look costs next to nothing.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
-/// The same where each look is paid for.
-const SHORTEST_PAID_PAUSE: Duration = Duration::from_secs(1);
+/// The initial poll interval after rows were found, for databases where polling is cheap.
+const MIN_INTERVAL: Duration = Duration::from_millis(25);
+/// The initial poll interval for databases that bill for each request.
+const MIN_METERED_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How tables are polled; the inner `None` reads the log.
-pub(super) fn options(reader: &mut Reader<'_>) -> Option<Option<Polling>> {
-    let polls = reader.choice(MODE, &[("log", Ok(false)), ("poll", Ok(true))]);
-    let polling = polling(reader);
-    if !polls? {
+/// Resolves the polling options. Returns `Some(None)` in log mode.
+pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<Option<Polling>> {
+    let is_polling = reader.choice(MODE, &[("log", Ok(false)), ("poll", Ok(true))]);
+    if is_polling == Some(false) {
         return Some(None);
     }
+    // With an invalid mode, the other problems are still reported.
+    let polling = polling(reader);
+    is_polling?;
     let include = "table.include.list";
-    if reader.text(include).is_none() && reader.may_be_absent(include) {
-        let remedy = "write the outbox table, such as public.outbox_messages";
-        reader.problem(include, "it is required where a table is polled", remedy);
+    if reader.text(include).is_none() && reader.has_no_error(include) {
+        let fix = "specify the outbox table, such as public.outbox_messages";
+        reader.problem(include, "this option is required in polling mode", fix);
         return None;
     }
     Some(Some(polling?))
 }
 
-/// How a container of Cosmos DB is polled.
-pub(super) fn of_cosmos(reader: &mut Reader<'_>) -> Option<Polling> {
+/// Resolves the polling options for a Cosmos DB container.
+pub(super) fn cosmos_options(reader: &mut ConfigReader<'_>) -> Option<Polling> {
     const INSTANCES: &str = "outboxd.poll.instances";
-    let remedy = "leave it out: events of Cosmos DB are always polled";
-    reader.choice(MODE, &[("poll", Ok(())), ("log", Err(remedy))]);
+    let fix = "remove this option, because Cosmos DB events are always polled";
+    reader.choice(MODE, &[("poll", Ok(())), ("log", Err(fix))]);
     let polling = polling(reader)?;
     if polling.instances != Instances::Single {
-        let what = "instances do not share a container of Cosmos DB: one publishes";
-        reader.problem(INSTANCES, what, "write single, or leave it out");
+        let message = "only one instance can publish events from a Cosmos DB container";
+        reader.problem(
+            INSTANCES,
+            message,
+            "set this option to single, or remove it",
+        );
         return None;
     }
     Some(Polling {
-        shortest_pause: SHORTEST_PAID_PAUSE.min(polling.longest_pause),
+        shortest_pause: MIN_METERED_INTERVAL.min(polling.longest_pause),
         ..polling
     })
 }
 
-fn polling(reader: &mut Reader<'_>) -> Option<Polling> {
+fn polling(reader: &mut ConfigReader<'_>) -> Option<Polling> {
     let instances = reader.choice(
         "outboxd.poll.instances",
         &[
@@ -54,21 +63,21 @@ fn polling(reader: &mut Reader<'_>) -> Option<Polling> {
             ("any", Ok(Instances::Any)),
         ],
     );
-    /// A pause longer than a day is a mistake.
-    const MOST_MILLISECONDS: u64 = 24 * 60 * 60 * 1000;
-    let longest_pause = reader
-        .number("outboxd.poll.interval.ms", 1..=MOST_MILLISECONDS)
+    /// The maximum poll interval. Anything longer than a day is a mistake.
+    const MAX_INTERVAL_MILLIS: u64 = 24 * 60 * 60 * 1000;
+    let max_interval = reader
+        .number("outboxd.poll.interval.ms", 1..=MAX_INTERVAL_MILLIS)
         .map(Duration::from_millis);
     let on_refusal = reader.choice(
         "outboxd.poll.refused",
         &[("hold", Ok(OnRefusal::Hold)), ("skip", Ok(OnRefusal::Skip))],
     );
-    let remedy =
-        "write a number of days, 0 to delete rows as soon as they are delivered, or forever";
-    let keep = reader.parsed("outboxd.poll.keep.days", remedy, keep);
+    let fix =
+        "specify a number of days, 0 to delete rows as soon as they are delivered, or forever";
+    let retention = reader.parse_with("outboxd.poll.keep.days", fix, parse_retention);
     let max_attempts = reader.number("outboxd.poll.max.attempts", 1..=1_000_000);
     let column = |role: &str| {
-        let name = reader.written(&format!("outboxd.poll.column.{role}"))?;
+        let name = reader.configured_value(&format!("outboxd.poll.column.{role}"))?;
         (!name.is_empty()).then(|| name.to_owned())
     };
     let columns = QueueColumns {
@@ -80,18 +89,18 @@ fn polling(reader: &mut Reader<'_>) -> Option<Polling> {
     };
     Some(Polling {
         instances: instances?,
-        shortest_pause: SHORTEST_PAUSE,
-        longest_pause: longest_pause?,
+        shortest_pause: MIN_INTERVAL,
+        longest_pause: max_interval?,
         on_refusal: on_refusal?,
         queue: QueueOptions {
-            keep: keep?,
+            keep: retention?,
             max_attempts: i32::try_from(max_attempts?).unwrap_or(i32::MAX),
             columns,
         },
     })
 }
 
-fn keep(text: &str) -> Result<Keep, std::num::ParseIntError> {
+fn parse_retention(text: &str) -> Result<Keep, std::num::ParseIntError> {
     match text {
         "forever" => Ok(Keep::Forever),
         text => Ok(match text.parse()? {

@@ -1,20 +1,19 @@
-//! What a connector reads, which its class says, and how that is done.
+//! Resolves the source selected by `connector.class` and its read options.
 
 use std::time::Duration;
 
-use super::{Reader, cleanup, cosmos, polling, source, sqlserver};
-use crate::config::options::product::{CLASS, COSMOS, POSTGRES, Product, SQL_SERVER};
+use super::{ConfigReader, cleanup, cosmos, polling, source, sqlserver};
 use crate::config::{
     AnyConfig, ChangeTables, Common, Config, CosmosConfig, Polling, SqlServerConfig,
 };
-use crate::model::{TableSelection, TopicName};
+use crate::model::{ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName};
 use crate::router;
 use crate::source::cosmos::CosmosOptions;
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 
-/// A source and how it is read.
-pub(super) enum Read {
+/// A source and its read options.
+pub(super) enum ResolvedSource {
     Postgres {
         source: Box<SourceOptions>,
         polling: Option<Polling>,
@@ -28,52 +27,71 @@ pub(super) enum Read {
     Cosmos {
         source: Box<CosmosOptions>,
         polling: Polling,
-        /// Where its events go if nothing else says it.
+        /// The default topic for the container's events.
         topic: TopicName,
     },
 }
 
-impl Product {
-    /// The product that is written; PostgreSQL where that is reported as a problem, so that its settings are
-    /// looked at too.
-    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
-        let [cosmos, ..] = COSMOS;
-        let remedy = format!("write connector.class={POSTGRES}, {SQL_SERVER} or {cosmos}");
-        let Some(class) = reader.required(CLASS, &remedy) else {
-            return Self::Postgres;
-        };
-        Self::of(class).unwrap_or_else(|| {
-            let what = format!("the connector {} is not supported", reader.shown(CLASS));
-            reader.problem(CLASS, what, remedy);
-            Self::Postgres
-        })
+/// Returns the database that `connector.class` selects. An unknown class is reported and treated as
+/// PostgreSQL, so that the other settings are still checked.
+pub(super) fn database(reader: &mut ConfigReader<'_>) -> DatabaseKind {
+    const KEY: &str = ConnectorClass::KEY;
+    let mut classes = Vec::from(SourceKind::ALL.map(|source| source.database().class().name));
+    classes.dedup();
+    let last = classes.pop().unwrap_or_default();
+    let fix = format!("set {KEY}={} or {last}", classes.join(", "));
+    let name = reader.required(KEY, &fix);
+    if name.is_some_and(|name| ConnectorClass::find(name).is_none()) {
+        let message = format!(
+            "the connector {} is not supported",
+            reader.display_value(KEY)
+        );
+        reader.problem(KEY, message, fix);
     }
+    reader.raw().source().database()
+}
 
-    /// Reads the settings of the source; `has_messages` where logical decoding messages are read too.
-    pub(super) fn options(self, reader: &mut Reader<'_>, has_messages: bool) -> Option<Read> {
-        Some(match self {
-            Self::Postgres => {
+/// Applies the database's own defaults for the event router's columns.
+pub(super) fn apply_router_defaults(
+    reader: &ConfigReader<'_>,
+    database: DatabaseKind,
+    router: &mut router::Options,
+) {
+    if database == DatabaseKind::Cosmos {
+        cosmos::apply_router_defaults(reader, router);
+    }
+}
+
+impl ResolvedSource {
+    /// Resolves the source settings. `has_messages` enables reading logical decoding messages.
+    pub(super) fn resolve(
+        reader: &mut ConfigReader<'_>,
+        database: DatabaseKind,
+        has_messages: bool,
+    ) -> Option<Self> {
+        Some(match database {
+            DatabaseKind::Postgres => {
                 let polling = polling::options(reader);
-                let cleanup_after = cleanup::after(reader);
-                Read::Postgres {
+                let cleanup_after = cleanup::retention(reader);
+                Self::Postgres {
                     source: Box::new(source::options(reader, has_messages)?),
                     polling: polling?,
                     cleanup_after: cleanup_after?,
                 }
             }
-            Self::SqlServer => {
+            DatabaseKind::SqlServer => {
                 let polling = polling::options(reader);
                 let (source, changes) = (sqlserver::options(reader), sqlserver::changes(reader));
-                Read::SqlServer {
+                Self::SqlServer {
                     source: Box::new(source?),
                     polling: polling?,
                     changes: changes?,
                 }
             }
-            Self::Cosmos => {
-                let polling = polling::of_cosmos(reader);
+            DatabaseKind::Cosmos => {
+                let polling = polling::cosmos_options(reader);
                 let (source, topic) = cosmos::options(reader, polling.as_ref())?;
-                Read::Cosmos {
+                Self::Cosmos {
                     source: Box::new(source),
                     polling: polling?,
                     topic,
@@ -81,11 +99,9 @@ impl Product {
             }
         })
     }
-}
 
-impl Read {
-    /// The tables that are captured.
-    pub(super) fn tables(&mut self) -> &mut TableSelection {
+    /// Returns the captured tables.
+    pub(super) fn tables_mut(&mut self) -> &mut TableSelection {
         match self {
             Self::Postgres { source, .. } => &mut source.tables,
             Self::SqlServer { source, .. } => &mut source.tables,
@@ -93,14 +109,14 @@ impl Read {
         }
     }
 
-    /// Lets the source see by which properties events are routed.
-    pub(super) fn routed_by(&mut self, router: &router::Options) {
+    /// Passes the document properties that the router uses to a Cosmos DB source.
+    pub(super) fn set_router_columns(&mut self, router: &router::Options) {
         if let Self::Cosmos { source, .. } = self {
             source.columns = cosmos::columns(router);
         }
     }
 
-    /// The topic for all events, where the source has one and no `alias` names a router.
+    /// Returns the source's default topic, if it has one and no event router is configured.
     pub(super) fn topic(&self, alias: Option<&str>) -> Option<TopicName> {
         match self {
             Self::Cosmos { topic, .. } if alias.is_none() => Some(topic.clone()),
@@ -108,7 +124,7 @@ impl Read {
         }
     }
 
-    pub(super) fn with(self, common: Common) -> AnyConfig {
+    pub(super) fn into_config(self, common: Common) -> AnyConfig {
         match self {
             Self::Postgres {
                 source,

@@ -1,19 +1,22 @@
-use super::Reader;
+//! Resolves the options of the outbox event router.
+
+use super::ConfigReader;
 use super::lists::name_filter;
 use super::polling::MODE;
 use crate::convert::{EmptyArrays, Expansion, FieldNames, NullMembers};
 use crate::router::{
-    MissingColumn, OnUpdate, Options, Place, TopicRoute, TopicRouteError, Unnamed, parse_placements,
+    AutoDetect, MissingColumn, OnUpdate, Options, Place, TopicRoute, TopicRouteError,
+    parse_placements,
 };
 
-/// How events are routed: the keys below the event router's alias.
-pub(super) fn options(reader: &mut Reader<'_>, alias: Option<&str>) -> Option<Options> {
-    let is_ours = reader.written(MODE).is_some();
+/// Resolves the routing options from the keys under the event router's alias.
+pub(super) fn options(reader: &mut ConfigReader<'_>, alias: Option<&str>) -> Option<Options> {
+    let is_native = reader.configured_value(MODE).is_some();
     let Some(alias) = alias else {
         let columns = name_filter(reader, ["column.include.list", "column.exclude.list"]);
-        return is_ours.then_some(Options {
+        return is_native.then_some(Options {
             columns: columns?,
-            unnamed: Unnamed::ALL,
+            unnamed: AutoDetect::ALL,
             ..Options::default()
         });
     };
@@ -28,15 +31,16 @@ pub(super) fn options(reader: &mut Reader<'_>, alias: Option<&str>) -> Option<Op
         &key("route.topic.replacement"),
     );
     let placement = key("table.fields.additional.placement");
-    let placements = match reader.written(&placement) {
-        None if reader.may_be_absent(&placement) => Some(Vec::new()),
+    let placements = match reader.configured_value(&placement) {
+        None if reader.has_no_error(&placement) => Some(Vec::new()),
         None => None,
         Some(text) => parse_placements(text)
             .map_err(|error| {
-                reader.unusable(
+                reader.report_invalid(
                     &placement,
                     &error,
-                    "write column:header, column:envelope or column:partition, with :alias behind where it is to have another name",
+                    "each entry must be column:header, column:envelope or column:partition, optionally \
+                     followed by :alias",
                 )
             })
             .ok(),
@@ -59,13 +63,13 @@ pub(super) fn options(reader: &mut Reader<'_>, alias: Option<&str>) -> Option<Op
     let tombstone_on_empty = reader.boolean(&key("route.tombstone.on.empty.payload"));
     let columns = name_filter(reader, ["column.include.list", "column.exclude.list"]);
     let updates_skipped = skips_updates(reader);
-    let is_unnamed = |name: &str| is_ours && reader.written(&key(name)).is_none();
-    let unnamed = Unnamed {
-        id: is_unnamed("table.field.event.id"),
-        key: is_unnamed("table.field.event.key"),
-        payload: is_unnamed("table.field.event.payload"),
-        route: is_unnamed("route.by.field"),
-        event_type: is_unnamed("table.fields.additional.placement"),
+    let should_detect = |name: &str| is_native && reader.configured_value(&key(name)).is_none();
+    let auto_detect = AutoDetect {
+        id: should_detect("table.field.event.id"),
+        key: should_detect("table.field.event.key"),
+        payload: should_detect("table.field.event.payload"),
+        route: should_detect("route.by.field"),
+        event_type: should_detect("table.fields.additional.placement"),
     };
     Some(Options {
         id_column: id_column?,
@@ -84,35 +88,40 @@ pub(super) fn options(reader: &mut Reader<'_>, alias: Option<&str>) -> Option<Op
         } else {
             on_update?
         },
-        unnamed,
+        unnamed: auto_detect,
     })
 }
 
-fn column(reader: &mut Reader<'_>, key: &str) -> Option<String> {
-    if reader.written(key) == Some("") {
+fn column(reader: &mut ConfigReader<'_>, key: &str) -> Option<String> {
+    if reader.configured_value(key) == Some("") {
         reader.problem(
             key,
-            "it is empty",
-            "write a column's name, or leave it out for the default",
+            "the value is empty",
+            "specify a column name, or remove this option to use the default",
         );
         return None;
     }
     reader.text(key).map(str::to_owned)
 }
 
-/// Without a column, or with an empty name, there is none (`EventRouterDelegate.configure`).
-fn optional_column(reader: &mut Reader<'_>, key: &str) -> Option<String> {
-    let name = reader.written(key).filter(|name| !name.is_empty())?;
+/// Returns the column name, or `None` if it is unset or empty (`EventRouterDelegate.configure`).
+fn optional_column(reader: &mut ConfigReader<'_>, key: &str) -> Option<String> {
+    let name = reader
+        .configured_value(key)
+        .filter(|name| !name.is_empty())?;
     Some(name.to_owned())
 }
 
-/// Whether and how JSON payloads become structures; the outer `None` is a problem.
-pub(super) fn expansion(reader: &mut Reader<'_>, alias: Option<&str>) -> Option<Option<Expansion>> {
+/// Resolves JSON payload expansion. Returns `None` on error and `Some(None)` if it is disabled.
+pub(super) fn expansion(
+    reader: &mut ConfigReader<'_>,
+    alias: Option<&str>,
+) -> Option<Option<Expansion>> {
     let Some(alias) = alias else {
         return Some(None);
     };
     let key = |name: &str| format!("transforms.{alias}.{name}");
-    let is_wanted = reader.boolean(&key("table.expand.json.payload"));
+    let is_enabled = reader.boolean(&key("table.expand.json.payload"));
     let null_members = reader.choice(
         &key("table.json.payload.null.behavior"),
         &[
@@ -140,57 +149,72 @@ pub(super) fn expansion(reader: &mut Reader<'_>, alias: Option<&str>) -> Option<
         empty_arrays: empty_arrays?,
         field_names: field_names?,
     };
-    Some(is_wanted?.then_some(expansion))
+    Some(is_enabled?.then_some(expansion))
 }
 
-fn topic_route(reader: &mut Reader<'_>, regex: &str, replacement: &str) -> Option<TopicRoute> {
+fn topic_route(
+    reader: &mut ConfigReader<'_>,
+    regex: &str,
+    replacement: &str,
+) -> Option<TopicRoute> {
     match TopicRoute::new(reader.text(regex)?, reader.text(replacement)?) {
         Ok(route) => Some(route),
         Err(TopicRouteError::Regex(error)) => {
-            reader.unusable(regex, &error, "write a Java regular expression");
+            reader.report_invalid(regex, &error, "expected a Java regular expression");
             None
         }
         Err(TopicRouteError::Replacement(error)) => {
-            reader.unusable(
+            reader.report_invalid(
                 replacement,
                 &error,
-                "name groups of route.topic.regex, as ${name} or $1; variables of a script have to be filled in before, as by envsubst",
+                "the replacement can refer to groups of route.topic.regex as ${name} or $1, but script \
+                 variables must be expanded first, for example with envsubst",
             );
             None
         }
     }
 }
 
-/// Debezium 3.6 renamed the option and forgot the old name; both are taken.
-fn missing_column(reader: &mut Reader<'_>, new: &str, old: &str) -> Option<MissingColumn> {
-    let by_new = reader.choice(
-        new,
+/// Resolves the missing-column policy. Debezium 3.6 renamed the option and dropped the old name;
+/// outboxd accepts both.
+fn missing_column(
+    reader: &mut ConfigReader<'_>,
+    new_key: &str,
+    old_key: &str,
+) -> Option<MissingColumn> {
+    let new_value = reader.choice(
+        new_key,
         &[
             ("error", Ok(MissingColumn::Error)),
             ("ignore", Ok(MissingColumn::Ignore)),
         ],
     );
-    let by_old = reader.choice(
-        old,
+    let old_value = reader.choice(
+        old_key,
         &[
             ("true", Ok(MissingColumn::Error)),
             ("false", Ok(MissingColumn::Ignore)),
         ],
     );
-    let both_written = reader.written(new).is_some() && reader.written(old).is_some();
-    if both_written && by_new.is_some() && by_old.is_some() && by_new != by_old {
-        reader.problem(old, format!("it contradicts {new}"), "leave it out");
+    let both_set =
+        reader.configured_value(new_key).is_some() && reader.configured_value(old_key).is_some();
+    if both_set && new_value.is_some() && old_value.is_some() && new_value != old_value {
+        reader.problem(
+            old_key,
+            format!("this option conflicts with {new_key}"),
+            "remove it",
+        );
         return None;
     }
-    if reader.written(old).is_some() {
-        by_old
+    if reader.configured_value(old_key).is_some() {
+        old_value
     } else {
-        by_new
+        new_value
     }
 }
 
-/// Updates that the connector skips never reach the router.
-fn skips_updates(reader: &mut Reader<'_>) -> Option<bool> {
+/// Returns whether the connector skips updates, in which case they never reach the router.
+fn skips_updates(reader: &mut ConfigReader<'_>) -> Option<bool> {
     const KEY: &str = "skipped.operations";
     let mut skips_updates = false;
     for operation in reader.text(KEY)?.split(',').map(str::trim) {
@@ -198,12 +222,19 @@ fn skips_updates(reader: &mut Reader<'_>) -> Option<bool> {
             "u" => skips_updates = true,
             "d" | "t" | "none" => {}
             "c" => {
-                reader.problem(KEY, "it skips inserts, which are the events", "leave c out");
+                reader.problem(
+                    KEY,
+                    "skipping inserts would skip all outbox events",
+                    "remove c from the list",
+                );
                 return None;
             }
             _ => {
-                let what = format!("{} is not a list of operations", reader.shown(KEY));
-                reader.problem(KEY, what, "write u, d, t or none");
+                let message = format!(
+                    "{} is not a valid list of operations",
+                    reader.display_value(KEY)
+                );
+                reader.problem(KEY, message, "use u, d, t or none");
                 return None;
             }
         }
@@ -211,26 +242,26 @@ fn skips_updates(reader: &mut Reader<'_>) -> Option<bool> {
     Some(skips_updates)
 }
 
-/// Debezium Server's Kafka sink takes neither a partition nor a timestamp from a record
+/// Drops the partition and timestamp settings, because Debezium Server's Kafka sink ignores both
 /// (`KafkaChangeConsumer`).
-pub(super) fn as_server_sends(
-    reader: &mut Reader<'_>,
+pub(super) fn apply_server_sink_limits(
+    reader: &mut ConfigReader<'_>,
     alias: &str,
     options: &mut Options,
-    by_placement: bool,
+    routes_by_partition_id: bool,
 ) {
     let key = |name: &str| format!("transforms.{alias}.{name}");
-    let remedy = "leave it out; a connector's own file (Kafka Connect's) has it honoured";
-    let all = options.placements.len();
+    let fix = "remove it, because it is honoured only in a Kafka Connect connector file";
+    let original_len = options.placements.len();
     options
         .placements
-        .retain(|placement| by_placement || placement.place != Place::Partition);
-    if options.placements.len() < all {
-        let what = "the placement partition has no effect, as in Debezium Server's sink";
-        reader.warning(&key("table.fields.additional.placement"), what, remedy);
+        .retain(|placement| routes_by_partition_id || placement.place != Place::Partition);
+    if options.placements.len() < original_len {
+        let message = "the partition placement has no effect, matching the behaviour of Debezium Server's sink";
+        reader.warning(&key("table.fields.additional.placement"), message, fix);
     }
     if options.timestamp_column.take().is_some() {
-        let what = "it has no effect, as in Debezium Server's sink";
-        reader.warning(&key("table.field.event.timestamp"), what, remedy);
+        let message = "this option has no effect, matching the behaviour of Debezium Server's sink";
+        reader.warning(&key("table.field.event.timestamp"), message, fix);
     }
 }

@@ -1,10 +1,12 @@
-use super::Reader;
+//! Rejects unsupported options that would change the emitted schemas.
+
+use super::ConfigReader;
 use crate::convert::{self, Converter};
 use crate::router::{self, Place};
 
-/// Refuses what would change schemas, where any are written; everywhere else it changes nothing.
+/// Rejects schema-changing options if a converter writes schemas. Otherwise they have no effect.
 pub(super) fn check(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     converters: Option<&convert::Options>,
     router: Option<&router::Options>,
 ) {
@@ -23,15 +25,15 @@ pub(super) fn check(
         ]);
     }
     let mut placements = router.iter().flat_map(|router| &router.placements);
-    if writes_schemas(value) && placements.any(|it| it.place == Place::Envelope) {
+    if writes_schemas(value) && placements.any(|placement| placement.place == Place::Envelope) {
         keys.push(("schema.name.adjustment.mode", "none"));
     }
     for (key, default) in keys {
-        let written = reader.written(key).filter(|text| !text.is_empty());
-        if written.is_some_and(|text| !text.eq_ignore_ascii_case(default)) {
-            let what = "it changes the schemas that a JsonConverter writes, which this version does not support";
-            let remedy = "leave it out, or write schemas.enable=false for that converter";
-            reader.problem(key, what, remedy);
+        let configured = reader.configured_value(key).filter(|text| !text.is_empty());
+        if configured.is_some_and(|text| !text.eq_ignore_ascii_case(default)) {
+            let message = "this option changes the schemas that JsonConverter writes and is not supported by this version";
+            let fix = "remove it, or set schemas.enable=false for that converter";
+            reader.problem(key, message, fix);
         }
     }
 }

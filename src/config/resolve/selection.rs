@@ -1,27 +1,31 @@
+//! Determines which captured tables are outboxes.
+
 use std::sync::Arc;
 
-use super::Reader;
+use super::ConfigReader;
 use crate::config::ContextHeaders;
 use crate::model::MatchError;
-use crate::router::{self, Chain, ChainError, HeaderSource, Passing, Reached, Seen};
-use crate::source::postgres::{TableSelection, TableWay, Way};
+use crate::router::{
+    self, Chain, ChainError, HeaderSource, PreRouteOutcome, TransformHeader, TransformRecord,
+};
+use crate::source::postgres::{Disposition, DispositionResolver, TableSelection};
 
-/// What the transforms are told of a table's changes.
+/// The context that transforms receive for a table's changes.
 #[derive(Debug, Clone)]
-pub(super) struct Changes {
+pub(super) struct ChangeContext {
     pub(super) topic_prefix: String,
-    /// Whether they have Debezium's context headers.
+    /// Whether changes carry Debezium's context headers.
     pub(super) has_context: bool,
 }
 
-impl Changes {
-    fn of<'n>(&self, table: &dyn std::fmt::Display) -> Passing<'n> {
+impl ChangeContext {
+    fn change_for<'n>(&self, table: &dyn std::fmt::Display) -> TransformRecord<'n> {
         let names = ContextHeaders::NAMES.iter().filter(|_| self.has_context);
-        let headers = names.enumerate().map(|(index, name)| Seen {
+        let headers = names.enumerate().map(|(index, name)| TransformHeader {
             name,
             source: HeaderSource::Given(index),
         });
-        Passing {
+        TransformRecord {
             topic: format!("{}.{table}", self.topic_prefix),
             headers: headers.collect(),
             is_tombstone: false,
@@ -30,17 +34,18 @@ impl Changes {
     }
 }
 
-/// Outboxes are the tables whose changes come to the router, and that have its columns. A transform
-/// that nobody here knows may stand beside it, as long as it comes to no event.
+/// Selects the outbox tables: those that have the router's columns and whose changes reach the
+/// router. An unknown transform is allowed as long as it never applies to an event.
 pub(super) fn outboxes(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     lists: TableSelection,
     chain: &Arc<Chain>,
     router: &router::Options,
-    changes: Changes,
+    changes: ChangeContext,
 ) -> TableSelection {
-    // Every table has an id. Where columns go by common names, the lists alone say what is an outbox.
-    let is_named = router.unnamed == router::Unnamed::default();
+    // The ID column is excluded because every table has one. If column names are auto-detected,
+    // only the table lists identify outboxes.
+    let has_explicit_columns = router.unnamed == router::AutoDetect::default();
     let columns = [
         &router.route_column,
         &router.key_column,
@@ -48,60 +53,65 @@ pub(super) fn outboxes(
     ];
     let columns = columns
         .into_iter()
-        .filter(|it| is_named && **it != router.id_column);
+        .filter(|column| has_explicit_columns && **column != router.id_column);
     let columns = columns.cloned().collect();
-    let way = {
+    let route_table = {
         let (chain, changes) = (Arc::clone(chain), changes.clone());
-        TableWay::new(move |table| way(&chain, changes.of(table)))
+        DispositionResolver::new(move |table| route_table(&chain, changes.change_for(table)))
     };
-    let selection = lists.routed(columns, way);
+    let selection = lists.routed(columns, route_table);
     let names = selection.named_outboxes().unwrap_or_default();
-    let unknown = names
+    let unknown_transforms = names
         .iter()
-        .map(|name| unknown_on_the_way(chain, changes.of(name), router));
-    // Where it comes to some of them only, those may be no outboxes: their columns say it.
-    let unknown: Option<Vec<Arc<str>>> = unknown.collect();
-    if let Some(alias) = unknown.as_deref().and_then(<[_]>::first) {
-        let what = ChainError::Unknown(Arc::clone(alias)).to_string();
+        .map(|name| find_unknown_transform(chain, changes.change_for(name), router));
+    // If the transform applies to only some tables, they may not be outboxes. That is determined
+    // later from their columns.
+    let unknown_transforms: Option<Vec<Arc<str>>> = unknown_transforms.collect();
+    if let Some(alias) = unknown_transforms.as_deref().and_then(<[_]>::first) {
+        let message = ChainError::Unknown(Arc::clone(alias)).to_string();
         let key = format!("transforms.{alias}.type");
-        let remedy = "a relay of outbox events does without it, or cannot do what it does";
-        reader.problem(&key, what, remedy);
+        let fix = "an outbox relay either does not need this transform or cannot replicate it";
+        reader.problem(&key, message, fix);
     }
     selection
 }
 
-fn way<'c>(chain: &'c Chain, mut change: Passing<'c>) -> Result<Way, MatchError> {
-    let reached = match chain.reach_router(&mut change) {
-        Ok(reached) => reached,
+fn route_table<'c>(
+    chain: &'c Chain,
+    mut change: TransformRecord<'c>,
+) -> Result<Disposition, MatchError> {
+    let outcome = match chain.apply_before_router(&mut change) {
+        Ok(outcome) => outcome,
         Err(ChainError::Match(error)) => return Err(error),
-        // An outbox is refused for it, and another table needs it no more than the router.
-        Err(ChainError::Unknown(_)) => match chain.router_takes(&change)? {
-            true => Reached::Router,
-            false => Reached::PassedOver,
+        // An outbox table is rejected later because of the unknown transform. Other tables need
+        // neither the transform nor the router.
+        Err(ChainError::Unknown(_)) => match chain.router_accepts(&change)? {
+            true => PreRouteOutcome::Router,
+            false => PreRouteOutcome::PassedOver,
         },
     };
-    Ok(match reached {
-        Reached::Router => Way::Routed,
-        Reached::PassedOver => Way::AsTheyAre,
-        Reached::Dropped => Way::Dropped,
+    Ok(match outcome {
+        PreRouteOutcome::Router => Disposition::Routed,
+        PreRouteOutcome::PassedOver => Disposition::AsTheyAre,
+        PreRouteOutcome::Dropped => Disposition::Dropped,
     })
 }
 
-/// A transform that nobody here knows, and that comes to events of this table: before the router, or
-/// behind it as far as that can be told from one topic.
-fn unknown_on_the_way<'c>(
+/// Returns an unknown transform that applies to this table's events, either before the router or,
+/// judging by one sample topic, after it.
+fn find_unknown_transform<'c>(
     chain: &'c Chain,
-    mut change: Passing<'c>,
+    mut change: TransformRecord<'c>,
     router: &router::Options,
 ) -> Option<Arc<str>> {
-    let mut passed = chain.reach_router(&mut change).map(|_| true);
-    if passed.is_ok()
+    let mut result = chain.apply_before_router(&mut change).map(|_| true);
+    if result.is_ok()
         && let Ok(topic) = router.route.route("events")
     {
         change.topic = topic.as_str().to_owned();
-        passed = chain.leave_router(&mut change);
+        result = chain.apply_after_router(&mut change);
     }
-    match passed {
+    match result {
         Err(ChainError::Unknown(alias)) => Some(alias),
         _ => None,
     }

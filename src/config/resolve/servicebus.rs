@@ -1,71 +1,76 @@
-//! Azure Service Bus: the namespace, how it lets us in, and the one queue or topic, if it is always
-//! the same.
+//! Resolves the Azure Service Bus sink: namespace, authentication and optional fixed entity.
 
-use super::Reader;
-use super::connection_string::ConnectionString;
-use super::tokens::{self, Login};
-use crate::config::again::Written;
+use super::ConfigReader;
+use super::connection_string::NamespaceConnectionString;
+use super::tokens::{self, TokenTarget};
+use crate::config::reload::ReloadableConfig;
 use crate::model::{Renewal, TopicName};
 use crate::sink::{ServiceBusCredential, ServiceBusOptions};
 use crate::token::{Provider, Tokens};
 
 const CONNECTION: &str = "outboxd.servicebus.connection.string";
-/// As Debezium Server's sinks have it.
+/// The equivalent key in Debezium Server's naming scheme.
 const SERVER_CONNECTION: &str = "debezium.sink.servicebus.connectionstring";
 const NAMESPACE: &str = "outboxd.servicebus.namespace";
 const ENTITY: &str = "outboxd.servicebus.entity";
 const MANAGEMENT: &str = "outboxd.servicebus.management.port";
 const LOGIN: &str = "outboxd.servicebus.login";
-/// What Entra's tokens are for, whatever the namespace.
+/// The Microsoft Entra token scope, which is the same for every namespace.
 const SCOPE: &str = "https://servicebus.azure.net/.default";
 const DOMAIN: &str = ".servicebus.windows.net";
 const PORT: u16 = 5671;
 const EMULATOR_PORT: u16 = 5672;
 
-/// Where a namespace is, and how it lets us in.
-struct Namespace {
+/// The address of a namespace and its authentication method.
+struct NamespaceSettings {
     host: String,
     port: u16,
     tls: bool,
-    way_in: WayIn,
-    /// The queue or topic that its connection string is for.
+    auth: ServiceBusAuth,
+    /// The queue or topic to which the connection string is scoped.
     entity: Option<String>,
 }
 
-enum WayIn {
+enum ServiceBusAuth {
     Key { policy: String, key: String },
     Tokens(Provider),
 }
 
-/// The sink, and the one queue or topic that all events go to, where there is one.
-pub(super) fn options(reader: &mut Reader<'_>) -> Option<(ServiceBusOptions, Option<TopicName>)> {
+/// Resolves the sink options and, if configured, the single queue or topic for all events.
+pub(super) fn options(
+    reader: &mut ConfigReader<'_>,
+) -> Option<(ServiceBusOptions, Option<TopicName>)> {
     let timeout = reader.milliseconds("outboxd.servicebus.timeout.ms", 100);
     let namespace = namespace(reader);
-    let of_connection = namespace.as_ref().and_then(|it| it.entity.as_deref());
-    let entity = entity(reader, of_connection);
+    let entity_path = namespace
+        .as_ref()
+        .and_then(|settings| settings.entity.as_deref());
+    let entity = entity(reader, entity_path);
     let (namespace, entity) = (namespace?, entity?);
     let management_port = management_port(reader, &namespace)?;
-    let written = Written::of(reader.raw(), |key| !key.starts_with("database."));
-    let credential = match namespace.way_in {
-        WayIn::Key { policy, key } => ServiceBusCredential::Key {
+    let snapshot = ReloadableConfig::new(reader.raw(), |key| !key.starts_with("database."));
+    let credential = match namespace.auth {
+        ServiceBusAuth::Key { policy, key } => ServiceBusCredential::Key {
             policy,
             key: key.into(),
         },
-        WayIn::Tokens(provider) => {
-            let written = written.clone();
-            let renewal = Renewal::new(move |_| match written.read(self::namespace)?.way_in {
-                WayIn::Tokens(provider) => Ok(provider),
-                WayIn::Key { .. } => Err("nothing says any more where tokens come from".to_owned()),
+        ServiceBusAuth::Tokens(provider) => {
+            let snapshot = snapshot.clone();
+            let renewal = Renewal::new(move |_| match snapshot.read(self::namespace)?.auth {
+                ServiceBusAuth::Tokens(provider) => Ok(provider),
+                ServiceBusAuth::Key { .. } => {
+                    Err("a token source is no longer configured".to_owned())
+                }
             });
             ServiceBusCredential::Tokens(Tokens::new(provider, Some(renewal)))
         }
     };
-    let renewal = Renewal::new(move |before| match written.read(self::namespace)?.way_in {
-        WayIn::Key { policy, key } => Ok(ServiceBusCredential::Key {
+    let renewal = Renewal::new(move |previous| match snapshot.read(self::namespace)?.auth {
+        ServiceBusAuth::Key { policy, key } => Ok(ServiceBusCredential::Key {
             policy,
             key: key.into(),
         }),
-        WayIn::Tokens(_) => Ok(ServiceBusCredential::clone(before)),
+        ServiceBusAuth::Tokens(_) => Ok(ServiceBusCredential::clone(previous)),
     });
     let options = ServiceBusOptions {
         host: namespace.host,
@@ -80,10 +85,13 @@ pub(super) fn options(reader: &mut Reader<'_>) -> Option<(ServiceBusOptions, Opt
     Some((options, entity))
 }
 
-/// The outer `None` is a problem, the inner one that the port is not known.
-fn management_port(reader: &mut Reader<'_>, namespace: &Namespace) -> Option<Option<u16>> {
+/// Resolves the management port. Returns `None` on error and `Some(None)` if it is unknown.
+fn management_port(
+    reader: &mut ConfigReader<'_>,
+    namespace: &NamespaceSettings,
+) -> Option<Option<u16>> {
     if reader
-        .written(MANAGEMENT)
+        .configured_value(MANAGEMENT)
         .is_some_and(|text| !text.is_empty())
     {
         let port = reader.number(MANAGEMENT, 1..=u16::MAX.into())?;
@@ -96,50 +104,57 @@ fn management_port(reader: &mut Reader<'_>, namespace: &Namespace) -> Option<Opt
     })
 }
 
-fn namespace(reader: &mut Reader<'_>) -> Option<Namespace> {
-    let is_written = |key| reader.written(key).is_some_and(|text| !text.is_empty());
-    let key = match (is_written(CONNECTION), is_written(SERVER_CONNECTION)) {
+fn namespace(reader: &mut ConfigReader<'_>) -> Option<NamespaceSettings> {
+    let is_set = |key| {
+        reader
+            .configured_value(key)
+            .is_some_and(|text| !text.is_empty())
+    };
+    let key = match (is_set(CONNECTION), is_set(SERVER_CONNECTION)) {
         (false, true) => SERVER_CONNECTION,
         _ => CONNECTION,
     };
-    if !is_written(key) && is_written(NAMESPACE) {
-        return by_name(reader);
+    if !is_set(key) && is_set(NAMESPACE) {
+        return namespace_from_name(reader);
     }
-    let remedy = format!(
-        "write the namespace's connection string, with its SharedAccessKey; or its name as {NAMESPACE}, and log in with an identity"
+    let fix = format!(
+        "specify the namespace's connection string, including its SharedAccessKey, or set {NAMESPACE} \
+         and authenticate with an identity"
     );
-    let text = reader.required(key, &remedy)?;
-    match ConnectionString::parse(text) {
-        Ok(connection) => Some(Namespace {
+    let text = reader.required(key, &fix)?;
+    match NamespaceConnectionString::parse(text) {
+        Ok(connection) => Some(NamespaceSettings {
             port: connection.port.unwrap_or(match connection.is_emulator {
                 true => EMULATOR_PORT,
                 false => PORT,
             }),
             host: connection.host,
             tls: !connection.is_emulator,
-            way_in: WayIn::Key {
+            auth: ServiceBusAuth::Key {
                 policy: connection.policy,
                 key: connection.key,
             },
             entity: connection.entity,
         }),
-        Err(why) => {
-            reader.problem(key, why, remedy);
+        Err(reason) => {
+            reader.problem(key, reason, fix);
             None
         }
     }
 }
 
-/// A namespace that is entered with tokens. Its name can be the short one.
-fn by_name(reader: &mut Reader<'_>) -> Option<Namespace> {
-    let written = reader.written(NAMESPACE)?;
-    let bare = written.split_once("://").map_or(written, |(_, rest)| rest);
-    let bare = bare.trim_end_matches('/');
-    let (host, port) = match bare.split_once(':') {
+/// Resolves a namespace that uses token authentication. The name may omit the domain.
+fn namespace_from_name(reader: &mut ConfigReader<'_>) -> Option<NamespaceSettings> {
+    let configured = reader.configured_value(NAMESPACE)?;
+    let address = configured
+        .split_once("://")
+        .map_or(configured, |(_, rest)| rest);
+    let address = address.trim_end_matches('/');
+    let (host, port) = match address.split_once(':') {
         Some((host, port)) => (host, port.parse().ok()),
-        None => (bare, Some(PORT)),
+        None => (address, Some(PORT)),
     };
-    let login = Login {
+    let login = TokenTarget {
         key: LOGIN,
         azure_scope: Some(SCOPE.to_owned()),
         aws: None,
@@ -147,8 +162,8 @@ fn by_name(reader: &mut Reader<'_>) -> Option<Namespace> {
     };
     let provider = match reader.text(LOGIN) {
         Some("aws") => {
-            let what = "AWS gives no tokens for Service Bus";
-            reader.problem(LOGIN, what, "write azure, command or file");
+            let message = "AWS does not issue tokens for Service Bus";
+            reader.problem(LOGIN, message, "use azure, command or file");
             return None;
         }
         _ => tokens::provider(reader, &login),
@@ -158,9 +173,12 @@ fn by_name(reader: &mut Reader<'_>) -> Option<Namespace> {
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.'));
     let Some(port) = port.filter(|_| is_name) else {
-        let what = format!("{} is no namespace", reader.shown(NAMESPACE));
-        let remedy = format!("write its name, such as claims{DOMAIN}");
-        reader.problem(NAMESPACE, what, remedy);
+        let message = format!(
+            "{} is not a valid namespace",
+            reader.display_value(NAMESPACE)
+        );
+        let fix = format!("specify the namespace name, such as claims{DOMAIN}");
+        reader.problem(NAMESPACE, message, fix);
         return None;
     };
     let host = match host.contains('.') || host == "localhost" {
@@ -168,28 +186,31 @@ fn by_name(reader: &mut Reader<'_>) -> Option<Namespace> {
         false => format!("{host}{DOMAIN}"),
     };
     let Some(provider) = provider? else {
-        let what = "a namespace by its name is entered with tokens, and there are none";
-        let remedy = format!("write azure, or the connection string as {CONNECTION}");
-        reader.problem(LOGIN, what, remedy);
+        let message = "a namespace specified by name requires token authentication, but no token source \
+            is configured";
+        let fix = format!("set this option to azure, or set {CONNECTION}");
+        reader.problem(LOGIN, message, fix);
         return None;
     };
-    Some(Namespace {
+    Some(NamespaceSettings {
         host,
         port,
         tls: true,
-        way_in: WayIn::Tokens(provider),
+        auth: ServiceBusAuth::Tokens(provider),
         entity: None,
     })
 }
 
-/// The outer `None` is a problem, the inner one that events go where they are routed.
-fn entity(reader: &mut Reader<'_>, of_connection: Option<&str>) -> Option<Option<TopicName>> {
-    let written = reader.written(ENTITY).filter(|text| !text.is_empty());
-    let name = match (written, of_connection) {
+/// Resolves the fixed entity. Returns `None` on error and `Some(None)` if events are routed.
+fn entity(reader: &mut ConfigReader<'_>, entity_path: Option<&str>) -> Option<Option<TopicName>> {
+    let configured = reader
+        .configured_value(ENTITY)
+        .filter(|text| !text.is_empty());
+    let name = match (configured, entity_path) {
         (Some(name), Some(other)) if name != other => {
-            let what = "it is not the EntityPath of the connection string";
-            let remedy = "name the same queue or topic, or take the namespace's connection string";
-            reader.problem(ENTITY, what, remedy);
+            let message = "the entity name does not match the EntityPath in the connection string";
+            let fix = "specify the same queue or topic, or use the namespace's connection string";
+            reader.problem(ENTITY, message, fix);
             return None;
         }
         (Some(name), _) | (None, Some(name)) => name,
@@ -198,23 +219,31 @@ fn entity(reader: &mut Reader<'_>, of_connection: Option<&str>) -> Option<Option
     match TopicName::new(name) {
         Ok(entity) => Some(Some(entity)),
         Err(_) => {
-            let what = format!("{} cannot be used", reader.shown(ENTITY));
-            let remedy = "name a queue or topic whose name has letters, digits, ., _ and - only";
-            reader.problem(ENTITY, what, remedy);
+            let message = format!(
+                "{} is not a valid entity name",
+                reader.display_value(ENTITY)
+            );
+            let fix =
+                "specify a queue or topic name that contains only letters, digits, ., _ and -";
+            reader.problem(ENTITY, message, fix);
             None
         }
     }
 }
 
-/// Warns of the sink's keys where it is another sink.
-pub(super) fn warn_without(reader: &mut Reader<'_>) {
-    let is_ours = |key: &&String| {
-        let families = ["outboxd.servicebus.", "debezium.sink.servicebus."];
-        families.iter().any(|family| key.starts_with(family))
+/// Warns about Service Bus keys when a different sink is configured.
+pub(super) fn warn_unused_keys(reader: &mut ConfigReader<'_>) {
+    let is_service_bus_key = |key: &&String| {
+        let prefixes = ["outboxd.servicebus.", "debezium.sink.servicebus."];
+        prefixes.iter().any(|prefix| key.starts_with(prefix))
     };
-    let keys = reader.raw().iter().map(|(key, _)| key).filter(is_ours);
+    let keys = reader
+        .raw()
+        .iter()
+        .map(|(key, _)| key)
+        .filter(is_service_bus_key);
     for key in keys.cloned().collect::<Vec<_>>() {
-        let what = "it has no effect, since outboxd.sink.type is not servicebus";
-        reader.warning(&key, what, "leave it out");
+        let message = "this option has no effect because outboxd.sink.type is not servicebus";
+        reader.warning(&key, message, "remove it");
     }
 }

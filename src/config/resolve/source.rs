@@ -1,11 +1,13 @@
+//! Resolves the PostgreSQL source options.
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use secrecy::SecretString;
 
 use super::lists::name_filter;
-use super::{Reader, tokens};
-use crate::config::again::Written;
+use super::{ConfigReader, tokens};
+use crate::config::reload::ReloadableConfig;
 use crate::model::{NameFilter, PatternList, PublicationName, Renewal, SlotName};
 use crate::source::postgres::{
     Authorities, ClientCertificate, Password, PublicationAutocreate, ServerList, ServerListError,
@@ -13,48 +15,50 @@ use crate::source::postgres::{
 };
 use crate::token::{AwsService, Provider, Tokens};
 
-/// Who logs in, where and how.
-struct Login {
+/// The PostgreSQL connection settings and credentials.
+struct PostgresConnectionSettings {
     servers: ServerList,
     user: String,
     password: Option<SecretString>,
-    /// Where access tokens come from, which then take the password's place.
+    /// The provider of access tokens, which are used instead of the password.
     tokens: Option<Provider>,
     database: String,
     tls: TlsOptions,
 }
 
-fn login(reader: &mut Reader<'_>) -> Option<Login> {
+fn login(reader: &mut ConfigReader<'_>) -> Option<PostgresConnectionSettings> {
     let servers = servers(reader);
-    let user = reader.required("database.user", "write a role with REPLICATION");
+    let user = reader.required("database.user", "specify a role with REPLICATION");
     let database = reader.required(
         "database.dbname",
-        "write the database that holds the outbox",
+        "specify the database that contains the outbox",
     );
     let tokens = tokens(reader, servers.as_ref(), user);
     let tls = tls(reader);
-    Some(Login {
+    Some(PostgresConnectionSettings {
         servers: servers?,
         user: user?.to_owned(),
-        password: reader.exact("database.password").map(SecretString::from),
+        password: reader
+            .untrimmed("database.password")
+            .map(SecretString::from),
         tokens: tokens?,
         database: database?.to_owned(),
         tls: tls?,
     })
 }
 
-/// Where events come from; `has_messages` where logical decoding messages are read too.
-pub(super) fn options(reader: &mut Reader<'_>, has_messages: bool) -> Option<SourceOptions> {
+/// Resolves the source options. `has_messages` enables reading logical decoding messages.
+pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Option<SourceOptions> {
     let login = login(reader);
     // Seconds, as in pgjdbc.
-    const MOST_SECONDS: u64 = 2_147_483;
+    const MAX_CONNECT_TIMEOUT_SECS: u64 = 2_147_483;
     let connect_timeout = reader
-        .number("driver.connectTimeout", 1..=MOST_SECONDS)
+        .number("driver.connectTimeout", 1..=MAX_CONNECT_TIMEOUT_SECS)
         .map(Duration::from_secs);
     let tcp_keepalive = reader.boolean("database.tcpKeepAlive");
-    let slot = reader.parsed("slot.name", "rename the slot", SlotName::new);
+    let slot = reader.parse_with("slot.name", "rename the slot", SlotName::new);
     let failover = reader.boolean("slot.failover");
-    let publication = reader.parsed("publication.name", "rename the publication", |name| {
+    let publication = reader.parse_with("publication.name", "rename the publication", |name| {
         PublicationName::new(name)
     });
     reader.choice(
@@ -63,11 +67,11 @@ pub(super) fn options(reader: &mut Reader<'_>, has_messages: bool) -> Option<Sou
             ("pgoutput", Ok(())),
             (
                 "decoderbufs",
-                Err("write pgoutput, which is part of PostgreSQL; the slot has to be recreated"),
+                Err("use pgoutput, which is built into PostgreSQL, and recreate the slot"),
             ),
             (
                 "wal2json",
-                Err("write pgoutput, which is part of PostgreSQL; the slot has to be recreated"),
+                Err("use pgoutput, which is built into PostgreSQL, and recreate the slot"),
             ),
         ],
     );
@@ -84,14 +88,15 @@ pub(super) fn options(reader: &mut Reader<'_>, has_messages: bool) -> Option<Sou
     let snapshot_order = order.map(str::to_owned).collect();
     let status_interval = reader.milliseconds("status.update.interval.ms", 1);
     let login = login?;
-    let written = Written::of(reader.raw(), |key| {
+    let config_snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("database.") || key.starts_with("outboxd.")
     });
-    let can_change = written.can_change();
+    let can_change = config_snapshot.can_change();
     let password = match login.tokens {
         Some(provider) => {
-            let written = written.clone();
-            let renewal = Renewal::new(move |_| written.read(|reader| self::login(reader)?.tokens));
+            let config_snapshot = config_snapshot.clone();
+            let renewal =
+                Renewal::new(move |_| config_snapshot.read(|reader| self::login(reader)?.tokens));
             Some(Password::Token(Tokens::new(
                 provider,
                 can_change.then_some(renewal),
@@ -105,7 +110,8 @@ pub(super) fn options(reader: &mut Reader<'_>, has_messages: bool) -> Option<Sou
         password,
         database: login.database,
         tls: login.tls,
-        renewal: can_change.then(|| Renewal::new(move |before| again(&written, before))),
+        renewal: can_change
+            .then(|| Renewal::new(move |previous| reload(&config_snapshot, previous))),
         connect_timeout: connect_timeout?,
         tcp_keepalive: tcp_keepalive?,
         slot: slot?,
@@ -121,82 +127,85 @@ pub(super) fn options(reader: &mut Reader<'_>, has_messages: bool) -> Option<Sou
     })
 }
 
-/// One host or several, as libpq takes them.
-fn servers(reader: &mut Reader<'_>) -> Option<ServerList> {
+/// Resolves one or more hosts in libpq syntax.
+fn servers(reader: &mut ConfigReader<'_>) -> Option<ServerList> {
     const HOSTS: &str = "database.hostname";
     const PORTS: &str = "database.port";
-    let hosts = reader.required(HOSTS, "write the database server's host name");
+    let hosts = reader.required(HOSTS, "specify the database server's host name");
     let ports = reader.text(PORTS)?;
-    // Without a host, what is wrong with the port is said nevertheless.
+    // Report an invalid port even if the host is missing.
     match ServerList::new(hosts.unwrap_or("localhost"), ports) {
         Ok(servers) => hosts.map(|_| servers),
         Err(ServerListError::Count { .. }) if hosts.is_none() => None,
         Err(error) => {
-            let (key, remedy) = match &error {
+            let (key, fix) = match &error {
                 ServerListError::EmptyHost(_) => {
-                    (HOSTS, "write host names with commas between them")
+                    (HOSTS, "use a comma-separated list of host names")
                 }
                 ServerListError::Port(port) if !ports.contains(port.as_str()) => {
-                    (HOSTS, "write the port as a number behind the host's colon")
+                    (HOSTS, "use host:port with a numeric port")
                 }
-                ServerListError::Port(_) => (PORTS, "write a whole number from 1 to 65535"),
+                ServerListError::Port(_) => (PORTS, "specify an integer from 1 to 65535"),
                 ServerListError::Count { .. } => (
                     PORTS,
-                    "write one port for all hosts, or as many ports as hosts",
+                    "specify one port for all hosts, or one port per host",
                 ),
             };
-            reader.unusable(key, &error, remedy);
+            reader.report_invalid(key, &error, fix);
             None
         }
     }
 }
 
-/// The same source with the login that the files have now.
-fn again(written: &Written, before: &SourceOptions) -> Result<SourceOptions, String> {
-    let login = written.read(login)?;
+/// Returns the source options with the connection settings reloaded from the files.
+fn reload(
+    config_snapshot: &ReloadableConfig,
+    previous: &SourceOptions,
+) -> Result<SourceOptions, String> {
+    let login = config_snapshot.read(login)?;
     Ok(SourceOptions {
         servers: login.servers,
         user: login.user,
-        password: match &before.password {
-            // They read their own settings again.
+        password: match &previous.password {
+            // The token provider reloads its own settings.
             tokens @ Some(Password::Token(_)) => tokens.clone(),
             _ => login.password.map(Password::Text),
         },
         database: login.database,
         tls: login.tls,
-        ..before.clone()
+        ..previous.clone()
     })
 }
 
-/// The outer `None` is a problem.
+/// Resolves the token provider. Returns `None` on error and `Some(None)` if tokens are not used.
 fn tokens(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     servers: Option<&ServerList>,
     user: Option<&str>,
 ) -> Option<Option<Provider>> {
-    let only = servers.and_then(ServerList::only);
-    let for_database = only.zip(user).map(|((host, port), user)| {
+    let single_server = servers.and_then(ServerList::only);
+    let aws_service = single_server.zip(user).map(|((host, port), user)| {
         move || AwsService::Database {
             host: host.clone(),
             port,
             user: user.to_owned(),
         }
     });
-    let login = tokens::Login {
+    let login = tokens::TokenTarget {
         key: "outboxd.database.login",
         azure_scope: Some("https://ossrdbms-aad.database.windows.net/.default".to_owned()),
-        aws: for_database
+        aws: aws_service
             .as_ref()
-            .map(|it| it as &dyn Fn() -> AwsService),
+            .map(|service| service as &dyn Fn() -> AwsService),
         aws_region: None,
     };
     tokens::provider(reader, &login)
 }
 
-/// Encryption, with libpq's meanings (PostgreSQL documentation, libpq, "Parameter Key Words").
-fn tls(reader: &mut Reader<'_>) -> Option<TlsOptions> {
+/// Resolves TLS with libpq semantics (PostgreSQL documentation, libpq, "Parameter Key Words").
+fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     const MODE: &str = "database.sslmode";
-    const AUTHORITIES: &str = "database.sslrootcert";
+    const ROOT_CERT: &str = "database.sslrootcert";
     let mode = reader.choice(
         MODE,
         &[
@@ -210,24 +219,24 @@ fn tls(reader: &mut Reader<'_>) -> Option<TlsOptions> {
     );
     let client = client_certificate(reader);
     socket_factory(reader)?;
-    let authorities = reader.text(AUTHORITIES);
+    let authorities = reader.text(ROOT_CERT);
     let (mode, client) = (mode?, client?);
     let mode = match (authorities, mode) {
-        // Everybody can have a certificate from a public authority; only the name tells apart.
-        (Some("system"), _) if reader.written(MODE).is_none() => SslMode::VerifyFull,
-        (Some("system"), weak) if weak != SslMode::VerifyFull => {
+        // Anyone can get a certificate from a public CA, so the host name must be verified.
+        (Some("system"), _) if reader.configured_value(MODE).is_none() => SslMode::VerifyFull,
+        (Some("system"), weaker_mode) if weaker_mode != SslMode::VerifyFull => {
             reader.problem(
                 MODE,
-                "it is too weak for database.sslrootcert=system",
-                "write verify-full",
+                "this mode is too weak to be used with database.sslrootcert=system",
+                "use verify-full",
             );
             return None;
         }
         (None, SslMode::VerifyCa) => {
             reader.problem(
-                AUTHORITIES,
-                "database.sslmode=verify-ca needs it: without it any public authority would do",
-                "name the PEM file of the authority, or write database.sslmode=verify-full",
+                ROOT_CERT,
+                "this option is required with database.sslmode=verify-ca, which would otherwise trust any public CA",
+                "specify the CA's PEM file, or set database.sslmode=verify-full",
             );
             return None;
         }
@@ -243,25 +252,24 @@ fn tls(reader: &mut Reader<'_>) -> Option<TlsOptions> {
     })
 }
 
-/// `database.sslfactory`: classes of the JDBC driver that do as we do, one of them without a check,
-/// which `database.sslmode` says here.
-fn socket_factory(reader: &mut Reader<'_>) -> Option<()> {
+/// Checks `database.sslfactory`. The JDBC driver's standard and non-validating factories are
+/// accepted, but only `database.sslmode` controls verification.
+fn socket_factory(reader: &mut ConfigReader<'_>) -> Option<()> {
     const KEY: &str = "database.sslfactory";
     let class = reader.text(KEY).and_then(|class| class.rsplit('.').next());
     match class {
         None | Some("LibPQFactory" | "NonValidatingFactory") => Some(()),
         Some(_) => {
-            let what = "it is a Java class, which does not run here";
-            let remedy =
-                "leave it out, and say by database.sslmode and database.sslrootcert whom to trust";
-            reader.problem(KEY, what, remedy);
+            let message = "this option names a Java class, which outboxd cannot run";
+            let fix = "remove it, and configure verification with database.sslmode and database.sslrootcert";
+            reader.problem(KEY, message, fix);
             None
         }
     }
 }
 
-/// `Some(None)` when there is none.
-fn client_certificate(reader: &mut Reader<'_>) -> Option<Option<ClientCertificate>> {
+/// Resolves the client certificate. Returns `Some(None)` if none is configured.
+fn client_certificate(reader: &mut ConfigReader<'_>) -> Option<Option<ClientCertificate>> {
     const CERTIFICATE: &str = "database.sslcert";
     const KEY: &str = "database.sslkey";
     match (reader.text(CERTIFICATE), reader.text(KEY)) {
@@ -273,68 +281,91 @@ fn client_certificate(reader: &mut Reader<'_>) -> Option<Option<ClientCertificat
         (Some(_), None) => {
             reader.problem(
                 KEY,
-                "it is required beside database.sslcert",
-                "name the file of the certificate's private key",
+                "this option is required with database.sslcert",
+                "specify the certificate's private key file",
             );
             None
         }
         (None, Some(_)) => {
             reader.problem(
                 CERTIFICATE,
-                "it is required beside database.sslkey",
-                "name the file of the key's certificate",
+                "this option is required with database.sslkey",
+                "specify the certificate file for the key",
             );
             None
         }
     }
 }
 
-/// Those that are captured, and what is known of some by their names; what the transforms say of them
-/// comes later.
-pub(super) fn tables(reader: &mut Reader<'_>) -> Option<TableSelection> {
+/// Resolves the table selection from the include, exclude and ignore lists. Transforms are applied
+/// to the selection later.
+pub(super) fn tables(reader: &mut ConfigReader<'_>) -> Option<TableSelection> {
     const INCLUDE: &str = "table.include.list";
     const EXCLUDE: &str = "table.exclude.list";
-    const LEFT_OUT: &str = "outboxd.tables.passed.over";
+    const IGNORED: &str = "outboxd.tables.ignored";
+    const IGNORED_ALIAS: &str = "outboxd.tables.passed.over";
+    let ignored_key = match (reader.text(IGNORED), reader.text(IGNORED_ALIAS)) {
+        (Some(_), Some(_)) => {
+            let problem = format!("this option is an alias of {IGNORED}, which is also set");
+            reader.problem(IGNORED_ALIAS, problem, format!("keep only {IGNORED}"));
+            IGNORED
+        }
+        (None, Some(_)) => IGNORED_ALIAS,
+        (_, None) => IGNORED,
+    };
     let (include, exclude) = (reader.text(INCLUDE), reader.text(EXCLUDE));
     let schemas = name_filter(reader, ["schema.include.list", "schema.exclude.list"]);
-    let left_out = match PatternList::new(reader.text(LEFT_OUT).unwrap_or_default()) {
+    let ignored_tables = match PatternList::new(reader.text(ignored_key).unwrap_or_default()) {
         Ok(list) => Some(list),
         Err(error) => {
-            reader.unusable(LEFT_OUT, &error, "correct the list");
+            reader.report_invalid(
+                ignored_key,
+                &error,
+                "expected a comma-separated list of Java regular expressions",
+            );
             None
         }
     };
     match TableFilter::new(include, exclude) {
         Ok(filter) => Some(
             TableSelection::new(filter.within(schemas?))
-                .without(left_out?)
-                .with_tables_of_debezium(
+                .without(ignored_tables?)
+                .with_debezium_tables(
                     reader.text("heartbeat.action.query").unwrap_or_default(),
                     reader.text("signal.data.collection").unwrap_or_default(),
                 ),
         ),
+        Err(_) if include.is_some() && exclude.is_some() => {
+            let message = format!("{INCLUDE} and {EXCLUDE} are both set");
+            reader.problem(INCLUDE, message, "remove one of them");
+            None
+        }
         Err(error) => {
             let key = if include.is_some() { INCLUDE } else { EXCLUDE };
-            reader.unusable(key, &error, "correct the list");
+            reader.report_invalid(
+                key,
+                &error,
+                "expected a comma-separated list of Java regular expressions",
+            );
             None
         }
     }
 }
 
-/// The inner `None` reads no messages.
-fn messages(reader: &mut Reader<'_>, are_read: bool) -> Option<Option<NameFilter>> {
-    if !are_read {
+/// Resolves the message prefix filter. Returns `Some(None)` if messages are not read.
+fn messages(reader: &mut ConfigReader<'_>, is_enabled: bool) -> Option<Option<NameFilter>> {
+    if !is_enabled {
         return Some(None);
     }
     let keys = ["message.prefix.include.list", "message.prefix.exclude.list"];
     name_filter(reader, keys).map(Some)
 }
 
-/// Debezium's default is `all_tables`, which takes a superuser and sends every table of the
-/// database through the log; it is done only when asked for.
-fn autocreate(reader: &mut Reader<'_>) -> Option<PublicationAutocreate> {
+/// Resolves `publication.autocreate.mode`. Debezium defaults to `all_tables`, which requires a
+/// superuser and streams every table in the database, so outboxd uses it only on request.
+fn autocreate(reader: &mut ConfigReader<'_>) -> Option<PublicationAutocreate> {
     const KEY: &str = "publication.autocreate.mode";
-    if reader.text(KEY).is_none() && reader.may_be_absent(KEY) {
+    if reader.text(KEY).is_none() && reader.has_no_error(KEY) {
         return Some(PublicationAutocreate::Unsaid);
     }
     reader.choice(
@@ -348,22 +379,27 @@ fn autocreate(reader: &mut Reader<'_>) -> Option<PublicationAutocreate> {
     )
 }
 
-fn snapshot(reader: &mut Reader<'_>) -> Option<SnapshotMode> {
+fn snapshot(reader: &mut ConfigReader<'_>) -> Option<SnapshotMode> {
     const KEY: &str = "snapshot.mode";
-    const INSTEAD: &str = "write no_data, or initial";
-    let written = reader.written(KEY).map(str::to_ascii_lowercase);
-    match written.as_deref() {
+    const FIX: &str = "use no_data or initial";
+    let configured = reader.configured_value(KEY).map(str::to_ascii_lowercase);
+    match configured.as_deref() {
         Some("never") => {
             reader.warning(
                 KEY,
-                "never is an old name, which Debezium 3.3 and later refuse",
-                "write no_data",
+                "\"never\" is a legacy value that Debezium 3.3 and later reject",
+                "use no_data",
             );
             return Some(SnapshotMode::NoData);
         }
         Some("always") => {
-            let what = "the rows of the outbox are sent before the first start, and not again at each start, as Debezium does";
-            reader.warning(KEY, what, "write initial; outboxd replay sends rows again");
+            let message = "unlike Debezium, outboxd sends the existing outbox rows only on the first \
+                start, not on every start";
+            reader.warning(
+                KEY,
+                message,
+                "use initial; to resend rows, run outboxd replay",
+            );
             return Some(SnapshotMode::Initial);
         }
         Some("configuration_based") => return configured_snapshot(reader),
@@ -375,46 +411,49 @@ fn snapshot(reader: &mut Reader<'_>) -> Option<SnapshotMode> {
             ("no_data", Ok(SnapshotMode::NoData)),
             ("initial", Ok(SnapshotMode::Initial)),
             ("when_needed", Ok(SnapshotMode::WhenNeeded)),
-            ("initial_only", Err(INSTEAD)),
-            ("custom", Err(INSTEAD)),
-            ("exported", Err(INSTEAD)),
+            ("initial_only", Err(FIX)),
+            ("custom", Err(FIX)),
+            ("exported", Err(FIX)),
         ],
     )
 }
 
-/// `snapshot.mode=configuration_based`: the mode that its parts come to.
-fn configured_snapshot(reader: &mut Reader<'_>) -> Option<SnapshotMode> {
+/// Derives the snapshot mode from the options of `snapshot.mode=configuration_based`.
+fn configured_snapshot(reader: &mut ConfigReader<'_>) -> Option<SnapshotMode> {
     const STREAM: &str = "snapshot.mode.configuration.based.start.stream";
     let data = reader.boolean("snapshot.mode.configuration.based.snapshot.data");
     let stream = reader.boolean(STREAM);
-    let again = reader.boolean("snapshot.mode.configuration.based.snapshot.on.data.error");
-    let (data, stream, again) = (data?, stream?, again?);
+    let on_data_error = reader.boolean("snapshot.mode.configuration.based.snapshot.on.data.error");
+    let (data, stream, on_data_error) = (data?, stream?, on_data_error?);
     if !stream {
-        let what = "it says that nothing is to be streamed, which is all that outboxd does";
-        reader.problem(STREAM, what, "write true");
+        let message = "this value disables streaming, which outboxd requires";
+        reader.problem(STREAM, message, "set it to true");
         return None;
     }
-    Some(match (data, again) {
+    Some(match (data, on_data_error) {
         (_, true) => SnapshotMode::WhenNeeded,
         (true, false) => SnapshotMode::Initial,
         (false, false) => SnapshotMode::NoData,
     })
 }
 
-/// `slot.drop.on.stop`, which has a price that is to be known beforehand.
-fn drop_on_stop(reader: &mut Reader<'_>, snapshot: Option<SnapshotMode>) -> Option<bool> {
+/// Resolves `slot.drop.on.stop` and warns that it can lose events.
+fn drop_on_stop(reader: &mut ConfigReader<'_>, snapshot: Option<SnapshotMode>) -> Option<bool> {
     const KEY: &str = "slot.drop.on.stop";
-    let drops = reader.boolean(KEY)?;
-    if drops {
-        let what = match snapshot {
+    let is_enabled = reader.boolean(KEY)?;
+    if is_enabled {
+        let message = match snapshot {
             Some(SnapshotMode::NoData) => {
-                "a clean stop drops the slot, and with snapshot.mode=no_data events written until the next start are never sent"
+                "a clean shutdown drops the slot, so with snapshot.mode=no_data, events written before \
+                 the next start will never be sent"
             }
             _ => {
-                "a clean stop drops the slot: the next start sends all rows that are in the outbox then, also those sent before, and events whose rows are deleted meanwhile are never sent"
+                "a clean shutdown drops the slot, so the next start will send every row in the outbox, \
+                 including rows already sent, and events whose rows are deleted in the meantime will \
+                 never be sent"
             }
         };
-        reader.warning(KEY, what, "write false, except for tests");
+        reader.warning(KEY, message, "set this option to false, except in tests");
     }
-    Some(drops)
+    Some(is_enabled)
 }

@@ -1,36 +1,38 @@
-//! Where access tokens come from (`outboxd.kafka.login`, `outboxd.database.login`).
+//! Resolves access token providers (`outboxd.kafka.login`, `outboxd.database.login`).
 
 use std::path::PathBuf;
 
-use super::Reader;
+use super::ConfigReader;
 use crate::token::{
     Authorization, Aws, AwsCredentials, AwsService, Azure, AzureIdentity, Provider, TokenCommand,
 };
 
-/// Where an application finds Entra, in most clouds.
-const AUTHORITY: &str = "https://login.microsoftonline.com";
-/// Where machines of Azure and of AWS find out who they are.
-const MACHINE: &str = "http://169.254.169.254";
-/// The agent of Elastic Container Service, which names only a path.
-const CONTAINER: &str = "http://169.254.170.2";
+/// The default Microsoft Entra authority.
+const DEFAULT_AUTHORITY: &str = "https://login.microsoftonline.com";
+/// The instance metadata service endpoint on Azure and AWS.
+const INSTANCE_METADATA_ENDPOINT: &str = "http://169.254.169.254";
+/// The Amazon ECS credentials endpoint. The environment provides only a path relative to it.
+const ECS_CREDENTIALS_ENDPOINT: &str = "http://169.254.170.2";
 
-/// What a login is for: the names of its keys, and what it asks for.
-pub(super) struct Login<'l> {
-    /// `outboxd.kafka.login`, and what belongs to it below that.
+/// The service that needs tokens: its option key and its provider-specific defaults.
+pub(super) struct TokenTarget<'l> {
+    /// The option key, such as `outboxd.kafka.login`. It is also the prefix of related options.
     pub(super) key: &'static str,
-    /// What an Entra token is for, where nothing else is written.
+    /// The default Microsoft Entra token scope.
     pub(super) azure_scope: Option<String>,
-    /// What a login at AWS is for; `None` where there is none.
+    /// The AWS service to sign for, or `None` if there is none.
     pub(super) aws: Option<&'l dyn Fn() -> AwsService>,
-    /// The region that it names itself.
+    /// The AWS region derived from the service's address.
     pub(super) aws_region: Option<String>,
 }
 
-/// Where the tokens come from that are logged in with; the outer `None` is a problem, the inner
-/// one a login without tokens.
-pub(super) fn provider(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Option<Provider>> {
+/// Resolves the token provider. Returns `None` on error and `Some(None)` if tokens are not used.
+pub(super) fn provider(
+    reader: &mut ConfigReader<'_>,
+    login: &TokenTarget<'_>,
+) -> Option<Option<Provider>> {
     #[derive(Clone, Copy)]
-    enum Kind {
+    enum TokenProviderKind {
         None,
         Azure,
         Aws,
@@ -40,26 +42,27 @@ pub(super) fn provider(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Opt
     let kind = reader.choice(
         login.key,
         &[
-            ("none", Ok(Kind::None)),
-            ("azure", Ok(Kind::Azure)),
-            ("aws", Ok(Kind::Aws)),
-            ("command", Ok(Kind::Command)),
-            ("file", Ok(Kind::File)),
+            ("none", Ok(TokenProviderKind::None)),
+            ("azure", Ok(TokenProviderKind::Azure)),
+            ("aws", Ok(TokenProviderKind::Aws)),
+            ("command", Ok(TokenProviderKind::Command)),
+            ("file", Ok(TokenProviderKind::File)),
         ],
     )?;
-    let below = |name: &str| format!("{}.{name}", login.key);
+    let sub_key = |name: &str| format!("{}.{name}", login.key);
     Some(Some(match kind {
-        Kind::None => return Some(None),
-        Kind::Azure => Provider::Azure(azure(reader, login)?),
-        Kind::Aws => aws(reader, login)?,
-        Kind::Command => {
+        TokenProviderKind::None => return Some(None),
+        TokenProviderKind::Azure => Provider::Azure(azure(reader, login)?),
+        TokenProviderKind::Aws => aws(reader, login)?,
+        TokenProviderKind::Command => {
             let lifetime = reader.milliseconds("outboxd.login.lifetime.ms", 1000);
-            let remedy = "write a program and its arguments, with blanks between them";
-            let text = reader.required(&below("command"), remedy)?;
+            let fix = "specify a program and its arguments, separated by spaces";
+            let text = reader.required(&sub_key("command"), fix)?;
             Provider::Command(TokenCommand::parse(text, lifetime?)?)
         }
-        Kind::File => {
-            let file = reader.required(&below("file"), "name the file that has the token")?;
+        TokenProviderKind::File => {
+            let file =
+                reader.required(&sub_key("file"), "specify the file that contains the token")?;
             Provider::File(PathBuf::from(file))
         }
     }))
@@ -67,38 +70,40 @@ pub(super) fn provider(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Opt
 
 // === Azure ===
 
-/// Where Entra is.
-pub(super) fn authority(reader: &Reader<'_>) -> String {
-    let written = reader.written_or_variable("outboxd.azure.authority", "AZURE_AUTHORITY_HOST");
-    written.unwrap_or(AUTHORITY).to_owned()
+/// Returns the Microsoft Entra authority URL.
+pub(super) fn authority(reader: &ConfigReader<'_>) -> String {
+    let configured = reader.configured_or_env("outboxd.azure.authority", "AZURE_AUTHORITY_HOST");
+    configured.unwrap_or(DEFAULT_AUTHORITY).to_owned()
 }
 
-/// The identity is found as Azure's own libraries find it: an application's secret, a workload's
-/// file, the endpoint of Container Apps and App Service, and else the machine's
-/// (`DefaultAzureCredential`).
-pub(super) fn azure(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Azure> {
+/// Resolves the Azure identity in the same order as `DefaultAzureCredential`: client secret,
+/// workload identity, the Container Apps or App Service endpoint, and finally the VM's managed
+/// identity.
+pub(super) fn azure(reader: &mut ConfigReader<'_>, login: &TokenTarget<'_>) -> Option<Azure> {
     const TENANT: &str = "outboxd.azure.tenant.id";
     const CLIENT: &str = "outboxd.azure.client.id";
     const SECRET: &str = "outboxd.azure.client.secret";
     let scope_key = format!("{}.scope", login.key);
-    let scope = reader.written(&scope_key).filter(|text| !text.is_empty());
+    let scope = reader
+        .configured_value(&scope_key)
+        .filter(|text| !text.is_empty());
     let Some(scope) = scope
         .map(str::to_owned)
         .or_else(|| login.azure_scope.clone())
     else {
-        let what = "it cannot be told what the token is for";
+        let message = "could not determine the token scope";
         reader.problem(
             &scope_key,
-            what,
-            "write the scope, such as https://NAMESPACE.servicebus.windows.net/.default",
+            message,
+            "specify the scope, such as https://NAMESPACE.servicebus.windows.net/.default",
         );
         return None;
     };
     let authority = authority(reader);
-    let client_id = reader.written_or_variable(CLIENT, "AZURE_CLIENT_ID");
-    let secret = reader.written_or_variable(SECRET, "AZURE_CLIENT_SECRET");
+    let client_id = reader.configured_or_env(CLIENT, "AZURE_CLIENT_ID");
+    let secret = reader.configured_or_env(SECRET, "AZURE_CLIENT_SECRET");
     let file =
-        reader.written_or_variable("outboxd.azure.federated.file", "AZURE_FEDERATED_TOKEN_FILE");
+        reader.configured_or_env("outboxd.azure.federated.file", "AZURE_FEDERATED_TOKEN_FILE");
     let identity = if secret.is_some() || file.is_some() {
         let client_id = id(reader, CLIENT, "AZURE_CLIENT_ID");
         let tenant = id(reader, TENANT, "AZURE_TENANT_ID");
@@ -120,7 +125,7 @@ pub(super) fn azure(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Azure>
     } else {
         let client_id = client_id.map(str::to_owned);
         let endpoint =
-            reader.written_or_variable("outboxd.azure.identity.endpoint", "IDENTITY_ENDPOINT");
+            reader.configured_or_env("outboxd.azure.identity.endpoint", "IDENTITY_ENDPOINT");
         let header = reader.variable("IDENTITY_HEADER");
         match (endpoint, header) {
             (Some(endpoint), Some(header)) => AzureIdentity::AppService {
@@ -130,9 +135,9 @@ pub(super) fn azure(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Azure>
             },
             _ => AzureIdentity::Machine {
                 endpoint: reader
-                    .written("outboxd.azure.machine.endpoint")
+                    .configured_value("outboxd.azure.machine.endpoint")
                     .filter(|text| !text.is_empty())
-                    .unwrap_or(MACHINE)
+                    .unwrap_or(INSTANCE_METADATA_ENDPOINT)
                     .to_owned(),
                 client_id,
             },
@@ -141,32 +146,36 @@ pub(super) fn azure(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Azure>
     Some(Azure { scope, identity })
 }
 
-fn id(reader: &mut Reader<'_>, key: &str, variable: &str) -> Option<String> {
-    let found = reader.written_or_variable(key, variable);
-    if found.is_none() {
-        let what = format!("it is required, here or as {variable}");
-        reader.problem(key, what, "write the id, as Azure shows it");
+fn id(reader: &mut ConfigReader<'_>, key: &str, variable: &str) -> Option<String> {
+    let value = reader.configured_or_env(key, variable);
+    if value.is_none() {
+        let message = format!("this option is required unless {variable} is set");
+        reader.problem(key, message, "specify the ID as shown in Azure");
     }
-    found.map(str::to_owned)
+    value.map(str::to_owned)
 }
 
 // === AWS ===
 
-/// Logs in with the role that outboxd runs with.
-pub(super) fn aws(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Provider> {
+/// Resolves a provider that authenticates with outboxd's own AWS role.
+pub(super) fn aws(reader: &mut ConfigReader<'_>, login: &TokenTarget<'_>) -> Option<Provider> {
     const REGION: &str = "outboxd.aws.region";
     let region = reader
-        .written_or_variable(REGION, "AWS_REGION")
+        .configured_or_env(REGION, "AWS_REGION")
         .or_else(|| reader.variable("AWS_DEFAULT_REGION"));
     let region = region.map(str::to_owned);
     let Some(region) = region.or_else(|| login.aws_region.clone()) else {
-        let what = "it is required, here or as AWS_REGION";
-        reader.problem(REGION, what, "write the region, such as eu-central-1");
+        let message = "this option is required unless AWS_REGION is set";
+        reader.problem(REGION, message, "specify the region, such as eu-central-1");
         return None;
     };
     let Some(service) = login.aws else {
-        let what = "aws signs for one server, and there are several";
-        reader.problem(login.key, what, "name one in database.hostname");
+        let message = "AWS tokens are signed for a single server, but several are configured";
+        reader.problem(
+            login.key,
+            message,
+            "specify only one host in database.hostname",
+        );
         return None;
     };
     Some(Provider::Aws(Aws {
@@ -176,8 +185,8 @@ pub(super) fn aws(reader: &mut Reader<'_>, login: &Login<'_>) -> Option<Provider
     }))
 }
 
-/// As AWS's own libraries find them: keys, a web identity, a container's role, a machine's.
-fn credentials(reader: &Reader<'_>) -> AwsCredentials {
+/// Finds credentials in AWS SDK order: access keys, web identity, container role, instance role.
+fn credentials(reader: &ConfigReader<'_>) -> AwsCredentials {
     let keys = reader
         .variable("AWS_ACCESS_KEY_ID")
         .zip(reader.variable("AWS_SECRET_ACCESS_KEY"));
@@ -188,22 +197,22 @@ fn credentials(reader: &Reader<'_>) -> AwsCredentials {
             session: reader.variable("AWS_SESSION_TOKEN").map(Into::into),
         };
     }
-    let web = reader
+    let web_identity = reader
         .variable("AWS_WEB_IDENTITY_TOKEN_FILE")
         .zip(reader.variable("AWS_ROLE_ARN"));
-    if let Some((file, role)) = web {
-        let endpoint = reader.written("outboxd.aws.sts.endpoint");
+    if let Some((file, role)) = web_identity {
+        let endpoint = reader.configured_value("outboxd.aws.sts.endpoint");
         return AwsCredentials::WebIdentity {
             file: PathBuf::from(file),
             role: role.to_owned(),
             endpoint: endpoint.filter(|text| !text.is_empty()).map(str::to_owned),
         };
     }
-    let full = reader.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI");
-    let relative = reader.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-    let url = full
+    let full_uri = reader.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    let relative_uri = reader.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+    let url = full_uri
         .map(str::to_owned)
-        .or_else(|| relative.map(|path| format!("{CONTAINER}{path}")));
+        .or_else(|| relative_uri.map(|path| format!("{ECS_CREDENTIALS_ENDPOINT}{path}")));
     if let Some(url) = url {
         let file = reader.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
         let text = reader.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
@@ -214,11 +223,11 @@ fn credentials(reader: &Reader<'_>) -> AwsCredentials {
         };
         return AwsCredentials::Container { url, authorization };
     }
-    let endpoint = reader.written("outboxd.aws.machine.endpoint");
+    let endpoint = reader.configured_value("outboxd.aws.machine.endpoint");
     AwsCredentials::Machine {
         endpoint: endpoint
             .filter(|text| !text.is_empty())
-            .unwrap_or(MACHINE)
+            .unwrap_or(INSTANCE_METADATA_ENDPOINT)
             .to_owned(),
     }
 }

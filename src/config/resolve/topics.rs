@@ -1,32 +1,38 @@
-use super::Reader;
+//! Resolves Kafka Connect's `topic.creation.*` options.
+
+use super::ConfigReader;
 use crate::config::raw::entry::Entry;
-use crate::config::transforms::listed;
+use crate::config::transforms::read_aliases;
 use crate::model::{Case, JavaPattern};
 use crate::sink::{TopicCreation, TopicGroup, TopicSettings};
 
 const PREFIX: &str = "topic.creation.";
 const GROUPS: &str = "topic.creation.groups";
-/// What a group understands besides a topic's own settings.
-const OWN: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
+/// The group options that are not topic configuration properties.
+const GROUP_OPTIONS: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
 
-/// Connect's `topic.creation.*` (`SourceConnectorConfig`, `TopicCreationConfig`). The outer `None`
-/// is a problem, the inner one a connector that asks for no topics.
-pub(super) fn creation(reader: &mut Reader<'_>) -> Option<Option<TopicCreation>> {
-    let is_asked_for = reader
+/// Resolves `topic.creation.*` (`SourceConnectorConfig`, `TopicCreationConfig`). Returns `None` on
+/// error and `Some(None)` if topic creation is not enabled.
+pub(super) fn creation(reader: &mut ConfigReader<'_>) -> Option<Option<TopicCreation>> {
+    let is_requested = reader
         .raw()
         .iter()
         .any(|(key, _)| key.starts_with(PREFIX) && key != "topic.creation.enable");
     let is_off = |text: &str| text.eq_ignore_ascii_case("false");
-    if !is_asked_for || reader.written("topic.creation.enable").is_some_and(is_off) {
+    if !is_requested
+        || reader
+            .configured_value("topic.creation.enable")
+            .is_some_and(is_off)
+    {
         return Some(None);
     }
     let default = settings(reader, "default", None);
-    let aliases = listed(reader, GROUPS);
+    let aliases = read_aliases(reader, GROUPS);
     let groups: Vec<_> = aliases
         .iter()
         .map(|alias| group(reader, alias, default.as_ref()))
         .collect();
-    strays(reader, &aliases);
+    warn_unlisted_groups(reader, &aliases);
     Some(Some(TopicCreation {
         groups: groups.into_iter().collect::<Option<_>>()?,
         default: default?,
@@ -34,18 +40,21 @@ pub(super) fn creation(reader: &mut Reader<'_>) -> Option<Option<TopicCreation>>
 }
 
 fn group(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     alias: &str,
     default: Option<&TopicSettings>,
 ) -> Option<TopicGroup> {
     let include_key = format!("{PREFIX}{alias}.include");
     let include = reader.required(
         &include_key,
-        "write regular expressions for the group's topics",
+        "specify regular expressions for the group's topics",
     );
     let include = include.and_then(|text| pattern(reader, &include_key, text));
     let exclude_key = format!("{PREFIX}{alias}.exclude");
-    let exclude = match reader.written(&exclude_key).filter(|text| !text.is_empty()) {
+    let exclude = match reader
+        .configured_value(&exclude_key)
+        .filter(|text| !text.is_empty())
+    {
         Some(text) => pattern(reader, &exclude_key, text).map(Some),
         None => Some(None),
     };
@@ -57,79 +66,86 @@ fn group(
     })
 }
 
-/// A list of patterns as one (`TopicCreationGroup`).
-fn pattern(reader: &mut Reader<'_>, key: &str, list: &str) -> Option<JavaPattern> {
+/// Combines a list of patterns into one (`TopicCreationGroup`).
+fn pattern(reader: &mut ConfigReader<'_>, key: &str, list: &str) -> Option<JavaPattern> {
     let items: Vec<&str> = list.split(',').map(str::trim).collect();
     JavaPattern::new(&items.join("|"), Case::Sensitive)
         .map_err(|error| {
-            reader.unusable(
+            reader.report_invalid(
                 key,
                 &error,
-                "write Java regular expressions with commas between them",
+                "expected a comma-separated list of Java regular expressions",
             )
         })
         .ok()
 }
 
 fn settings(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     alias: &str,
     default: Option<&TopicSettings>,
 ) -> Option<TopicSettings> {
     let mut number = |name: &str, default: Option<i32>| {
         let key = format!("{PREFIX}{alias}.{name}");
-        let remedy = "write a number from 1 on, or -1 for the broker's own";
+        let fix = "specify a positive integer, or -1 for the broker default";
         let text = match (
-            reader.written(&key).filter(|text| !text.is_empty()),
+            reader
+                .configured_value(&key)
+                .filter(|text| !text.is_empty()),
             default,
         ) {
             (None, Some(default)) => return Some(default),
-            (None, None) => reader.required(&key, remedy)?,
+            (None, None) => reader.required(&key, fix)?,
             (Some(text), _) => text,
         };
         match text.parse::<i32>() {
             Ok(number) if number == -1 || number > 0 => Some(number),
             _ => {
-                let what = format!("{} is no such number", reader.shown(&key));
-                reader.problem(&key, what, remedy);
+                let message = format!("{} is not a valid value", reader.display_value(&key));
+                reader.problem(&key, message, fix);
                 None
             }
         }
     };
-    let partitions = number("partitions", default.map(|it| it.partitions));
+    let partitions = number("partitions", default.map(|settings| settings.partitions));
     let replication_factor = number(
         "replication.factor",
-        default.map(|it| it.replication_factor),
+        default.map(|settings| settings.replication_factor),
     );
-    let family = format!("{PREFIX}{alias}.");
-    let own = |(key, entry): (&String, &Entry)| {
-        let name = key.strip_prefix(&family)?;
-        let is_setting = !OWN.contains(&name) && entry.is_usable();
+    let prefix = format!("{PREFIX}{alias}.");
+    let topic_property = |(key, entry): (&String, &Entry)| {
+        let name = key.strip_prefix(&prefix)?;
+        let is_setting = !GROUP_OPTIONS.contains(&name) && entry.is_usable();
         is_setting.then(|| (name.to_owned(), entry.text().trim().to_owned()))
     };
     Some(TopicSettings {
-        config: reader.raw().iter().filter_map(own).collect(),
+        config: reader.raw().iter().filter_map(topic_property).collect(),
         partitions: partitions?,
         replication_factor: replication_factor?,
     })
 }
 
-/// Keys of groups that are not named.
-fn strays(reader: &mut Reader<'_>, aliases: &[String]) {
-    let mut strays = Vec::new();
+/// Warns about keys of groups that are not listed in `topic.creation.groups`.
+fn warn_unlisted_groups(reader: &mut ConfigReader<'_>, aliases: &[String]) {
+    let mut unlisted_keys = Vec::new();
     for (key, _) in reader.raw().iter() {
         let alias = key
             .strip_prefix(PREFIX)
             .and_then(|rest| rest.split_once('.'));
         if let Some((alias, _)) = alias
             && alias != "default"
-            && aliases.iter().all(|known| known != alias)
+            && aliases.iter().all(|listed_alias| listed_alias != alias)
         {
-            strays.push(key.to_owned());
+            unlisted_keys.push(key.to_owned());
         }
     }
-    for key in strays {
-        let what = "it belongs to no group of topic.creation.groups, and has no effect";
-        reader.warning(&key, what, "name the group there, or leave it out");
+    for key in unlisted_keys {
+        let message =
+            "this option has no effect because its group is not listed in topic.creation.groups";
+        reader.warning(
+            &key,
+            message,
+            "add the group to that list, or remove this option",
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Event Hubs, and logins with access tokens.
+//! Tests for Event Hubs and token authentication.
 
 use super::*;
 
@@ -7,14 +7,14 @@ const NAMESPACE: (&str, &str) = (
     "claims.servicebus.windows.net:9093",
 );
 
-fn tokens(config: &Config) -> String {
-    let tokens = config.sink.tokens().expect("tokens");
-    tokens.place()
+fn token_source_name(config: &Config) -> String {
+    let token_provider = config.sink.tokens().expect("tokens");
+    token_provider.source_name()
 }
 
 #[test]
-fn a_namespace_is_known_by_its_name_and_what_is_written_goes_over_its_preset() {
-    let setup = Setup::least(&[
+fn event_hubs_preset_is_detected_and_can_be_overridden() {
+    let fixture = ConfigFixture::minimal(&[
         NAMESPACE,
         ("producer.override.sasl.mechanism", "PLAIN"),
         ("producer.override.sasl.username", "$ConnectionString"),
@@ -24,8 +24,8 @@ fn a_namespace_is_known_by_its_name_and_what_is_written_goes_over_its_preset() {
         ),
         ("producer.override.metadata.max.age.ms", "60000"),
     ]);
-    let config = setup.config();
-    let (_, properties) = kafka(&config);
+    let config = fixture.config();
+    let (_, properties) = kafka_settings(&config);
     for (name, value) in [
         ("security.protocol", "sasl_ssl"),
         ("sasl.username", "$ConnectionString"),
@@ -36,39 +36,43 @@ fn a_namespace_is_known_by_its_name_and_what_is_written_goes_over_its_preset() {
     ] {
         assert_eq!(properties.get(name), Some(&value), "{name}");
     }
-    let config = Setup::least(&[("outboxd.kafka.preset", "event-hubs")]).config();
-    let (_, properties) = kafka(&config);
+    let config = ConfigFixture::minimal(&[("outboxd.kafka.preset", "event-hubs")]).config();
+    let (_, properties) = kafka_settings(&config);
     assert!(properties.contains_key("connections.max.idle.ms"));
-    let config = Setup::least(&[NAMESPACE, ("outboxd.kafka.preset", "none")]).config();
-    let (_, properties) = kafka(&config);
+    let config = ConfigFixture::minimal(&[NAMESPACE, ("outboxd.kafka.preset", "none")]).config();
+    let (_, properties) = kafka_settings(&config);
     assert!(properties.is_empty(), "{properties:?}");
 }
 
 #[test]
-fn what_the_service_refuses_is_refused_with_the_reason() {
-    for (key, value, words) in [
-        ("compression.type", "zstd", "refuses every other codec"),
+fn settings_unsupported_by_event_hubs_are_rejected_with_reason() {
+    for (key, value, expected) in [
+        (
+            "compression.type",
+            "zstd",
+            "accepts only uncompressed or gzip batches",
+        ),
         ("connections.max.idle.ms", "540000", "240000"),
         ("max.request.size", "2000000", "1046528"),
-        ("security.protocol", "SSL", "by SASL_SSL only"),
+        ("security.protocol", "SSL", "supports only SASL_SSL"),
         ("sasl.mechanism", "SCRAM-SHA-256", "PLAIN and OAUTHBEARER"),
-        ("sasl.username", "relay", "is called $ConnectionString"),
+        ("sasl.username", "relay", "must be $ConnectionString"),
         (
             "sasl.password",
             "SharedAccessSignature=hunter2",
-            "is not taken by the Kafka endpoint",
+            "Kafka endpoint does not accept a SharedAccessSignature",
         ),
     ] {
         let key = format!("producer.override.{key}");
-        let problems = Setup::least(&[NAMESPACE, (&key, value)]).problems();
+        let problems = ConfigFixture::minimal(&[NAMESPACE, (&key, value)]).problems();
         assert!(
-            problems.len() == 1 && problems[0].contains(words) && problems[0].contains(&key),
+            problems.len() == 1 && problems[0].contains(expected) && problems[0].contains(&key),
             "{key}: {problems:?}"
         );
         assert!(!problems[0].contains("hunter2"), "{problems:?}");
     }
     let gzip = ("producer.override.compression.type", "gzip");
-    let warnings = Setup::least(&[NAMESPACE, gzip]).warnings();
+    let warnings = ConfigFixture::minimal(&[NAMESPACE, gzip]).warnings();
     assert!(
         warnings[0].contains("Premium and Dedicated"),
         "{warnings:?}"
@@ -76,31 +80,34 @@ fn what_the_service_refuses_is_refused_with_the_reason() {
 }
 
 #[test]
-fn identities_are_found_as_azures_own_libraries_find_them() {
-    let least = || Setup::least(&[NAMESPACE, ("outboxd.kafka.login", "azure")]);
+fn azure_identity_discovery_matches_azure_sdk() {
+    let fixture = || ConfigFixture::minimal(&[NAMESPACE, ("outboxd.kafka.login", "azure")]);
     assert_eq!(
-        tokens(&least().config()),
+        token_source_name(&fixture().config()),
         "http://169.254.169.254/metadata/identity/oauth2/token"
     );
-    let apps = least()
+    let container_apps = fixture()
         .variable("IDENTITY_ENDPOINT", "http://localhost:42356/msi/token")
         .variable("IDENTITY_HEADER", "hunter2");
-    assert_eq!(tokens(&apps.config()), "http://localhost:42356/msi/token");
-    let workload = least()
+    assert_eq!(
+        token_source_name(&container_apps.config()),
+        "http://localhost:42356/msi/token"
+    );
+    let workload_identity = fixture()
         .variable("AZURE_FEDERATED_TOKEN_FILE", "/var/run/token")
         .variable("AZURE_TENANT_ID", "t")
         .variable("AZURE_AUTHORITY_HOST", "https://login.example/");
-    let problems = workload.problems();
+    let problems = workload_identity.problems();
     assert!(
         problems.len() == 1 && problems[0].contains("AZURE_CLIENT_ID"),
         "{problems:?}"
     );
-    let workload = workload.variable("AZURE_CLIENT_ID", "c");
+    let workload_identity = workload_identity.variable("AZURE_CLIENT_ID", "c");
     assert_eq!(
-        tokens(&workload.config()),
+        token_source_name(&workload_identity.config()),
         "https://login.example/t/oauth2/v2.0/token"
     );
-    let problems = Setup::least(&[("outboxd.kafka.login", "azure")]).problems();
+    let problems = ConfigFixture::minimal(&[("outboxd.kafka.login", "azure")]).problems();
     assert!(
         problems[0].contains("outboxd.kafka.login.scope"),
         "{problems:?}"
@@ -108,39 +115,40 @@ fn identities_are_found_as_azures_own_libraries_find_them() {
 }
 
 #[test]
-fn javas_and_librdkafkas_oauth_settings_are_taken() {
+fn java_and_librdkafka_oauth_settings_are_accepted() {
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId='c' clientSecret='hunter2' scope='s';";
     let endpoint = "https://login.example/token";
-    let config = Setup::least(&[
+    let config = ConfigFixture::minimal(&[
         ("producer.override.sasl.mechanism", "OAUTHBEARER"),
         ("producer.override.sasl.jaas.config", jaas),
         (
             "producer.override.sasl.oauthbearer.token.endpoint.url",
             endpoint,
         ),
-        // Without it the Java client makes unsigned tokens.
+        // Without this handler the Java client generates unsigned tokens.
         (
             "producer.override.sasl.login.callback.handler.class",
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
         ),
     ])
     .config();
-    assert_eq!(tokens(&config), endpoint);
-    // librdkafka is built without what it would need for them.
-    let (_, properties) = kafka(&config);
+    assert_eq!(token_source_name(&config), endpoint);
+    // librdkafka is built without support for these settings.
+    let (_, properties) = kafka_settings(&config);
     assert!(
         properties.keys().all(|name| !name.contains("oauthbearer")),
         "{properties:?}"
     );
-    let problems = Setup::least(&[("producer.override.sasl.mechanism", "OAUTHBEARER")]).problems();
+    let problems =
+        ConfigFixture::minimal(&[("producer.override.sasl.mechanism", "OAUTHBEARER")]).problems();
     assert!(
-        problems[0].contains("nothing says where tokens come from"),
+        problems[0].contains("no token source is configured"),
         "{problems:?}"
     );
 }
 
 #[test]
-fn logins_that_only_java_can_do_are_refused_with_what_to_write() {
+fn java_only_authentication_is_rejected_with_a_fix() {
     for (key, value, remedy) in [
         (
             "sasl.jaas.config",
@@ -155,9 +163,13 @@ fn logins_that_only_java_can_do_are_refused_with_what_to_write() {
         (
             "sasl.jaas.config",
             "x.OAuthBearerLoginModule required clientId='c' extension_logicalCluster='l';",
-            "leave them out",
+            "remove the extension_* options if the brokers do not require them",
         ),
-        ("sasl.oauthbearer.extensions", "a=b", "leave them out"),
+        (
+            "sasl.oauthbearer.extensions",
+            "a=b",
+            "remove the extensions",
+        ),
         (
             "sasl.login.callback.handler.class",
             "com.example.OurLoginCallbackHandler",
@@ -166,24 +178,29 @@ fn logins_that_only_java_can_do_are_refused_with_what_to_write() {
         (
             "sasl.oauthbearer.jwt.retriever.class",
             "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever",
-            "outboxd.kafka.login=command",
+            "outboxd.kafka.login to file, or to command",
         ),
     ] {
         let key = format!("producer.override.{key}");
         let mechanism = ("producer.override.sasl.mechanism", "OAUTHBEARER");
-        let problems = Setup::least(&[(&key, value), mechanism]).problems();
+        let problems = ConfigFixture::minimal(&[(&key, value), mechanism]).problems();
         let mut problems = problems.iter();
-        let is_told = problems.any(|it| it.contains(remedy) && it.contains(&key));
-        assert!(is_told, "{key}: {problems:?}");
+        let is_reported =
+            problems.any(|problem| problem.contains(remedy) && problem.contains(&key));
+        assert!(is_reported, "{key}: {problems:?}");
     }
-    let kerberos = Setup::least(&[("producer.override.security.protocol", "SASL_SSL")]).problems();
-    assert!(kerberos[0].contains("GSSAPI"), "{kerberos:?}");
+    let kerberos_problems =
+        ConfigFixture::minimal(&[("producer.override.security.protocol", "SASL_SSL")]).problems();
+    assert!(
+        kerberos_problems[0].contains("GSSAPI"),
+        "{kerberos_problems:?}"
+    );
 }
 
-/// As MSK and Strimzi document it, and as Kafka 4 has it by newer names.
+/// Covers the settings documented by MSK and Strimzi, and the newer names in Kafka 4.
 #[test]
-fn logins_that_others_classes_do_for_java_are_done_here() {
-    let with = |settings: &[(&str, &str)]| {
+fn third_party_java_login_handlers_are_supported() {
+    let token_source_for = |settings: &[(&str, &str)]| {
         let keys = settings
             .iter()
             .map(|(name, _)| format!("producer.override.{name}"));
@@ -191,10 +208,10 @@ fn logins_that_others_classes_do_for_java_are_done_here() {
         let values = settings.iter().map(|(_, value)| *value);
         let mut changes: Vec<_> = keys.iter().map(String::as_str).zip(values).collect();
         changes.push(("producer.override.security.protocol", "SASL_SSL"));
-        let config = Setup::least(&changes).config();
-        tokens(&config)
+        let config = ConfigFixture::minimal(&changes).config();
+        token_source_name(&config)
     };
-    let place = with(&[
+    let token_source = token_source_for(&[
         (
             "bootstrap.servers",
             "b-1.claims.x1.c2.kafka.eu-central-1.amazonaws.com:9098",
@@ -209,12 +226,12 @@ fn logins_that_others_classes_do_for_java_are_done_here() {
             "software.amazon.msk.auth.iam.IAMClientCallbackHandler",
         ),
     ]);
-    assert!(!place.is_empty());
+    assert!(!token_source.is_empty());
     let endpoint = "https://login.example/token";
     let strimzi = format!(
         "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required oauth.client.id=\"c\" oauth.client.secret=\"s\" oauth.token.endpoint.uri=\"{endpoint}\";"
     );
-    let place = with(&[
+    let token_source = token_source_for(&[
         ("sasl.mechanism", "OAUTHBEARER"),
         ("sasl.jaas.config", &strimzi),
         (
@@ -222,28 +239,28 @@ fn logins_that_others_classes_do_for_java_are_done_here() {
             "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler",
         ),
     ]);
-    assert_eq!(place, endpoint);
-    let place = with(&[
+    assert_eq!(token_source, endpoint);
+    let token_source = token_source_for(&[
         ("sasl.mechanism", "OAUTHBEARER"),
         ("sasl.oauthbearer.token.endpoint.url", endpoint),
         ("sasl.oauthbearer.client.credentials.client.id", "c"),
         ("sasl.oauthbearer.client.credentials.client.secret", "s"),
     ]);
-    assert_eq!(place, endpoint);
-    let place = with(&[
+    assert_eq!(token_source, endpoint);
+    let token_source = token_source_for(&[
         ("sasl.mechanism", "OAUTHBEARER"),
         (
             "sasl.oauthbearer.token.endpoint.url",
             "file:///run/secrets/token",
         ),
     ]);
-    assert_eq!(place, "/run/secrets/token");
+    assert_eq!(token_source, "/run/secrets/token");
 }
 
 #[test]
-fn a_database_login_at_aws_is_signed_for_one_server() {
+fn aws_database_authentication_requires_one_host_and_a_region() {
     let aws = |host| {
-        Setup::least(&[
+        ConfigFixture::minimal(&[
             ("outboxd.database.login", "aws"),
             ("database.hostname", host),
         ])
@@ -252,15 +269,21 @@ fn a_database_login_at_aws_is_signed_for_one_server() {
     let config = aws("db.rds.amazonaws.com").config();
     assert!(matches!(config.source.password, Some(Password::Token(_))));
     let problems = aws("a,b").problems();
-    assert!(problems[0].contains("signs for one server"), "{problems:?}");
-    let problems = Setup::least(&[("outboxd.database.login", "aws")]).problems();
+    assert!(
+        problems[0].contains("signed for a single server"),
+        "{problems:?}"
+    );
+    let problems = ConfigFixture::minimal(&[("outboxd.database.login", "aws")]).problems();
     assert!(problems[0].contains("AWS_REGION"), "{problems:?}");
 }
 
 #[test]
-fn a_topic_map_is_read_and_a_wrong_one_refused() {
-    let config = Setup::least(&[("outboxd.topic.map", "*=claims")]).config();
-    assert!(!config.transforms.only_routes());
-    let problems = Setup::least(&[("outboxd.topic.map", "claims")]).problems();
-    assert!(problems[0].contains("write routed=topic"), "{problems:?}");
+fn topic_map_is_parsed_and_validated() {
+    let config = ConfigFixture::minimal(&[("outboxd.topic.map", "*=claims")]).config();
+    assert!(!config.transforms.is_router_only());
+    let problems = ConfigFixture::minimal(&[("outboxd.topic.map", "claims")]).problems();
+    assert!(
+        problems[0].contains("use a comma-separated list of source=destination pairs"),
+        "{problems:?}"
+    );
 }

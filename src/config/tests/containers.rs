@@ -1,19 +1,19 @@
-//! Configurations that containers are told by their environment, as far as that takes other files.
+//! Tests for container environments that refer to other files.
 
 use super::*;
 
-/// What is said of a property: its value, and the file and line without their folder.
-fn of(explanation: &Explanation, key: &str) -> (String, String) {
+/// Returns a property's value and its origin without the directory.
+fn value_and_origin(explanation: &Explanation, key: &str) -> (String, String) {
     let mut properties = explanation.properties.iter();
-    let found = properties.find(|it| it.key == format!("debezium.{key}"));
-    let found = found.unwrap_or_else(|| panic!("{key}"));
-    let origin = found.origin.rsplit('/').next().unwrap();
-    (found.value.clone(), origin.to_owned())
+    let entry = properties.find(|property| property.key == format!("debezium.{key}"));
+    let entry = entry.unwrap_or_else(|| panic!("{key}"));
+    let origin = entry.origin.rsplit('/').next().unwrap();
+    (entry.value.clone(), origin.to_owned())
 }
 
 #[test]
-fn a_compose_files_variables_come_from_its_env_files_too() {
-    let setup = Setup::new(
+fn compose_variables_include_env_files() {
+    let fixture = ConfigFixture::new_key(
         "compose.yaml",
         "services:
   server:
@@ -28,7 +28,7 @@ fn a_compose_files_variables_come_from_its_env_files_too() {
 ",
     );
     let write = |name: &str, text: &str| {
-        std::fs::write(setup.folder.path().join(name), text).unwrap();
+        std::fs::write(fixture.dir.path().join(name), text).unwrap();
     };
     write(".env", "PREFIX=claims\n");
     write(
@@ -37,20 +37,20 @@ fn a_compose_files_variables_come_from_its_env_files_too() {
          DEBEZIUM_SOURCE_TOPIC_PREFIX=${PREFIX}\n",
     );
     let environment = Environment::from([("DEBEZIUM_SOURCE_PLUGIN_NAME", "pgoutput")]);
-    let explanation = explain(&setup.connector, None, &[], &environment);
-    let place = |value: &str, origin: &str| (value.to_owned(), origin.to_owned());
-    let found = |key: &str| of(&explanation, key);
-    assert_eq!(found("source.slot.name"), place("a-b", "server.env:3"));
-    assert_eq!(found("source.topic.prefix").1, "server.env:4");
-    assert_eq!(found("sink.type"), place("http", "compose.yaml:9"));
+    let explanation = explain(&fixture.connector, None, &[], &environment);
+    let expected = |value: &str, origin: &str| (value.to_owned(), origin.to_owned());
+    let lookup = |key: &str| value_and_origin(&explanation, key);
+    assert_eq!(lookup("source.slot.name"), expected("a-b", "server.env:3"));
+    assert_eq!(lookup("source.topic.prefix").1, "server.env:4");
+    assert_eq!(lookup("sink.type"), expected("http", "compose.yaml:9"));
     let warnings = explanation.warnings.join("\n");
     assert!(warnings.contains("missing.env"), "{warnings}");
     assert!(!warnings.contains("absent.env"), "{warnings}");
 }
 
 #[test]
-fn what_lies_in_a_secret_is_taken_from_the_variable_or_named() {
-    let setup = Setup::new(
+fn secret_reference_is_read_from_environment_or_reported() {
+    let fixture = ConfigFixture::new_key(
         "pod.yaml",
         "apiVersion: v1
 kind: Pod
@@ -62,16 +62,22 @@ spec:
           valueFrom: {secretKeyRef: {name: orders-db, key: password}}
 ",
     );
-    let said = |environment: &Environment| {
-        let explanation = explain(&setup.connector, None, &[], environment);
+    let warnings_for = |environment: &Environment| {
+        let explanation = explain(&fixture.connector, None, &[], environment);
         explanation.warnings.join("\n")
     };
-    let without = said(&Environment::default());
-    assert!(without.contains("the Secret orders-db"), "{without}");
-    assert!(without.contains("pod.yaml:8: "), "{without}");
-    let with = said(&Environment::from([(
+    let without_variable = warnings_for(&Environment::default());
+    assert!(
+        without_variable.contains("the Secret orders-db"),
+        "{without_variable}"
+    );
+    assert!(
+        without_variable.contains("pod.yaml:8: "),
+        "{without_variable}"
+    );
+    let with_variable = warnings_for(&Environment::from([(
         "DEBEZIUM_SOURCE_DATABASE_PASSWORD",
         "hunter2",
     )]));
-    assert!(!with.contains("orders-db"), "{with}");
+    assert!(!with_variable.contains("orders-db"), "{with_variable}");
 }

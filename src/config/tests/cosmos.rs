@@ -1,9 +1,9 @@
-//! Azure Cosmos DB, by the keys of Microsoft's source connector.
+//! Tests for Azure Cosmos DB, configured with the options of Microsoft's source connector.
 
 use super::*;
-use crate::source::cosmos::{Login, PARTITION_KEY, WRITTEN};
+use crate::source::cosmos::{CREATED_AT_COLUMN, CosmosCredentials, PARTITION_KEY};
 
-const SECOND: &str = "
+const V2_CONFIG: &str = "
 connector.class=com.azure.cosmos.kafka.connect.CosmosSourceConnector
 azure.cosmos.account.endpoint=https://shop.documents.azure.com:443/
 azure.cosmos.account.key=aHVzaA==
@@ -14,7 +14,7 @@ azure.cosmos.source.metadata.storage.type=Cosmos
 outboxd.sink.type=stdout
 ";
 
-const FIRST: &str = "
+const V1_CONFIG: &str = "
 connector.class=com.azure.cosmos.kafka.connect.source.CosmosDBSourceConnector
 connect.cosmos.connection.endpoint=https://shop.documents.azure.com:443/
 connect.cosmos.master.key=aHVzaA==
@@ -24,36 +24,45 @@ connect.cosmos.task.poll.interval=1000
 outboxd.sink.type=stdout
 ";
 
-fn cosmos(text: &str) -> (CosmosConfig, Vec<ConfigFinding>) {
-    let loaded = Setup::new("orders.properties", text)
+fn load_cosmos(text: &str) -> (CosmosConfig, Vec<ConfigFinding>) {
+    let loaded = ConfigFixture::new_key("orders.properties", text)
         .load()
-        .expect("it can be used");
+        .expect("the configuration is valid");
     match loaded.config {
         AnyConfig::Cosmos(config) => (config, loaded.warnings),
-        _ => panic!("it reads something else"),
+        _ => panic!("expected a Cosmos DB configuration"),
     }
 }
 
 #[test]
-fn both_generations_of_microsofts_keys_say_the_same() {
-    let address = "endpoint=https://shop.documents.azure.com:443/";
-    let one_line =
+fn both_generations_of_option_names_are_equivalent() {
+    let endpoint_setting = "endpoint=https://shop.documents.azure.com:443/";
+    let connection_string_setting =
         "endpoint=AccountEndpoint=https://shop.documents.azure.com:443/;AccountKey=aHVzaA==;";
-    let connection_string = SECOND
+    let connection_string = V2_CONFIG
         .replace("azure.cosmos.account.key=aHVzaA==", "")
-        .replace(address, one_line);
-    for text in [SECOND, FIRST, &connection_string] {
-        let (config, warnings) = cosmos(text);
+        .replace(endpoint_setting, connection_string_setting);
+    for text in [V2_CONFIG, V1_CONFIG, &connection_string] {
+        let (config, warnings) = load_cosmos(text);
         let source = &config.source;
         assert_eq!(source.endpoint, "https://shop.documents.azure.com:443/");
         assert_eq!(
             (source.database.as_str(), source.container.as_str()),
             ("shop", "orders")
         );
-        assert!(matches!(&source.login, Login::Key(key) if key.expose_secret() == "aHVzaA=="));
+        assert!(
+            matches!(&source.login, CosmosCredentials::Key(key) if key.expose_secret() == "aHVzaA==")
+        );
         assert_eq!(
             source.columns,
-            [WRITTEN, "id", PARTITION_KEY, "Payload", "Type", "EventType"]
+            [
+                CREATED_AT_COLUMN,
+                "id",
+                PARTITION_KEY,
+                "Payload",
+                "Type",
+                "EventType"
+            ]
         );
         assert_eq!(source.outbox.keep, Some(7 * 24 * 60 * 60));
         assert_eq!(config.common.name, "orders");
@@ -64,8 +73,8 @@ fn both_generations_of_microsofts_keys_say_the_same() {
 }
 
 #[test]
-fn an_identity_takes_the_keys_place() {
-    let without_key = SECOND.replace("azure.cosmos.account.key=aHVzaA==", "");
+fn identity_can_replace_the_account_key() {
+    let config_without_key = V2_CONFIG.replace("azure.cosmos.account.key=aHVzaA==", "");
     for login in [
         "outboxd.cosmos.login=azure",
         "azure.cosmos.auth.type=ServicePrincipal
@@ -73,34 +82,37 @@ azure.cosmos.account.tenantId=t
 azure.cosmos.auth.aad.clientId=c
 azure.cosmos.auth.aad.clientSecret=s",
     ] {
-        let (config, _) = cosmos(&format!("{without_key}{login}\n"));
-        assert!(matches!(config.source.login, Login::Tokens(_)), "{login}");
+        let (config, _) = load_cosmos(&format!("{config_without_key}{login}\n"));
+        assert!(
+            matches!(config.source.login, CosmosCredentials::Tokens(_)),
+            "{login}"
+        );
     }
 }
 
 #[test]
-fn what_cannot_be_done_is_said_at_its_key() {
-    for (old, new, words) in [
+fn invalid_settings_are_reported_without_the_account_key() {
+    for (old, new, expected) in [
         (
             "[orders]",
             "[orders,carts]",
-            "it names 2 containers, and a connector reads one",
+            "2 containers are listed, but a connector can read only one",
         ),
-        ("https://shop", "shop", "it is no address"),
+        ("https://shop", "shop", "the value is not a valid URL"),
         (
             "azure.cosmos.account.key=aHVzaA==",
             "",
-            "azure.cosmos.account.key: it is required",
+            "azure.cosmos.account.key: this option is required",
         ),
         (
             "name=shop",
             "name=",
-            "azure.cosmos.source.database.name: it is required",
+            "azure.cosmos.source.database.name: this option is required",
         ),
         (
             "outboxd.sink.type",
             "outboxd.poll.instances=keys\noutboxd.sink.type",
-            "one publishes",
+            "only one instance can publish",
         ),
         (
             "outboxd.sink.type",
@@ -110,12 +122,13 @@ fn what_cannot_be_done_is_said_at_its_key() {
         (
             "outboxd.sink.type",
             "outboxd.cosmos.events=x\noutboxd.sink.type",
-            "there is no =",
+            "the value is not a property=value pair",
         ),
     ] {
-        let errors = Setup::new("orders.properties", &SECOND.replace(old, new)).load();
-        let errors = errors.expect_err(words).to_string();
-        assert!(errors.contains(words), "{errors}");
+        let errors =
+            ConfigFixture::new_key("orders.properties", &V2_CONFIG.replace(old, new)).load();
+        let errors = errors.expect_err(expected).to_string();
+        assert!(errors.contains(expected), "{errors}");
         assert!(!errors.contains("aHVzaA"), "{errors}");
     }
 }

@@ -1,61 +1,67 @@
+//! Tests for configuration problems and warnings.
+
 use super::*;
 
 #[test]
-fn every_problem_is_reported_at_once_with_origin_and_remedy() {
+fn all_problems_are_reported_together_with_origin_and_fix() {
     let text = "{\n\"connector.class\": \"org.example.Connector\",\n\"database.port\": \"54x2\",\n\
                 \"table.include.list\": [\"public.outbox\"],\n\"outboxd.sink.tpye\": \"s\"}";
-    let setup = Setup::new("c.json", text)
+    let fixture = ConfigFixture::new_key("c.json", text)
         .worker("producer.acks=1\nproducer.linger.ms=soon\n")
         .set("=x");
     assert_eq!(
-        setup.problems(),
+        fixture.problems(),
         [
-            "worker.properties:2: producer.linger.ms: the Kafka client does not take \"soon\"; correct it, or leave it out",
-            "c.json: database.dbname: it is required; write the database that holds the outbox",
-            "c.json: database.hostname: it is required; write the database server's host name",
-            "c.json: database.user: it is required; write a role with REPLICATION",
-            "c.json: topic.prefix: it is required; write the source's logical name, such as claims-db",
+            "worker.properties:2: producer.linger.ms: the Kafka client does not accept \"soon\"; correct the value, or remove this option",
+            "c.json: database.dbname: this option is required; specify the database that contains the outbox",
+            "c.json: database.hostname: this option is required; specify the database server's host name",
+            "c.json: database.user: this option is required; specify a role with REPLICATION",
+            "c.json: topic.prefix: this option is required; specify the source's logical name, such as claims-db",
             "c.json: transforms: no outbox event router is configured; add transforms=outbox and transforms.outbox.type=io.debezium.transforms.outbox.EventRouter",
-            "c.json:2: connector.class: the connector \"org.example.Connector\" is not supported; write connector.class=io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.sqlserver.SqlServerConnector or com.azure.cosmos.kafka.connect.CosmosSourceConnector",
-            "c.json:3: database.port: '54x2' is no port; write a whole number from 1 to 65535",
-            "c.json:4: table.include.list: its value is an object or a list; write a string, a number, true or false",
-            "c.json:5: outboxd.sink.tpye: there is no such key; did you mean outboxd.sink.type?",
-            "--set: argument 1 has no key before a =; write --set key=value",
+            "c.json:2: connector.class: the connector \"org.example.Connector\" is not supported; set connector.class=io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.sqlserver.SqlServerConnector or com.azure.cosmos.kafka.connect.CosmosSourceConnector",
+            "c.json:3: database.port: '54x2' is not a valid port; specify an integer from 1 to 65535",
+            "c.json:4: table.include.list: the value is an object or a list; use a string, a number, true or false",
+            "c.json:5: outboxd.sink.tpye: unknown option; did you mean outboxd.sink.type?",
+            "--set: argument 1 is missing a key before =; use --set key=value",
         ]
     );
-    let listed = setup.load().unwrap_err().to_string();
+    let message = fixture.load().unwrap_err().to_string();
     assert!(
-        listed.starts_with("11 problems in the configuration:\n  "),
-        "{listed}"
+        message.starts_with("11 problems in the configuration:\n  "),
+        "{message}"
     );
 }
 
 #[test]
-fn values_that_cannot_be_used_are_refused() {
+fn invalid_values_are_rejected() {
     for (key, value, expected) in [
         (
             "transforms.outbox.type",
             "org.apache.kafka.connect.transforms.Flatten",
-            "is not supported; leave outbox out of transforms",
+            "is not supported; remove outbox from transforms",
         ),
         (
             "transforms.outbox.predicate",
             "isOutbox",
-            "is not among the predicates",
+            "is not listed in predicates",
         ),
         ("transforms.outbox.negate", "true", "no predicate to negate"),
         ("predicates", "isOutbox", "predicates.isOutbox.type"),
         (
             "transforms.outbox.table.expand.json.payload",
             "yes",
-            "write true, false",
+            "use one of: true, false",
         ),
-        ("time.precision.mode", "seconds", "write adaptive"),
-        ("column.exclude.list", "a.(", "correct the list"),
+        ("time.precision.mode", "seconds", "use one of: adaptive"),
+        (
+            "column.exclude.list",
+            "a.(",
+            "expected a comma-separated list of Java regular expressions",
+        ),
         (
             "transforms.outbox.table.field.event.key",
             " ",
-            "it is empty",
+            "the value is empty",
         ),
         (
             "transforms.outbox.table.fields.additional.placement",
@@ -65,22 +71,22 @@ fn values_that_cannot_be_used_are_refused() {
         (
             "transforms.outbox.table.op.invalid.behavior",
             "panic",
-            "write warn, error, fatal",
+            "use one of: warn, error, fatal",
         ),
         (
             "transforms.outbox.table.field.additional.missing",
             "no",
-            "write error, ignore",
+            "use one of: error, ignore",
         ),
         (
             "transforms.outbox.route.topic.regex",
             "(",
-            "write a Java regular expression",
+            "expected a Java regular expression",
         ),
         (
             "transforms.outbox.route.topic.replacement",
             "${nothing}",
-            "name groups of route.topic.regex",
+            "refer to groups of route.topic.regex",
         ),
         (
             "transforms.outbox.route.topic.replacment",
@@ -93,16 +99,15 @@ fn values_that_cannot_be_used_are_refused() {
             "did you mean transforms.outbox.route.by.field?",
         ),
         (
-            "table.field.event.key",
-            "aggregate_id",
-            "write transforms.outbox.table.field.event.key",
+            "table.include.list",
+            "public.(",
+            "expected a comma-separated list of Java regular expressions",
         ),
-        ("table.include.list", "public.(", "correct the list"),
-        ("table.exclude.list", "x", "keep one of them"),
+        ("table.exclude.list", "x", "remove one of them"),
         ("schema.include.list", "public.(", "schema.include.list"),
         ("column.mask.with.3.chars", "x", "cannot be set"),
-        ("plugin.name", "decoderbufs", "write pgoutput"),
-        ("plugin.name", "pgouput", "write pgoutput"),
+        ("plugin.name", "decoderbufs", "use pgoutput"),
+        ("plugin.name", "pgouput", "use one of: pgoutput"),
         ("slot.name", "My-Slot", "rename the slot"),
         (
             "publication.name",
@@ -112,35 +117,47 @@ fn values_that_cannot_be_used_are_refused() {
         (
             "publication.autocreate.mode",
             "some",
-            "write disabled, filtered, all_tables, no_tables",
+            "use one of: disabled, filtered, all_tables, no_tables",
         ),
-        ("snapshot.mode", "initial_only", "write no_data, or initial"),
+        ("snapshot.mode", "initial_only", "use no_data or initial"),
         (
             "snapshot.mode",
             "nodata",
-            "write no_data, initial, when_needed",
+            "use one of: no_data, initial, when_needed",
         ),
         (
             "database.sslmode",
             "verify-ca",
-            "write database.sslmode=verify-full",
+            "set database.sslmode=verify-full",
         ),
-        ("database.sslcert", "c.pem", "name the file"),
-        ("database.sslkey", "c.key", "name the file"),
-        ("database.hostname", "a,,b", "write host names with commas"),
-        ("database.hostname", "a:b", "behind the host's colon"),
-        ("database.port", "1,2", "write one port for all hosts"),
+        (
+            "database.sslcert",
+            "c.pem",
+            "specify the certificate's private key file",
+        ),
+        ("database.sslkey", "c.key", "specify the certificate file"),
+        (
+            "database.hostname",
+            "a,,b",
+            "use a comma-separated list of host names",
+        ),
+        (
+            "database.hostname",
+            "a:b",
+            "use host:port with a numeric port",
+        ),
+        ("database.port", "1,2", "specify one port for all hosts"),
         ("driver.connectTimeout", "0", "from 1 to"),
         (
             "database.sslmode",
             "on",
-            "write disable, allow, prefer, require, verify-ca, verify-full",
+            "use one of: disable, allow, prefer, require, verify-ca, verify-full",
         ),
         ("database.port", "65536", "from 1 to 65535"),
         ("status.update.interval.ms", "0", "from 1 to"),
-        ("skipped.operations", "c", "leave c out"),
-        ("skipped.operations", "x", "write u, d, t or none"),
-        ("extended.headers.enabled", "yes", "write true, false"),
+        ("skipped.operations", "c", "remove c"),
+        ("skipped.operations", "x", "use u, d, t or none"),
+        ("extended.headers.enabled", "yes", "use one of: true, false"),
         ("max.queue.size", "-1", "from 1 to"),
         (
             "outboxd.resume.transactions",
@@ -155,12 +172,12 @@ fn values_that_cannot_be_used_are_refused() {
         (
             "producer.override.sasl.jaas.config",
             "x",
-            "it is not of the form",
+            "invalid JAAS configuration (expected format",
         ),
         (
             "producer.override.ssl.truststore.location",
             "/nowhere/x.jks",
-            "the file cannot be read",
+            "could not read the file",
         ),
         (
             "producer.override.liger.ms",
@@ -168,26 +185,34 @@ fn values_that_cannot_be_used_are_refused() {
             "did you mean producer.override.linger.ms?",
         ),
         ("slot.nmae", "s", "did you mean slot.name?"),
-        ("bootstrap.servers", "a:9092,b", "write host:port"),
+        (
+            "bootstrap.servers",
+            "a:9092,b",
+            "use a comma-separated list of host:port",
+        ),
         (
             "outboxd.sink.type",
             "file",
-            "write kafka, eventhubs, servicebus, stdout, null",
+            "use one of: kafka, eventhubs, servicebus, stdout, null",
         ),
         (
             "outboxd.sink.typ",
             "null",
             "did you mean outboxd.sink.type?",
         ),
-        ("debezium.source.slot.name", "s", "without debezium.source."),
+        (
+            "debezium.source.slot.name",
+            "s",
+            "remove the prefix debezium.source.",
+        ),
         (
             "database.user",
             "${vault:db:user}",
-            "no config provider \"vault\"",
+            "config provider \"vault\" (HashiCorp Vault) is not supported",
         ),
     ] {
-        let setup = Setup::least(&[(key, value)]);
-        let problems = setup.problems();
+        let fixture = ConfigFixture::minimal(&[(key, value)]);
+        let problems = fixture.problems();
         assert_eq!(problems.len(), 1, "{key}={value}: {problems:?}");
         assert!(
             problems[0].contains(expected),
@@ -201,7 +226,7 @@ fn values_that_cannot_be_used_are_refused() {
 }
 
 #[test]
-fn the_transforms_must_be_one_event_router() {
+fn transforms_must_include_exactly_one_event_router() {
     for (changes, expected) in [
         (
             &[("transforms", "")][..],
@@ -209,7 +234,7 @@ fn the_transforms_must_be_one_event_router() {
         ),
         (
             &[("transforms.outbox.type", "")],
-            "write transforms.outbox.type=",
+            "set transforms.outbox.type=",
         ),
         (
             &[
@@ -217,7 +242,7 @@ fn the_transforms_must_be_one_event_router() {
                 ("transforms.hdr.type", "x.HeaderFrom"),
                 ("transforms.hdr.fields", "a"),
             ],
-            "leave hdr out of transforms",
+            "remove hdr from transforms",
         ),
         (
             &[
@@ -227,49 +252,49 @@ fn the_transforms_must_be_one_event_router() {
                     "io.debezium.transforms.outbox.EventRouter",
                 ),
             ],
-            "leave one of them",
+            "keep only one of them",
         ),
     ] {
-        let problems = Setup::least(changes).problems();
+        let problems = ConfigFixture::minimal(changes).problems();
         assert_eq!(problems.len(), 1, "{changes:?}: {problems:?}");
         assert!(problems[0].contains(expected), "{changes:?}: {problems:?}");
     }
 }
 
 #[test]
-fn what_has_no_effect_is_one_warning_or_none() {
+fn ineffective_key_causes_at_most_one_warning() {
     for (key, value, expected) in [
-        ("snapshot.mode", "never", Some("write no_data")),
-        ("no.such.option", "1", Some("this key is not known")),
+        ("snapshot.mode", "never", Some("use no_data")),
+        ("no.such.option", "1", Some("this option is unknown")),
         (
             "transforms.outbox.no.such.option",
             "1",
-            Some("this key is not known"),
+            Some("this option is unknown"),
         ),
         (
             "producer.override.acks",
             "1",
-            Some("because delivery without loss and in order fixes it"),
+            Some("because changing it would risk lost or reordered events"),
         ),
         ("producer.override.acks", "all", None),
         (
             "producer.override.no.such.option",
             "1",
-            Some("this key is not known"),
+            Some("this option is unknown"),
         ),
         (
             "producer.linger.ms",
             "1",
-            Some("write producer.override.linger.ms"),
+            Some("use producer.override.linger.ms"),
         ),
         (
             "security.protocol",
             "ssl",
-            Some("write producer.override.security.protocol"),
+            Some("use producer.override.security.protocol"),
         ),
         ("task.max", "1", Some("did you mean tasks.max?")),
-        ("database.server.name", "s", Some("leave it out")),
-        ("table.whitelist", "a.b", Some("leave it out")),
+        ("database.server.name", "s", Some("remove this option")),
+        ("table.whitelist", "a.b", Some("remove this option")),
         ("errors.tolerance", "all", Some("outboxd.poison.policy")),
         ("errors.tolerance", "none", None),
         ("exactly.once.support", "required", Some("at least once")),
@@ -298,7 +323,7 @@ fn what_has_no_effect_is_one_warning_or_none() {
         (
             "key.converter.schemas.enable",
             "false",
-            Some("write key.converter beside it"),
+            Some("set key.converter as well"),
         ),
         ("tombstones.on.delete", "true", None),
         ("tasks.max", "1", None),
@@ -307,7 +332,7 @@ fn what_has_no_effect_is_one_warning_or_none() {
         ("transforms.outbox.table.field.event.type", "kind", None),
         ("group.id", "connect", None),
     ] {
-        let warnings = Setup::least(&[(key, value)]).warnings();
+        let warnings = ConfigFixture::minimal(&[(key, value)]).warnings();
         assert_eq!(
             warnings.len(),
             usize::from(expected.is_some()),
@@ -323,57 +348,59 @@ fn what_has_no_effect_is_one_warning_or_none() {
     let worker = "slot.name=s\ngroup.id=g\noffset.flush.interval.ms=1\nconfig.storage.topic=t\nplugin.path=/p\n\
                   listeners=http://:8083\nrest.port=1\nheartbeat.interval.ms=3000\nclient.id=c\nadmin.acks=1\n";
     assert_eq!(
-        Setup::least(&[]).worker(worker).warnings(),
+        ConfigFixture::minimal(&[]).worker(worker).warnings(),
         [
-            "worker.properties:1: slot.name: it has no effect in a worker's file; move it to the connector's file"
+            "worker.properties:1: slot.name: this option has no effect in a worker file; move it to the connector file"
         ]
     );
-    let config = Setup::least(&[]).worker(worker).usable();
+    let config = ConfigFixture::minimal(&[])
+        .worker(worker)
+        .config_ignoring_warnings();
     assert_eq!(config.source.slot.as_str(), "debezium");
     assert!(config.heartbeat.is_none());
 }
 
 #[test]
-fn duplicates_and_strays_are_reported() {
-    let base = "\"database.port\": 1";
-    let twice = Setup::least(&[]);
-    let text = std::fs::read_to_string(&twice.connector).unwrap();
-    let text = text.replacen('{', &format!("{{{base},\n{base},"), 1);
-    std::fs::write(&twice.connector, text).unwrap();
+fn duplicate_keys_are_reported() {
+    let port_setting = "\"database.port\": 1";
+    let json_fixture = ConfigFixture::minimal(&[]);
+    let text = std::fs::read_to_string(&json_fixture.connector).unwrap();
+    let text = text.replacen('{', &format!("{{{port_setting},\n{port_setting},"), 1);
+    std::fs::write(&json_fixture.connector, text).unwrap();
     assert_eq!(
-        twice.warnings(),
+        json_fixture.warnings(),
         [
-            "c.json:2: database.port: it is written twice, first at c.json:1; the last one counts; leave one of them out"
+            "c.json:2: database.port: duplicate key, first set at c.json:1; the last value is used; remove one of them"
         ]
     );
-    let setup = Setup::new(
+    let fixture = ConfigFixture::new_key(
         "c.properties",
         &format!("{CLAIMS_PROPERTIES}database.password=x\nslot.name=a"),
     );
     assert_eq!(
-        setup.warnings(),
+        fixture.warnings(),
         [
-            "c.properties:25: database.password: it is written twice, first at c.properties:6; the last one counts; leave one of them out",
-            "c.properties:26: slot.name: it is written twice, first at c.properties:11; the last one counts; leave one of them out",
+            "c.properties:25: database.password: duplicate key, first set at c.properties:6; the last value is used; remove one of them",
+            "c.properties:26: slot.name: duplicate key, first set at c.properties:11; the last value is used; remove one of them",
         ]
     );
-    assert_eq!(setup.usable().source.slot.as_str(), "a");
+    assert_eq!(fixture.config_ignoring_warnings().source.slot.as_str(), "a");
 }
 
 #[test]
-fn files_that_cannot_be_read_say_so_once() {
-    let mut setup = Setup::least(&[]).worker("a=\\u12");
-    assert_eq!(setup.problems().len(), 1, "{:?}", setup.problems());
-    setup.connector = setup.folder.path().join("missing.json");
-    setup.worker = None;
+fn unreadable_file_is_reported_once() {
+    let mut fixture = ConfigFixture::minimal(&[]).worker("a=\\u12");
+    assert_eq!(fixture.problems().len(), 1, "{:?}", fixture.problems());
+    fixture.connector = fixture.dir.path().join("missing.json");
+    fixture.worker = None;
     assert_eq!(
-        setup.problems(),
+        fixture.problems(),
         [
-            "missing.json: the file cannot be read (entity not found); check its name and its permissions"
+            "missing.json: could not read the file: entity not found; check the path and the file permissions"
         ]
     );
     for text in ["{", "[]", "{\"a\": 1,}"] {
-        let problems = Setup::new("c.json", text).problems();
+        let problems = ConfigFixture::new_key("c.json", text).problems();
         assert!(
             problems.len() == 1 && problems[0].starts_with("c.json:1: "),
             "{problems:?}"
@@ -382,71 +409,85 @@ fn files_that_cannot_be_read_say_so_once() {
 }
 
 #[test]
-fn the_old_name_of_the_prefix_counts_where_it_is_the_only_one() {
-    let setup = Setup::least(&[("topic.prefix", ""), ("database.server.name", "old")]);
-    let loaded = setup.load().unwrap();
+fn old_names_apply_only_without_topic_prefix() {
+    let fixture = ConfigFixture::minimal(&[("topic.prefix", ""), ("database.server.name", "old")]);
+    let loaded = fixture.load().unwrap();
     assert_eq!(loaded.config.topic_prefix, "old");
-    assert!(setup.warnings()[0].contains("write topic.prefix"));
-    let tables = Setup::least(&[
+    assert!(fixture.warnings()[0].contains("use topic.prefix"));
+    let whitelist_fixture = ConfigFixture::minimal(&[
         ("topic.prefix", ""),
         ("database.server.name", "old"),
         ("table.include.list", ""),
         ("table.whitelist", "public.outbox"),
     ]);
-    assert_eq!(tables.warnings().len(), 2);
-    let both = Setup::least(&[("database.server.name", "old")]);
-    assert_eq!(both.load().unwrap().config.topic_prefix, "claims-db");
+    assert_eq!(whitelist_fixture.warnings().len(), 2);
+    let both_names_fixture = ConfigFixture::minimal(&[("database.server.name", "old")]);
+    assert_eq!(
+        both_names_fixture.load().unwrap().config.topic_prefix,
+        "claims-db"
+    );
 }
 
 #[test]
-fn placeholders_of_other_programs_are_never_sent() {
+fn unresolved_placeholders_are_never_used_as_values() {
     for (key, value, expected) in [
         (
             "database.password",
             "${DB_PASSWORD}",
-            "write ${env:DB_PASSWORD}",
+            "use ${env:DB_PASSWORD}",
         ),
         ("database.password", "{{ .Values.db.password }}", "Helm"),
         ("database.password", "<password>", "example"),
         (
             "database.password",
             "%DB_PASSWORD%",
-            "no variable DB_PASSWORD",
+            "variable DB_PASSWORD is not set",
         ),
-        ("database.hostname", "$(DB_HOST)", "no variable DB_HOST"),
+        (
+            "database.hostname",
+            "$(DB_HOST)",
+            "variable DB_HOST is not set",
+        ),
         (
             "database.password",
             "${secretsmanager:prod/db:password}",
             "AWS",
         ),
-        ("database.password", "${secrets:ns/db:password}", "mount it"),
+        (
+            "database.password",
+            "${secrets:ns/db:password}",
+            "mount the Secret",
+        ),
         (
             "database.password",
             "${configmap:ns/db:password}",
-            "mount it",
+            "mount the Secret",
         ),
     ] {
-        let problems = Setup::least(&[(key, value)]).problems();
+        let problems = ConfigFixture::minimal(&[(key, value)]).problems();
         assert_eq!(problems.len(), 1, "{value}: {problems:?}");
         assert!(
             problems[0].starts_with("c.json:") && problems[0].contains(expected),
             "{problems:?}"
         );
     }
-    let unused = [
+    let unused_options = [
         ("ours.api.key", "${vault:a:b}"),
         ("topic.transaction", "${vault:a:b}"),
     ];
-    assert!(Setup::least(&unused).load().is_ok());
-    let filled = Setup::least(&[("database.password", "${SECRET}")]);
-    assert_eq!(password(&filled.usable().source.password), "hunter2");
-    assert!(filled.warnings()[0].contains("write ${env:SECRET}"));
+    assert!(ConfigFixture::minimal(&unused_options).load().is_ok());
+    let password_fixture = ConfigFixture::minimal(&[("database.password", "${SECRET}")]);
+    assert_eq!(
+        password(&password_fixture.config_ignoring_warnings().source.password),
+        "hunter2"
+    );
+    assert!(password_fixture.warnings()[0].contains("use ${env:SECRET}"));
     let replacement = "transforms.outbox.route.topic.replacement";
-    let topic = Setup::least(&[(replacement, "${SECRET}.${routedByValue}")]);
-    let route = topic.usable().common.router.route;
+    let topic_fixture = ConfigFixture::minimal(&[(replacement, "${SECRET}.${routedByValue}")]);
+    let route = topic_fixture.config_ignoring_warnings().common.router.route;
     assert_eq!(route.route("claim").unwrap().as_str(), "hunter2.claim");
     for text in ["p$a${b}c{d}", "$$x", "{a}", "${", "100%"] {
-        let config = Setup::least(&[("database.password", text)]).config();
+        let config = ConfigFixture::minimal(&[("database.password", text)]).config();
         assert_eq!(password(&config.source.password), text);
     }
 }

@@ -1,24 +1,24 @@
-//! The samples of `tests/config/forms`, each in a form that people have.
+//! Tests for the sample files in `tests/config/forms`, one for each common input format.
 
 use super::*;
 
-fn folder() -> PathBuf {
+fn samples_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms")
 }
 
-/// The variables that the sample is read with.
-fn environment(file: &str) -> Environment {
-    let beside = folder().join(format!("{file}.env"));
-    let text = std::fs::read_to_string(beside).unwrap_or_default();
+/// Returns the environment to load the sample with.
+fn environment(file_name: &str) -> Environment {
+    let env_file = samples_dir().join(format!("{file_name}.env"));
+    let text = std::fs::read_to_string(env_file).unwrap_or_default();
     let variables = text.lines().filter_map(|line| line.split_once('='));
     variables
         .map(|(name, value)| (name, value.to_owned()))
         .collect()
 }
 
-/// What a sample says but for the connector's name, and what it is taken for.
-fn read(file: &str) -> (BTreeMap<String, String>, &'static str) {
-    let (path, environment) = (folder().join(file), environment(file));
+/// Returns a sample's settings, excluding the connector name, and its detected format.
+fn load_sample(file: &str) -> (BTreeMap<String, String>, &'static str) {
+    let (path, environment) = (samples_dir().join(file), environment(file));
     let mut settings = load(&path, None, &[], &environment)
         .unwrap()
         .config
@@ -29,46 +29,50 @@ fn read(file: &str) -> (BTreeMap<String, String>, &'static str) {
 }
 
 #[test]
-fn every_form_says_the_same_as_its_plain_twin() {
-    let (plain, _) = read("plain.json");
+fn every_format_yields_the_same_settings_as_plain_json() {
+    let (plain_settings, _) = load_sample("plain.json");
     for (file, form) in [
         ("array-of-connectors.json", "a list of connectors"),
-        ("byte-order-mark.properties", "a list of properties"),
+        ("byte-order-mark.properties", "a properties file"),
         (
             "connectors-expand-info-and-status.json",
             "a list of connectors",
         ),
         ("connectors-expand-info.json", "a list of connectors"),
-        ("curl-in-script.sh", "JSON in a text"),
-        ("double-quotes.sh", "JSON in a text"),
-        ("guide.md", "JSON in a text"),
-        ("heredoc-with-variables.sh", "JSON in a text"),
-        ("old-mac.properties", "a list of properties"),
-        ("profiles.properties", "a Debezium Server's"),
-        ("quarkus-names.properties", "a Debezium Server's"),
-        ("requests.http", "JSON in a text"),
-        ("utf-16-without-mark.properties", "a list of properties"),
-        ("utf-16.json", "a connector's JSON"),
-        ("windows.properties", "a list of properties"),
+        ("curl-in-script.sh", "JSON embedded in text"),
+        ("double-quotes.sh", "JSON embedded in text"),
+        ("guide.md", "JSON embedded in text"),
+        ("heredoc-with-variables.sh", "JSON embedded in text"),
+        ("old-mac.properties", "a properties file"),
+        ("profiles.properties", "Debezium Server properties"),
+        ("quarkus-names.properties", "Debezium Server properties"),
+        ("requests.http", "JSON embedded in text"),
+        ("utf-16-without-mark.properties", "a properties file"),
+        ("utf-16.json", "connector JSON"),
+        ("windows.properties", "a properties file"),
     ] {
-        let (found, taken_for) = read(file);
-        assert!(taken_for.contains(form), "{file}: {taken_for}");
-        for (key, value) in &plain {
-            assert_eq!(found.get(key), Some(value), "{file}: {key}");
+        let (settings, detected_form) = load_sample(file);
+        assert!(detected_form.contains(form), "{file}: {detected_form}");
+        for (key, value) in &plain_settings {
+            assert_eq!(settings.get(key), Some(value), "{file}: {key}");
         }
         if !form.contains("Server") {
-            assert_eq!(found.len(), plain.len(), "{file}");
+            assert_eq!(settings.len(), plain_settings.len(), "{file}");
         }
     }
     const PLACEMENT: &str = "transforms.outbox.table.fields.additional.placement";
     for file in ["latin1.properties", "escapes.properties"] {
-        assert_eq!(read(file).0[PLACEMENT], "type:header:Größe", "{file}");
+        assert_eq!(
+            load_sample(file).0[PLACEMENT],
+            "type:header:Größe",
+            "{file}"
+        );
     }
-    assert_eq!(read("key-twice.json").0["topic.prefix"], "sales");
+    assert_eq!(load_sample("key-twice.json").0["topic.prefix"], "sales");
 }
 
 #[test]
-fn what_cannot_be_read_is_named_by_its_cause() {
+fn unsupported_files_are_rejected_with_the_cause() {
     for file in [
         "avro-schema.json",
         "comment.json",
@@ -83,73 +87,81 @@ fn what_cannot_be_read_is_named_by_its_cause() {
         "typographic-quotes.json",
         "windows-1252.json",
     ] {
-        let path = folder().join(file);
-        let explained = explain(&path, None, &[], &environment(file));
-        let found = explained.problems.join("\n") + "\n";
-        let found = found.replace(path.to_str().unwrap(), "FILE");
-        let expected = folder().join(format!("{file}.refused"));
-        assert_eq!(found, std::fs::read_to_string(expected).unwrap(), "{file}");
+        let path = samples_dir().join(file);
+        let explanation = explain(&path, None, &[], &environment(file));
+        let actual = explanation.problems.join("\n") + "\n";
+        let actual = actual.replace(path.to_str().unwrap(), "FILE");
+        let expected = samples_dir().join(format!("{file}.refused"));
+        assert_eq!(actual, std::fs::read_to_string(expected).unwrap(), "{file}");
     }
 }
 
 #[test]
-fn origins_are_lines_of_the_script() {
+fn origins_refer_to_script_lines() {
     const FILE: &str = "curl-in-script.sh";
-    let path = folder().join(FILE);
+    let path = samples_dir().join(FILE);
     let text = std::fs::read_to_string(&path).unwrap();
-    let explained = explain(&path, None, &[], &environment(FILE));
-    assert_eq!(explained.problems, [""; 0]);
-    for property in &explained.properties {
+    let explanation = explain(&path, None, &[], &environment(FILE));
+    assert_eq!(explanation.problems, [""; 0]);
+    for property in &explanation.properties {
         let (_, line) = property.origin.rsplit_once(':').unwrap();
         let line = text
             .lines()
             .nth(line.parse::<usize>().unwrap() - 1)
             .unwrap();
-        // The name stands in the address.
-        let written = match property.key.as_str() {
+        // The name is part of the URL.
+        let expected = match property.key.as_str() {
             "name" => property.value.clone(),
             key => format!("\"{key}\""),
         };
-        assert!(line.contains(&written), "{written}: {line}");
+        assert!(line.contains(&expected), "{expected}: {line}");
     }
-    let mut found = explained.properties.iter();
-    let password = found.find(|it| it.key == "database.password").unwrap();
+    let mut properties = explanation.properties.iter();
+    let password = properties
+        .find(|candidate| candidate.key == "database.password")
+        .unwrap();
     assert_eq!(password.value, "********");
 }
 
 #[test]
-fn one_of_several_is_named_behind_the_file() {
-    for wanted in ["sales-outbox", "20"] {
-        let path = folder().join(format!("two-connectors.json#{wanted}"));
+fn path_fragment_selects_one_of_several_connectors() {
+    for selector in ["sales-outbox", "20"] {
+        let path = samples_dir().join(format!("two-connectors.json#{selector}"));
         let loaded = load(&path, None, &[], &Environment::default()).unwrap();
         assert_eq!(loaded.config.name, "sales-outbox");
     }
 }
 
 #[test]
-fn what_quarkus_lays_over_a_servers_file_counts() {
-    let setup = |more: &str| {
-        let path = folder().join("profiles.properties");
+fn quarkus_profiles_and_overrides_are_applied() {
+    let fixture = |extra: &str| {
+        let path = samples_dir().join("profiles.properties");
         let text = std::fs::read_to_string(path).unwrap();
-        Setup::new("application.properties", &(text + more))
+        ConfigFixture::new_key("application.properties", &(text + extra))
     };
-    let table = |setup: &Setup, environment: &Environment| {
-        let loaded = load(&setup.connector, None, &[], environment).unwrap();
+    let table = |fixture: &ConfigFixture, environment: &Environment| {
+        let loaded = load(&fixture.connector, None, &[], environment).unwrap();
         loaded.config.settings["table.include.list"].clone()
     };
     let key = "debezium.source.table.include.list";
-    let none = Environment::default();
-    assert_eq!(table(&setup(""), &none), "public.outbox");
+    let empty_environment = Environment::default();
+    assert_eq!(table(&fixture(""), &empty_environment), "public.outbox");
     assert_eq!(
-        table(&setup(&format!("{key}=public.last\n")), &none),
+        table(
+            &fixture(&format!("{key}=public.last\n")),
+            &empty_environment
+        ),
         "public.outbox"
     );
     assert_eq!(
-        table(&setup("quarkus.profile=dev\n"), &none),
+        table(&fixture("quarkus.profile=dev\n"), &empty_environment),
         "public.drafts"
     );
     assert_eq!(
-        table(&setup(&format!("%dev,prod.{key}=public.both\n")), &none),
+        table(
+            &fixture(&format!("%dev,prod.{key}=public.both\n")),
+            &empty_environment
+        ),
         "public.both"
     );
     for (variables, expected) in [
@@ -170,46 +182,55 @@ fn what_quarkus_lays_over_a_servers_file_counts() {
         ),
     ] {
         let environment = Environment::from(variables);
-        assert_eq!(table(&setup(""), &environment), expected, "{variables:?}");
+        assert_eq!(table(&fixture(""), &environment), expected, "{variables:?}");
     }
-    // Each of these files wins over the ones before.
-    let setup = setup("");
-    std::fs::create_dir(setup.folder.path().join("config")).unwrap();
+    // Each of these files overrides the previous ones.
+    let fixture = fixture("");
+    std::fs::create_dir(fixture.dir.path().join("config")).unwrap();
     for file in [
         "application-prod.properties",
         "config/application.properties",
     ] {
         let value = format!("public.{}", file.len());
-        std::fs::write(setup.folder.path().join(file), format!("{key}={value}\n")).unwrap();
-        assert_eq!(table(&setup, &none), value, "{file}");
+        std::fs::write(fixture.dir.path().join(file), format!("{key}={value}\n")).unwrap();
+        assert_eq!(table(&fixture, &empty_environment), value, "{file}");
     }
 }
 
 #[test]
-fn characters_that_connect_would_read_otherwise_are_named() {
+fn non_ascii_properties_cause_an_encoding_warning() {
     let file = |text: &str| {
-        Setup::new(
+        ConfigFixture::new_key(
             "c.properties",
             &(CLAIMS_PROPERTIES.replace("${file:/secrets/db.properties:password}", "x") + text),
         )
     };
     let warnings = file("# ä\ntransforms.outbox.route.by.field=größe\n").warnings();
-    let about_characters = warnings.iter().filter(|it| it.contains("ISO-8859-1"));
-    assert_eq!(about_characters.count(), 1, "{warnings:?}");
+    let encoding_warnings = warnings
+        .iter()
+        .filter(|warning| warning.contains("ISO-8859-1"));
+    assert_eq!(encoding_warnings.count(), 1, "{warnings:?}");
     assert_eq!(file("# ä\n").warnings(), [""; 0]);
 }
 
 #[test]
-fn quotes_in_properties_are_pointed_out() {
-    let setup = Setup::new("c.properties", "a='\"b\"'\nconnector.class=\"x\"\n");
-    let mut report = Report::default();
-    let none = Environment::default();
-    gather(&setup.connector, None, &[], &none, &mut report).unwrap();
+fn quoted_property_values_cause_a_warning() {
+    let fixture = ConfigFixture::new_key("c.properties", "a='\"b\"'\nconnector.class=\"x\"\n");
+    let mut report = ConfigReport::default();
+    let empty_environment = Environment::default();
+    load_raw(
+        &fixture.connector,
+        None,
+        &[],
+        &empty_environment,
+        &mut report,
+    )
+    .unwrap();
     let (_, warnings) = report.finish(Some(())).unwrap();
-    let lines = setup.shown(&warnings);
+    let lines = fixture.format_findings(&warnings);
     let lines: Vec<&String> = lines
         .iter()
-        .filter(|it| it.contains("quotes around"))
+        .filter(|line| line.contains("surrounding quotes"))
         .collect();
     assert_eq!(lines.len(), 2, "{lines:?}");
     assert!(lines[1].starts_with("c.properties:2: connector.class: "));

@@ -1,35 +1,51 @@
+//! Tests for the precedence of worker, connector and command-line settings.
+
 use super::*;
 
 #[test]
-fn a_connectors_converter_takes_nothing_from_the_workers() {
+fn connector_converter_does_not_inherit_worker_settings() {
     const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
     let worker = format!(
         "key.converter={JSON}\nkey.converter.schemas.enable=false\nvalue.converter={JSON}\nvalue.converter.schemas.enable=false\n"
     );
-    let convert = Setup::least(&[]).worker(&worker).config().common.convert;
+    let convert = ConfigFixture::minimal(&[])
+        .worker(&worker)
+        .config()
+        .common
+        .convert;
     let json = |schemas| Converter::Json {
         schemas,
         decimal: DecimalFormat::Base64,
         replace_nulls: true,
     };
-    let (plain, with_schema) = (json(false), json(true));
-    assert_eq!((&convert.key, &convert.value), (&plain, &plain));
+    let (without_schema, with_schema) = (json(false), json(true));
+    assert_eq!(
+        (&convert.key, &convert.value),
+        (&without_schema, &without_schema)
+    );
     assert_eq!(convert.header, Converter::SimpleHeader);
-    let convert = Setup::least(&[("key.converter", JSON)])
+    let convert = ConfigFixture::minimal(&[("key.converter", JSON)])
         .worker(&worker)
         .config()
         .common
         .convert;
-    assert_eq!((&convert.key, &convert.value), (&with_schema, &plain));
-    let setup = Setup::least(&[("header.converter", JSON)]).worker(&worker);
-    assert_eq!(setup.config().convert.header, with_schema);
-    assert!(setup.config().converters().contains(JSON));
-    let set = Setup::least(&[])
+    assert_eq!(
+        (&convert.key, &convert.value),
+        (&with_schema, &without_schema)
+    );
+    let fixture = ConfigFixture::minimal(&[("header.converter", JSON)]).worker(&worker);
+    assert_eq!(fixture.config().convert.header, with_schema);
+    assert!(fixture.config().converters().contains(JSON));
+    let override_fixture = ConfigFixture::minimal(&[])
         .worker(&worker)
         .set("value.converter.schemas.enable=true");
-    assert_eq!(set.config().convert.value, with_schema);
-    let connector = Setup::least(&[("value.converter.schemas.enable", "true")]).worker(&worker);
-    assert_eq!(connector.load().unwrap().config.convert.value, plain);
+    assert_eq!(override_fixture.config().convert.value, with_schema);
+    let connector =
+        ConfigFixture::minimal(&[("value.converter.schemas.enable", "true")]).worker(&worker);
+    assert_eq!(
+        connector.load().unwrap().config.convert.value,
+        without_schema
+    );
     assert_eq!(connector.warnings().len(), 1);
 }
 
@@ -41,7 +57,7 @@ fn client_settings_come_from_worker_connector_and_command_line() {
         ("producer.override.linger.ms", "7"),
         ("producer.override.acks", "all"),
     ];
-    let config = Setup::least(&connector).worker(worker).config();
+    let config = ConfigFixture::minimal(&connector).worker(worker).config();
     let expected = [
         ("compression.type", "zstd"),
         ("linger.ms", "7"),
@@ -50,25 +66,25 @@ fn client_settings_come_from_worker_connector_and_command_line() {
         ("security.protocol", "sasl_ssl"),
         ("ssl.ca.location", "/ca.pem"),
     ];
-    assert_eq!(kafka(&config), ("w:1", BTreeMap::from(expected)));
-    let setup = Setup::least(&connector)
+    assert_eq!(kafka_settings(&config), ("w:1", BTreeMap::from(expected)));
+    let fixture = ConfigFixture::minimal(&connector)
         .worker(worker)
         .set("bootstrap.servers=s:1,t:2")
         .set("security.protocol=plaintext");
-    let config = setup.config();
-    let (servers, properties) = kafka(&config);
+    let config = fixture.config();
+    let (servers, properties) = kafka_settings(&config);
     assert_eq!(
         (servers, properties["security.protocol"]),
         ("s:1,t:2", "plaintext")
     );
-    for (kind, shown) in [("stdout", "Stdout"), ("null", "Null")] {
-        let config = Setup::least(&[("outboxd.sink.type", kind)]).config();
-        assert_eq!(format!("{:?}", config.sink), shown);
+    for (kind, expected_sink) in [("stdout", "Stdout"), ("null", "Null")] {
+        let config = ConfigFixture::minimal(&[("outboxd.sink.type", kind)]).config();
+        assert_eq!(format!("{:?}", config.sink), expected_sink);
     }
 }
 
 #[test]
-fn topics_are_made_as_the_first_group_says_or_else_the_default() {
+fn topic_creation_uses_first_matching_group_or_default() {
     let connector = [
         ("topic.creation.groups", "audit,rest"),
         ("topic.creation.default.partitions", "-1"),
@@ -80,11 +96,11 @@ fn topics_are_made_as_the_first_group_says_or_else_the_default() {
         ("topic.creation.rest.include", "r.*"),
         ("topic.creation.rest.replication.factor", "1"),
     ];
-    let config = Setup::least(&connector).config();
+    let config = ConfigFixture::minimal(&connector).config();
     let SinkOptions::Kafka(kafka) = &config.sink else {
         panic!("not Kafka")
     };
-    let creation = kafka.creation.as_ref().unwrap();
+    let topic_creation = kafka.creation.as_ref().unwrap();
     for (topic, partitions, replication_factor) in [
         ("audit.a", 7, 3),
         ("log.a", 7, 3),
@@ -92,7 +108,7 @@ fn topics_are_made_as_the_first_group_says_or_else_the_default() {
         ("rx", -1, 1),
         ("AUDIT.a", -1, 3),
     ] {
-        let settings = creation.settings(topic);
+        let settings = topic_creation.settings(topic);
         assert_eq!(
             (settings.partitions, settings.replication_factor),
             (partitions, replication_factor),
@@ -100,32 +116,33 @@ fn topics_are_made_as_the_first_group_says_or_else_the_default() {
         );
     }
     let cleanup = ("cleanup.policy".to_owned(), "delete".to_owned());
-    assert_eq!(creation.default.config, [cleanup]);
+    assert_eq!(topic_creation.default.config, [cleanup]);
 
-    let without = Setup::least(&connector).worker("topic.creation.enable=false\n");
-    let SinkOptions::Kafka(kafka) = without.config().common.sink else {
+    let disabled_fixture =
+        ConfigFixture::minimal(&connector).worker("topic.creation.enable=false\n");
+    let SinkOptions::Kafka(kafka) = disabled_fixture.config().common.sink else {
         panic!("not Kafka")
     };
     assert!(kafka.creation.is_none());
 }
 
 #[test]
-fn what_is_wrong_with_topics_to_be_made_is_said() {
+fn invalid_topic_creation_settings_are_reported() {
     for (key, value, expected) in [
         (
             "topic.creation.groups",
             "audit",
-            "topic.creation.audit.include: it is required",
+            "topic.creation.audit.include: this option is required",
         ),
         (
             "topic.creation.default.partitions",
             "0",
-            "write a number from 1 on",
+            "specify a positive integer",
         ),
         (
             "topic.creation.default.replication.factor",
             "",
-            "topic.creation.default.replication.factor: it is required",
+            "topic.creation.default.replication.factor: this option is required",
         ),
     ] {
         let mut connector = vec![
@@ -133,13 +150,16 @@ fn what_is_wrong_with_topics_to_be_made_is_said() {
             ("topic.creation.default.replication.factor", "1"),
         ];
         connector.push((key, value));
-        let said = Setup::least(&connector).load().unwrap_err().to_string();
-        assert!(said.contains(expected), "{key}: {said}");
+        let message = ConfigFixture::minimal(&connector)
+            .load()
+            .unwrap_err()
+            .to_string();
+        assert!(message.contains(expected), "{key}: {message}");
     }
-    let stray = Setup::least(&[
+    let unknown_group = ConfigFixture::minimal(&[
         ("topic.creation.default.partitions", "1"),
         ("topic.creation.default.replication.factor", "1"),
         ("topic.creation.other.partitions", "1"),
     ]);
-    assert_eq!(stray.warnings().len(), 1);
+    assert_eq!(unknown_group.warnings().len(), 1);
 }

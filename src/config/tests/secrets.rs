@@ -1,53 +1,55 @@
+//! Checks that secrets never appear in findings or debug output.
+
 use super::*;
 
-/// Every key, known or not, with a secret in it: written if the key is one, else from a
-/// provider. Whatever is said about it, the secret is not in it.
+/// Sets every key, known or unknown, to a secret: literally for secret keys, and through a config
+/// provider for all others.
 #[test]
-fn secrets_appear_nowhere() {
+fn secrets_never_appear_in_output() {
     let mut keys: Vec<String> = options::candidates(Layer::Set, Some("outbox")).collect();
     keys.extend(["database.passwort", "my.secret.thing", "slot.nmae"].map(str::to_owned));
-    let texts = |key: &str| match options::is_secret(key) {
+    let secret_values = |key: &str| match options::is_secret(key) {
         true => ("hunter2", "a${env:SECRET}"),
         false => ("${env:SECRET}", "( ${env:SECRET} \\"),
     };
-    // Several at once, since each reading takes its time.
+    // Test several keys together, because each load is slow.
     for keys in keys.chunks(8) {
-        let written: Vec<_> = keys
+        let settings: Vec<_> = keys
             .iter()
-            .map(|key| (key.as_str(), texts(key).0))
+            .map(|key| (key.as_str(), secret_values(key).0))
             .collect();
         let line = |(key, text): &(&str, &str)| format!("{key}={text}\n");
-        let worker: String = written.iter().map(line).collect();
-        let mut set = Setup::least(&[]);
+        let worker: String = settings.iter().map(line).collect();
+        let mut override_fixture = ConfigFixture::minimal(&[]);
         for key in keys {
-            set = set.set(&format!("{key}={}", texts(key).1));
+            override_fixture = override_fixture.set(&format!("{key}={}", secret_values(key).1));
         }
-        for setup in [
-            Setup::least(&written),
-            Setup::least(&[]).worker(&worker),
-            set,
+        for fixture in [
+            ConfigFixture::minimal(&settings),
+            ConfigFixture::minimal(&[]).worker(&worker),
+            override_fixture,
         ] {
-            let said = match setup.load() {
+            let output = match fixture.load() {
                 Ok(loaded) => {
-                    let warnings = setup.shown(&loaded.warnings);
+                    let warnings = fixture.format_findings(&loaded.warnings);
                     format!("{loaded:?}\n{:?}\n{warnings:?}", loaded.config)
                 }
                 Err(errors) => format!("{errors}\n{errors:?}"),
             };
-            assert!(!said.contains("hunter2"), "{keys:?}: {said}");
+            assert!(!output.contains("hunter2"), "{keys:?}: {output}");
         }
     }
     assert!(keys.len() > 300);
-    let broken = [
-        Setup::new("c.json", "{\"database.password\": \"hunter2\""),
-        Setup::new("c.json", "\"hunter2\""),
-        Setup::new("c.json", "{\"database.password\": \"hunter2\\ud800\"}"),
-        Setup::new("c.properties", "database.password=hunter2\\u1"),
-        Setup::least(&[]).set("hunter2"),
-        Setup::least(&[]).set("=hunter2"),
+    let invalid_fixtures = [
+        ConfigFixture::new_key("c.json", "{\"database.password\": \"hunter2\""),
+        ConfigFixture::new_key("c.json", "\"hunter2\""),
+        ConfigFixture::new_key("c.json", "{\"database.password\": \"hunter2\\ud800\"}"),
+        ConfigFixture::new_key("c.properties", "database.password=hunter2\\u1"),
+        ConfigFixture::minimal(&[]).set("hunter2"),
+        ConfigFixture::minimal(&[]).set("=hunter2"),
     ];
-    for setup in broken {
-        let errors = setup.load().unwrap_err();
+    for fixture in invalid_fixtures {
+        let errors = fixture.load().unwrap_err();
         assert!(
             !format!("{errors} {errors:?}").contains("hunter2"),
             "{errors}"

@@ -1,15 +1,15 @@
-//! What stands beside the outbox in files of Debezium's users.
+//! Tests for Debezium configurations that capture other tables in addition to the outbox.
 
 use super::*;
 use crate::model::TableName;
-use crate::source::postgres::{PassedOver, TableKind};
+use crate::source::postgres::{IgnoreReason, TableKind};
 
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
 const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";
 const MATCHES: &str = "org.apache.kafka.connect.transforms.predicates.TopicNameMatches";
 
-/// Two transforms, the event router being `outbox`, and a predicate for the outbox's changes.
-fn beside(transforms: &str, class: &str, more: &[(&str, &str)]) -> Setup {
+/// Configures the event router (`outbox`), a second transform and a predicate for outbox changes.
+fn with_second_transform(transforms: &str, class: &str, extra: &[(&str, &str)]) -> ConfigFixture {
     let mut changes = vec![
         (
             "table.include.list",
@@ -23,11 +23,11 @@ fn beside(transforms: &str, class: &str, more: &[(&str, &str)]) -> Setup {
         ("predicates.isOutbox.type", MATCHES),
         ("predicates.isOutbox.pattern", r"claims-db\.public\.outbox"),
     ];
-    changes.extend(more);
-    Setup::least(&changes)
+    changes.extend(extra);
+    ConfigFixture::minimal(&changes)
 }
 
-fn kind(config: &Config, name: &str) -> TableKind {
+fn table_kind(config: &Config, name: &str) -> TableKind {
     let table = TableName {
         schema: "public".to_owned(),
         name: name.to_owned(),
@@ -43,50 +43,53 @@ fn kind(config: &Config, name: &str) -> TableKind {
 }
 
 #[test]
-fn transforms_for_other_tables_stand_beside_the_router() {
-    const OTHERS: [(&str, &str); 2] = [
+fn transforms_for_other_tables_are_accepted() {
+    const NON_OUTBOX_CONDITION: [(&str, &str); 2] = [
         ("transforms.other.predicate", "isOutbox"),
         ("transforms.other.negate", "true"),
     ];
-    let routed = ("transforms.outbox.predicate", "isOutbox");
-    let dropped = TableKind::PassedOver(PassedOver::Dropped);
-    for (transforms, class, of_orders) in [
+    let routed_predicate = ("transforms.outbox.predicate", "isOutbox");
+    let dropped_kind = TableKind::PassedOver(IgnoreReason::Dropped);
+    for (transforms, class, expected_kind) in [
         ("other,outbox", UNWRAP, TableKind::SentAsItIs),
         ("outbox,other", UNWRAP, TableKind::SentAsItIs),
         ("other,outbox", "com.example.Other", TableKind::SentAsItIs),
-        ("other,outbox", FILTER, dropped),
+        ("other,outbox", FILTER, dropped_kind),
     ] {
-        let setup = beside(transforms, class, &[OTHERS[0], OTHERS[1], routed]);
-        let config = setup.usable();
-        assert_eq!(kind(&config, "outbox"), TableKind::Outbox, "{class}");
-        assert_eq!(kind(&config, "orders"), of_orders, "{class}");
-        let beats = kind(&config, "beats");
+        let fixture = with_second_transform(
+            transforms,
+            class,
+            &[
+                NON_OUTBOX_CONDITION[0],
+                NON_OUTBOX_CONDITION[1],
+                routed_predicate,
+            ],
+        );
+        let config = fixture.config_ignoring_warnings();
+        assert_eq!(table_kind(&config, "outbox"), TableKind::Outbox, "{class}");
+        assert_eq!(table_kind(&config, "orders"), expected_kind, "{class}");
+        let beats_kind = table_kind(&config, "beats");
         assert!(
-            matches!(beats, TableKind::PassedOver(_)),
-            "{class}: {beats:?}"
+            matches!(beats_kind, TableKind::PassedOver(_)),
+            "{class}: {beats_kind:?}"
         );
     }
 }
 
 #[test]
-fn transforms_that_come_to_events_have_to_be_known() {
-    let to_events = ("transforms.other.predicate", "isOutbox");
-    let routed = ("transforms.other.predicate", "isRouted");
-    let is_routed = [
+fn transforms_applied_to_events_must_be_supported() {
+    let outbox_predicate = ("transforms.other.predicate", "isOutbox");
+    let routed_predicate = ("transforms.other.predicate", "isRouted");
+    let routed_settings = [
         ("predicates", "isRouted"),
         ("predicates.isRouted.type", MATCHES),
         ("predicates.isRouted.pattern", "outbox[.]event[.].*"),
         ("predicates.isOutbox.type", ""),
         ("predicates.isOutbox.pattern", ""),
-        routed,
+        routed_predicate,
     ];
-    for (transforms, class, more, expected) in [
-        (
-            "other,outbox",
-            UNWRAP,
-            &[][..],
-            "would pass over every event",
-        ),
+    for (transforms, class, extra, expected) in [
+        ("other,outbox", UNWRAP, &[][..], "would skip every event"),
         ("outbox,other", FILTER, &[], "drops every record"),
         (
             "other,outbox",
@@ -97,25 +100,25 @@ fn transforms_that_come_to_events_have_to_be_known() {
         (
             "other,outbox",
             "x.Y",
-            &[to_events],
-            "lets it come to outbox events",
+            &[outbox_predicate],
+            "its predicate matches outbox events",
         ),
         (
             "outbox,other",
             "x.Y",
-            &is_routed,
-            "lets it come to outbox events",
+            &routed_settings,
+            "its predicate matches outbox events",
         ),
         (
             "other,outbox",
             "io.debezium.transforms.Filter",
             &[("transforms.other.topic.regex", ".*outbox")],
-            "lets it come to outbox events",
+            "its predicate matches outbox events",
         ),
     ] {
-        // With others in the list their columns decide, which only the database knows.
-        let more = [more, &[("table.include.list", "public.outbox")]].concat();
-        let problems = beside(transforms, class, &more).problems();
+        // With other tables listed, the result depends on their columns, which requires a database.
+        let extra = [extra, &[("table.include.list", "public.outbox")]].concat();
+        let problems = with_second_transform(transforms, class, &extra).problems();
         assert!(
             problems.len() == 1 && problems[0].contains(expected),
             "{class}: {problems:#?}"
@@ -125,24 +128,43 @@ fn transforms_that_come_to_events_have_to_be_known() {
             "{problems:?}"
         );
     }
-    let for_orders = [("transforms.other.topic.regex", ".*orders")];
-    let setup = beside("other,outbox", "io.debezium.transforms.Filter", &for_orders);
-    assert!(setup.load().is_ok());
+    let orders_only = [("transforms.other.topic.regex", ".*orders")];
+    let fixture = with_second_transform(
+        "other,outbox",
+        "io.debezium.transforms.Filter",
+        &orders_only,
+    );
+    assert!(fixture.load().is_ok());
 }
 
 #[test]
-fn without_a_list_nothing_else_is_asked_for() {
-    let config = Setup::least(&[("table.include.list", "")]).config();
-    assert_eq!(kind(&config, "outbox"), TableKind::Outbox);
-    assert_eq!(kind(&config, "orders"), TableKind::Foreign);
+fn only_outbox_tables_are_selected_without_include_list() {
+    let config = ConfigFixture::minimal(&[("table.include.list", "")]).config();
+    assert_eq!(table_kind(&config, "outbox"), TableKind::Outbox);
+    assert_eq!(table_kind(&config, "orders"), TableKind::Foreign);
 }
 
 #[test]
-fn tables_are_left_alone_where_the_file_says_so() {
-    let list = ("outboxd.tables.passed.over", "public.or.*");
-    let config = Setup::least(&[("table.include.list", "public.*"), list]).config();
-    let as_said = TableKind::PassedOver(PassedOver::AsSaid);
-    assert_eq!(kind(&config, "orders"), as_said);
-    let problems = Setup::least(&[("outboxd.tables.passed.over", "public.(")]).problems();
-    assert!(problems[0].contains("correct the list"), "{problems:?}");
+fn explicitly_skipped_tables_are_ignored() {
+    let ignore_list = ("outboxd.tables.ignored", "public.or.*");
+    let config =
+        ConfigFixture::minimal(&[("table.include.list", "public.*"), ignore_list]).config();
+    let expected_kind = TableKind::PassedOver(IgnoreReason::AsSaid);
+    assert_eq!(table_kind(&config, "orders"), expected_kind);
+    let problems = ConfigFixture::minimal(&[("outboxd.tables.ignored", "public.(")]).problems();
+    assert!(
+        problems[0].contains("expected a comma-separated list of Java regular expressions"),
+        "{problems:?}"
+    );
+}
+
+#[test]
+fn old_name_for_ignored_tables_is_accepted() {
+    let alias = ("outboxd.tables.passed.over", "public.or.*");
+    let config = ConfigFixture::minimal(&[("table.include.list", "public.*"), alias]).config();
+    let expected_kind = TableKind::PassedOver(IgnoreReason::AsSaid);
+    assert_eq!(table_kind(&config, "orders"), expected_kind);
+    let problems =
+        ConfigFixture::minimal(&[alias, ("outboxd.tables.ignored", "public.a")]).problems();
+    assert!(problems[0].contains("keep only"), "{problems:?}");
 }

@@ -1,15 +1,15 @@
-//! Azure Service Bus.
+//! Tests for the Azure Service Bus settings.
 
 use super::*;
 use crate::sink::{ServiceBusCredential, ServiceBusOptions};
 
 const SINK: (&str, &str) = ("outboxd.sink.type", "servicebus");
-const CONNECTION: &str = "outboxd.servicebus.connection.string";
-const KEY: &str =
+const CONNECTION_KEY: &str = "outboxd.servicebus.connection.string";
+const CONNECTION_STRING: &str =
     "Endpoint=sb://claims.servicebus.windows.net/;SharedAccessKeyName=send;SharedAccessKey=hush=";
 
-fn service_bus(more: &[(&str, &str)]) -> ServiceBusOptions {
-    let config = Setup::least(&[&[SINK], more].concat()).config();
+fn service_bus(extra: &[(&str, &str)]) -> ServiceBusOptions {
+    let config = ConfigFixture::minimal(&[&[SINK], extra].concat()).config();
     match config.common.sink {
         SinkOptions::ServiceBus(options) => options,
         other => panic!("{other}"),
@@ -17,58 +17,72 @@ fn service_bus(more: &[(&str, &str)]) -> ServiceBusOptions {
 }
 
 #[test]
-fn a_connection_string_says_all_of_a_namespace() {
-    let bus = service_bus(&[(CONNECTION, KEY)]);
+fn connection_string_fully_configures_the_namespace() {
+    let bus_options = service_bus(&[(CONNECTION_KEY, CONNECTION_STRING)]);
     assert_eq!(
-        (bus.host.as_str(), bus.port, bus.tls),
+        (bus_options.host.as_str(), bus_options.port, bus_options.tls),
         ("claims.servicebus.windows.net", 5671, true)
     );
-    assert_eq!(bus.entity, None);
-    assert!(matches!(bus.credential, ServiceBusCredential::Key { policy, .. } if policy == "send"));
-    let of_a_queue = format!("{KEY};EntityPath=events");
+    assert_eq!(bus_options.entity, None);
+    assert!(
+        matches!(bus_options.credential, ServiceBusCredential::Key { policy, .. } if policy == "send")
+    );
+    let with_entity_path = format!("{CONNECTION_STRING};EntityPath=events");
     assert_eq!(
-        service_bus(&[(CONNECTION, &of_a_queue)]).entity.as_deref(),
+        service_bus(&[(CONNECTION_KEY, &with_entity_path)])
+            .entity
+            .as_deref(),
         Some("events")
     );
     let emulator = "Endpoint=sb://localhost;SharedAccessKeyName=a;SharedAccessKey=b;UseDevelopmentEmulator=true;";
-    let bus = service_bus(&[(CONNECTION, emulator)]);
-    assert_eq!((bus.port, bus.tls), (5672, false));
+    let bus_options = service_bus(&[(CONNECTION_KEY, emulator)]);
+    assert_eq!((bus_options.port, bus_options.tls), (5672, false));
 }
 
 #[test]
-fn a_namespace_by_its_name_is_entered_with_tokens() {
+fn namespace_name_implies_token_authentication() {
     for name in [
         "claims",
         "claims.servicebus.windows.net",
         "sb://claims.servicebus.windows.net/",
     ] {
-        let bus = service_bus(&[("outboxd.servicebus.namespace", name)]);
-        assert_eq!(bus.host, "claims.servicebus.windows.net");
-        assert!(matches!(bus.credential, ServiceBusCredential::Tokens(_)));
+        let bus_options = service_bus(&[("outboxd.servicebus.namespace", name)]);
+        assert_eq!(bus_options.host, "claims.servicebus.windows.net");
+        assert!(matches!(
+            bus_options.credential,
+            ServiceBusCredential::Tokens(_)
+        ));
     }
 }
 
 #[test]
-fn what_is_wrong_is_said_at_its_key_without_the_connection_string() {
+fn errors_name_the_key_and_omit_the_connection_string() {
     let entity = "outboxd.servicebus.entity";
-    let of_a_queue = format!("{KEY};EntityPath=events");
-    for (settings, key, words) in [
-        (vec![], CONNECTION, "it is required"),
-        (vec![(CONNECTION, "hush")], CONNECTION, "has no ="),
+    let with_entity_path = format!("{CONNECTION_STRING};EntityPath=events");
+    for (settings, key, expected) in [
+        (vec![], CONNECTION_KEY, "this option is required"),
         (
-            vec![(CONNECTION, KEY), (entity, "a b")],
+            vec![(CONNECTION_KEY, "hush")],
+            CONNECTION_KEY,
+            "is not a key=value pair",
+        ),
+        (
+            vec![(CONNECTION_KEY, CONNECTION_STRING), (entity, "a b")],
             entity,
             "letters, digits",
         ),
         (
-            vec![(CONNECTION, of_a_queue.as_str()), (entity, "other")],
+            vec![
+                (CONNECTION_KEY, with_entity_path.as_str()),
+                (entity, "other"),
+            ],
             entity,
             "EntityPath",
         ),
         (
             vec![("outboxd.servicebus.namespace", "a/b")],
             "outboxd.servicebus.namespace",
-            "is no namespace",
+            "is not a valid namespace",
         ),
         (
             vec![
@@ -76,17 +90,17 @@ fn what_is_wrong_is_said_at_its_key_without_the_connection_string() {
                 ("outboxd.servicebus.login", "none"),
             ],
             "outboxd.servicebus.login",
-            "entered with tokens",
+            "requires token authentication",
         ),
     ] {
-        let problems = Setup::least(&[&[SINK], settings.as_slice()].concat()).problems();
+        let problems = ConfigFixture::minimal(&[&[SINK], settings.as_slice()].concat()).problems();
         assert!(
-            problems.len() == 1 && problems[0].contains(key) && problems[0].contains(words),
+            problems.len() == 1 && problems[0].contains(key) && problems[0].contains(expected),
             "{settings:?}: {problems:?}"
         );
         assert!(!problems[0].contains("hush"), "{problems:?}");
     }
-    let warnings = Setup::least(&[(CONNECTION, KEY)]).warnings();
+    let warnings = ConfigFixture::minimal(&[(CONNECTION_KEY, CONNECTION_STRING)]).warnings();
     assert!(
         warnings.len() == 1 && warnings[0].contains("not servicebus"),
         "{warnings:?}"

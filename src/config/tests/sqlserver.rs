@@ -1,4 +1,4 @@
-//! Connectors that read SQL Server.
+//! Tests for SQL Server connectors.
 
 use super::*;
 use crate::source::sqlserver::{
@@ -7,44 +7,44 @@ use crate::source::sqlserver::{
 
 const CONNECTION: &str = "outboxd.database.connection.string";
 
-/// The least of one, with changes; an empty value takes a key away.
-fn setup(changes: &[(&str, &str)]) -> Setup {
+/// Returns a minimal SQL Server connector with changes. An empty value removes a key.
+fn sql_server_fixture(changes: &[(&str, &str)]) -> ConfigFixture {
     let class = "io.debezium.connector.sqlserver.SqlServerConnector";
-    let least = [
+    let base_settings = [
         ("connector.class", class),
         ("database.dbname", ""),
         ("database.names", "ShopDb"),
         ("database.password", "secret"),
         ("table.include.list", "dbo.OutboxMessages"),
     ];
-    Setup::least(&[&least, changes].concat())
+    ConfigFixture::minimal(&[&base_settings, changes].concat())
 }
 
 fn source(changes: &[(&str, &str)]) -> SqlServerOptions {
-    let loaded = setup(changes).load().unwrap();
+    let loaded = sql_server_fixture(changes).load().unwrap();
     assert_eq!(loaded.warnings, [], "{changes:?}");
     match loaded.config {
         AnyConfig::SqlServer(config) => config.source,
-        _ => panic!("another database"),
+        _ => panic!("expected a SQL Server configuration"),
     }
 }
 
 fn login(source: &SqlServerOptions) -> (&str, &str) {
     match &source.login {
         SqlServerLogin::Password { user, password } => (user, password.expose_secret()),
-        SqlServerLogin::Tokens(_) => panic!("tokens"),
+        SqlServerLogin::Tokens(_) => panic!("expected password authentication"),
     }
 }
 
 #[test]
-fn debeziums_keys_are_read_and_what_is_for_the_driver_wins() {
-    let plain = source(&[]);
-    assert_eq!((plain.host.as_str(), plain.port), ("db", None));
-    assert_eq!(plain.database, "ShopDb");
-    assert_eq!(login(&plain), ("relay", "secret"));
-    assert_eq!(plain.encryption, Encryption::Mandatory);
-    assert_eq!(plain.trust, ServerTrust::System);
-    let other = source(&[
+fn driver_options_override_database_options() {
+    let defaults = source(&[]);
+    assert_eq!((defaults.host.as_str(), defaults.port), ("db", None));
+    assert_eq!(defaults.database, "ShopDb");
+    assert_eq!(login(&defaults), ("relay", "secret"));
+    assert_eq!(defaults.encryption, Encryption::Mandatory);
+    assert_eq!(defaults.trust, ServerTrust::System);
+    let custom_options = source(&[
         ("database.hostname", "db\\shop"),
         ("database.port", "1444"),
         ("database.query.timeout.ms", "0"),
@@ -53,17 +53,20 @@ fn debeziums_keys_are_read_and_what_is_for_the_driver_wins() {
         ("driver.trustServerCertificate", "true"),
         ("driver.loginTimeout", "7"),
     ]);
-    assert_eq!((other.host.as_str(), other.port), ("db", Some(1444)));
-    assert_eq!(other.instance.as_deref(), Some("shop"));
-    assert!(other.command_timeout.is_zero());
-    assert_eq!(other.encryption, Encryption::Strict);
-    assert_eq!(other.trust, ServerTrust::Any);
-    assert_eq!(other.connect_timeout.as_secs(), 7);
+    assert_eq!(
+        (custom_options.host.as_str(), custom_options.port),
+        ("db", Some(1444))
+    );
+    assert_eq!(custom_options.instance.as_deref(), Some("shop"));
+    assert!(custom_options.command_timeout.is_zero());
+    assert_eq!(custom_options.encryption, Encryption::Strict);
+    assert_eq!(custom_options.trust, ServerTrust::Any);
+    assert_eq!(custom_options.connect_timeout.as_secs(), 7);
 }
 
 #[test]
-fn a_connection_string_says_it_too() {
-    let without = [
+fn connection_string_replaces_individual_options() {
+    let removed_keys = [
         ("database.hostname", ""),
         ("database.names", ""),
         ("database.user", ""),
@@ -73,7 +76,7 @@ fn a_connection_string_says_it_too() {
         "Server=tcp:shop.example.net,1433;Initial Catalog=ShopDb;User ID=relay;Password=a=b;Encrypt=True;Connection Timeout=30;",
         "jdbc:sqlserver://shop.example.net:1433;database=ShopDb;user=relay;password={a=b};encrypt=true;loginTimeout=30",
     ] {
-        let source = source(&[&without, &[(CONNECTION, text)][..]].concat());
+        let source = source(&[&removed_keys, &[(CONNECTION, text)][..]].concat());
         assert_eq!(
             (source.host.as_str(), source.port),
             ("shop.example.net", Some(1433))
@@ -83,17 +86,17 @@ fn a_connection_string_says_it_too() {
             ("ShopDb", ("relay", "a=b"))
         );
     }
-    let misspelt = setup(&[(CONNECTION, "Servr=db;Password=hunter2")]);
-    let said = misspelt.warnings().join("\n");
+    let misspelt_fixture = sql_server_fixture(&[(CONNECTION, "Servr=db;Password=hunter2")]);
+    let findings = misspelt_fixture.warnings().join("\n");
     assert!(
-        said.contains("\"Servr\"") && !said.contains("hunter2"),
-        "{said}"
+        findings.contains("\"Servr\"") && !findings.contains("hunter2"),
+        "{findings}"
     );
 }
 
 #[test]
-fn a_managed_identity_logs_in_with_tokens_and_windows_not_at_all() {
-    for more in [
+fn managed_identity_uses_tokens_and_windows_authentication_is_rejected() {
+    for setting in [
         ("driver.authentication", "ActiveDirectoryManagedIdentity"),
         ("outboxd.database.login", "azure"),
         (
@@ -101,41 +104,42 @@ fn a_managed_identity_logs_in_with_tokens_and_windows_not_at_all() {
             "Authentication=Active Directory Managed Identity",
         ),
     ] {
-        let source = source(&[more, ("database.user", ""), ("database.password", "")]);
+        let source = source(&[setting, ("database.user", ""), ("database.password", "")]);
         assert!(
             matches!(source.login, SqlServerLogin::Tokens(_)),
-            "{more:?}"
+            "{setting:?}"
         );
     }
-    for more in [
+    for setting in [
         ("driver.integratedSecurity", "true"),
         (CONNECTION, "Server=db;Trusted_Connection=yes"),
     ] {
-        let said = setup(&[more]).problems().join("\n");
+        let findings = sql_server_fixture(&[setting]).problems().join("\n");
         assert!(
-            said.contains("Kerberos") && said.contains("login with a password"),
-            "{said}"
+            findings.contains("Kerberos") && findings.contains("login with a password"),
+            "{findings}"
         );
     }
 }
 
 #[test]
-fn an_option_of_the_other_database_is_named_as_such() {
-    let said = setup(&[("slot.name", "claims"), ("publication.name", "x")]).warnings();
-    assert_eq!(said.len(), 2, "{said:?}");
+fn option_for_another_database_causes_a_warning() {
+    let findings =
+        sql_server_fixture(&[("slot.name", "claims"), ("publication.name", "x")]).warnings();
+    assert_eq!(findings.len(), 2, "{findings:?}");
     assert!(
-        said[0].contains("only PostgreSQL's connector has it"),
-        "{said:?}"
+        findings[0].contains("applies only to the PostgreSQL connector"),
+        "{findings:?}"
     );
-    let said = Setup::least(&[("database.names", "claims")]).warnings();
+    let findings = ConfigFixture::minimal(&[("database.names", "claims")]).warnings();
     assert!(
-        said[0].contains("only SQL Server's connector has it"),
-        "{said:?}"
+        findings[0].contains("applies only to the SQL Server connector"),
+        "{findings:?}"
     );
 }
 
 #[test]
-fn the_example_can_be_used() {
+fn example_configuration_is_valid() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/sqlserver-outbox.json");
     let environment = [("MSSQL_PASSWORD", "secret".to_owned())]
         .into_iter()
@@ -146,16 +150,21 @@ fn the_example_can_be_used() {
 }
 
 #[test]
-fn what_would_fail_at_the_start_is_said_before() {
-    let said = setup(&[("database.names", "A, B")]).problems().join("\n");
-    assert!(said.contains("a connector for each"), "{said}");
-    let replica = setup(&[
+fn multiple_databases_and_read_only_intent_are_reported() {
+    let findings = sql_server_fixture(&[("database.names", "A, B")])
+        .problems()
+        .join("\n");
+    assert!(
+        findings.contains("one connector per database"),
+        "{findings}"
+    );
+    let replica = sql_server_fixture(&[
         ("driver.applicationIntent", "ReadOnly"),
         ("poll.interval.ms", "100"),
     ]);
     assert!(replica.warnings()[0].contains("secondary replica"));
     let AnyConfig::SqlServer(config) = replica.load().unwrap().config else {
-        panic!("another database");
+        panic!("expected a SQL Server configuration");
     };
     assert_eq!(config.source.intent, ApplicationIntent::ReadOnly);
     assert_eq!(config.changes.pause.as_millis(), 100);

@@ -1,10 +1,10 @@
-//! Each sample of `tests/config/forms/` that is YAML, or variables, gives what a plain file does.
+//! Checks that the YAML and env samples in `tests/config/forms/` match their plain equivalents.
 
 use super::*;
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
-/// What all samples say, as a connector of Kafka Connect has it.
+/// The settings common to all samples, in Kafka Connect's format.
 const ORDERS: [(&str, &str); 12] = [
     (
         "connector.class",
@@ -26,8 +26,8 @@ const ORDERS: [(&str, &str); 12] = [
     ),
 ];
 
-/// What those for a Debezium Server say besides, and leave out.
-const OF_SERVER: [(&str, &str); 8] = [
+/// The settings that the Debezium Server samples add or omit.
+const SERVER_SETTINGS: [(&str, &str); 8] = [
     ("key.converter", STRING),
     ("name", ""),
     ("outboxd.sink.type", "kafka"),
@@ -47,39 +47,39 @@ const OF_SERVER: [(&str, &str); 8] = [
     ),
 ];
 
-fn sample(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
-    folder.join(name)
+fn sample_path(name: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
+    dir.join(name)
 }
 
-fn read(name: &str) -> Loaded {
-    let loaded = load(&sample(name), None, &[], &Environment::default());
+fn load_sample(name: &str) -> LoadedConfig {
+    let loaded = load(&sample_path(name), None, &[], &Environment::default());
     loaded.unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-/// [`ORDERS`] with changes; an empty value takes a key away.
-fn expected(changes: &[&[(&str, &str)]]) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::from(ORDERS);
+/// Returns [`ORDERS`] with changes. An empty value removes a key.
+fn expected_settings(changes: &[&[(&str, &str)]]) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::from(ORDERS);
     for (key, value) in changes.iter().copied().flatten() {
         match *value {
-            "" => all.remove(key),
-            value => all.insert(key, value),
+            "" => settings.remove(key),
+            value => settings.insert(key, value),
         };
     }
-    let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
-    all.into_iter().map(owned).collect()
+    let to_owned_pair = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+    settings.into_iter().map(to_owned_pair).collect()
 }
 
 #[test]
-fn a_connector_in_yaml_is_what_it_is_in_json() {
+fn yaml_connector_is_equivalent_to_json() {
     let converters = [("key.converter", STRING), ("value.converter", STRING)];
-    let one = ("tasks.max", "1");
+    let single_task = ("tasks.max", "1");
     let port = ("database.port", "5432");
     let cases: [(&str, &[(&str, &str)]); 5] = [
         (
             "strimzi-connector.yaml",
             &[
-                one,
+                single_task,
                 port,
                 ("tombstones.on.delete", "false"),
                 ("max.batch.size", "2048"),
@@ -89,19 +89,19 @@ fn a_connector_in_yaml_is_what_it_is_in_json() {
                 ),
             ],
         ),
-        ("openshift-template.yaml", &[one]),
+        ("openshift-template.yaml", &[single_task]),
         ("helm-values.yaml", &[port]),
         ("posted-body-as-yaml.yaml", &[]),
         ("configmap-with-json.yaml", &[]),
     ];
-    for (name, more) in cases {
-        let settings = read(name).config.settings.clone();
-        assert_eq!(settings, expected(&[&converters, more]), "{name}");
+    for (name, extra) in cases {
+        let settings = load_sample(name).config.settings.clone();
+        assert_eq!(settings, expected_settings(&[&converters, extra]), "{name}");
     }
 }
 
 #[test]
-fn a_debezium_server_in_yaml_is_what_it_is_in_properties() {
+fn yaml_debezium_server_is_equivalent_to_properties() {
     let port = ("database.port", "5432");
     let quarkus = ("quarkus.log.level", "INFO");
     let cases: [(&str, &[(&str, &str)]); 5] = [
@@ -141,19 +141,23 @@ fn a_debezium_server_in_yaml_is_what_it_is_in_properties() {
             ],
         ),
     ];
-    for (name, more) in cases {
-        let settings = read(name).config.settings.clone();
-        assert_eq!(settings, expected(&[&OF_SERVER, more]), "{name}");
+    for (name, extra) in cases {
+        let settings = load_sample(name).config.settings.clone();
+        assert_eq!(
+            settings,
+            expected_settings(&[&SERVER_SETTINGS, extra]),
+            "{name}"
+        );
     }
 }
 
 #[test]
-fn variables_alone_are_a_debezium_server() {
+fn debezium_server_loads_from_environment_only() {
     let environment = Environment::default();
-    let environment = environment.with_file(&sample("variables-alone.only.env"));
+    let environment = environment.with_file(&sample_path("variables-alone.only.env"));
     let loaded = load(Path::new(""), None, &[], &environment.unwrap()).unwrap();
     assert_eq!(loaded.warnings, []);
-    let more = [
+    let extra = [
         ("name", "debezium-server"),
         ("transforms.outbox.table.field.event.key", "aggregateid"),
         (
@@ -162,36 +166,36 @@ fn variables_alone_are_a_debezium_server() {
         ),
     ];
     let settings = loaded.config.settings.clone();
-    assert_eq!(settings, expected(&[&OF_SERVER, &more]));
+    assert_eq!(settings, expected_settings(&[&SERVER_SETTINGS, &extra]));
 }
 
 #[test]
-fn the_worker_is_taken_from_strimzi_and_from_compose() {
+fn worker_settings_are_read_from_strimzi_and_compose() {
     let json = |schemas| Converter::Json {
         schemas,
         decimal: DecimalFormat::Base64,
         replace_nulls: true,
     };
-    let beside = read("strimzi-with-its-worker.yaml");
-    let compose = sample("worker-in-compose.json.worker.yaml");
-    let connector = sample("worker-in-compose.json");
-    let apart = load(&connector, Some(&compose), &[], &Environment::default()).unwrap();
+    let embedded_worker = load_sample("strimzi-with-its-worker.yaml");
+    let compose = sample_path("worker-in-compose.json.worker.yaml");
+    let connector = sample_path("worker-in-compose.json");
+    let separate_worker = load(&connector, Some(&compose), &[], &Environment::default()).unwrap();
     for (loaded, brokers) in [
-        (beside, "orders-kafka-bootstrap:9092"),
-        (apart, "kafka:9092"),
+        (embedded_worker, "orders-kafka-bootstrap:9092"),
+        (separate_worker, "kafka:9092"),
     ] {
         assert_eq!(loaded.warnings, [], "{brokers}");
         let convert = &loaded.config.convert;
         assert_eq!(convert.value, json(false));
         assert!(loaded.config.converters().contains("StringConverter"));
-        let (servers, properties) = kafka(&loaded.config);
+        let (servers, properties) = kafka_settings(&loaded.config);
         assert_eq!((servers, properties["linger.ms"]), (brokers, "5"));
     }
 }
 
 #[test]
-fn what_is_no_connector_is_refused_by_what_it_is() {
-    for (name, line, words) in [
+fn non_connector_yaml_is_rejected_with_a_description() {
+    for (name, line, fragment) in [
         (
             "helm-template.yaml",
             ":4",
@@ -200,14 +204,14 @@ fn what_is_no_connector_is_refused_by_what_it_is() {
         (
             "no-connector.yaml",
             "",
-            "it is YAML with the keys global, scrape_configs",
+            "found only YAML with the keys global, scrape_configs",
         ),
     ] {
-        let error = load(&sample(name), None, &[], &Environment::default()).unwrap_err();
+        let error = load(&sample_path(name), None, &[], &Environment::default()).unwrap_err();
         let [problem] = error.problems() else {
             panic!("{error}")
         };
-        assert!(problem.to_string().contains(words), "{problem}");
+        assert!(problem.to_string().contains(fragment), "{problem}");
         assert!(
             problem
                 .origin
@@ -218,7 +222,7 @@ fn what_is_no_connector_is_refused_by_what_it_is() {
 }
 
 #[test]
-fn explain_names_the_lines_of_the_file_that_was_given() {
+fn explain_reports_line_numbers_of_the_original_file() {
     for (name, key, line) in [
         ("strimzi-connector.yaml", "slot.name", 20),
         ("strimzi-connector.yaml", "connector.class", 8),
@@ -234,8 +238,11 @@ fn explain_names_the_lines_of_the_file_that_was_given() {
         ),
         ("configmap-with-json.yaml", "slot.name", 16),
     ] {
-        let explanation = explain(&sample(name), None, &[], &Environment::default());
-        let property = explanation.properties.iter().find(|it| it.key == key);
+        let explanation = explain(&sample_path(name), None, &[], &Environment::default());
+        let property = explanation
+            .properties
+            .iter()
+            .find(|candidate| candidate.key == key);
         let origin = &property.unwrap_or_else(|| panic!("{key}")).origin;
         assert!(
             origin.ends_with(&format!("{name}:{line}")),
@@ -245,70 +252,87 @@ fn explain_names_the_lines_of_the_file_that_was_given() {
 }
 
 #[test]
-fn a_connector_without_its_worker_is_told_what_goes_out() {
-    let said = |setup: &Setup| setup.shown(&setup.load_alone().unwrap().warnings);
-    let alone = said(&Setup::least(&[]));
-    let [brokers, converters] = alone.as_slice() else {
-        panic!("{alone:?}")
+fn missing_worker_causes_converter_and_broker_warnings() {
+    let collect_warnings = |fixture: &ConfigFixture| {
+        fixture.format_findings(&fixture.load_with_all_warnings().unwrap().warnings)
+    };
+    let without_worker = collect_warnings(&ConfigFixture::minimal(&[]));
+    let [brokers, converters] = without_worker.as_slice() else {
+        panic!("{without_worker:?}")
     };
     assert!(
         brokers.starts_with("c.json: bootstrap.servers: "),
         "{brokers}"
     );
-    for words in ["localhost:9092", "--worker FILE"] {
-        assert!(brokers.contains(words), "{brokers}");
+    for fragment in ["localhost:9092", "--worker FILE"] {
+        assert!(brokers.contains(fragment), "{brokers}");
     }
-    for words in [
+    for fragment in [
         "key.converter and value.converter",
-        "as their text",
+        "as plain text",
         "--worker FILE",
     ] {
-        assert!(converters.contains(words), "{converters}");
+        assert!(converters.contains(fragment), "{converters}");
     }
-    let halves = [
+    let partial_settings = [
         ("key.converter", STRING),
         ("bootstrap.servers", "kafka:9092"),
     ];
-    let [value] = said(&Setup::least(&halves)).try_into().unwrap();
+    let [value] = collect_warnings(&ConfigFixture::minimal(&partial_settings))
+        .try_into()
+        .unwrap();
     assert!(value.starts_with("c.json: value.converter: "), "{value}");
     let worker = format!("key.converter={STRING}\nvalue.converter={STRING}\nbootstrap.servers=k:1");
-    assert_eq!(said(&Setup::least(&[]).worker(&worker)), [""; 0]);
+    assert_eq!(
+        collect_warnings(&ConfigFixture::minimal(&[]).worker(&worker)),
+        [""; 0]
+    );
 }
 
 #[test]
-fn the_worker_s_variables_count_where_nothing_else_speaks_of_it() {
-    let setup = Setup::least(&[])
+fn worker_variables_apply_only_without_a_worker_file() {
+    let fixture = ConfigFixture::minimal(&[])
         .variable("CONNECT_KEY_CONVERTER", STRING)
         .variable("CONNECT_VALUE_CONVERTER", STRING)
         .variable("CONNECT_PRODUCER_LINGER_MS", "7")
         .variable("BOOTSTRAP_SERVERS", "by-variable:9092");
-    let loaded = setup.load_alone().unwrap();
+    let loaded = fixture.load_with_all_warnings().unwrap();
     assert_eq!(loaded.warnings, []);
-    let (servers, properties) = kafka(&loaded.config);
+    let (servers, properties) = kafka_settings(&loaded.config);
     assert_eq!(
         (servers, properties["linger.ms"]),
         ("by-variable:9092", "7")
     );
     let worker = format!("key.converter={STRING}\nvalue.converter={STRING}\nbootstrap.servers=k:1");
-    let setup = setup.worker(&worker);
-    let config = setup.config();
-    let (servers, properties) = kafka(&config);
+    let fixture = fixture.worker(&worker);
+    let config = fixture.config();
+    let (servers, properties) = kafka_settings(&config);
     assert_eq!((servers, properties.get("linger.ms")), ("k:1", None));
 }
 
 #[test]
-fn a_variable_that_others_have_names_the_brokers_where_nothing_else_does() {
-    let variable = |setup: Setup| setup.variable("BOOTSTRAP_SERVERS", "by-variable:9092");
-    let servers = |setup: Setup| kafka(&variable(setup).config()).0.to_owned();
-    assert_eq!(servers(Setup::least(&[])), "by-variable:9092");
-    let named = [("producer.override.bootstrap.servers", "own:9092")];
-    assert_eq!(servers(Setup::least(&named)), "own:9092");
-    let set = Setup::least(&[]).set("bootstrap.servers=set:9092");
-    assert_eq!(servers(set), "set:9092");
-    let setup = variable(Setup::least(&[]));
-    let environment: Environment = setup.variables.iter().cloned().collect();
-    let explanation = explain(&setup.connector, None, &[], &environment);
-    let mut origins = explanation.properties.iter();
-    let brokers = origins.find(|it| it.key == "bootstrap.servers").unwrap();
+fn bootstrap_servers_variable_is_a_fallback() {
+    let with_variable =
+        |fixture: ConfigFixture| fixture.variable("BOOTSTRAP_SERVERS", "by-variable:9092");
+    let servers = |fixture: ConfigFixture| {
+        kafka_settings(&with_variable(fixture).config())
+            .0
+            .to_owned()
+    };
+    assert_eq!(servers(ConfigFixture::minimal(&[])), "by-variable:9092");
+    let explicit_brokers = [("producer.override.bootstrap.servers", "own:9092")];
+    assert_eq!(
+        servers(ConfigFixture::minimal(&explicit_brokers)),
+        "own:9092"
+    );
+    let override_fixture = ConfigFixture::minimal(&[]).set("bootstrap.servers=set:9092");
+    assert_eq!(servers(override_fixture), "set:9092");
+    let fixture = with_variable(ConfigFixture::minimal(&[]));
+    let environment: Environment = fixture.variables.iter().cloned().collect();
+    let explanation = explain(&fixture.connector, None, &[], &environment);
+    let mut properties = explanation.properties.iter();
+    let brokers = properties
+        .find(|candidate| candidate.key == "bootstrap.servers")
+        .unwrap();
     assert_eq!(brokers.origin, "BOOTSTRAP_SERVERS");
 }

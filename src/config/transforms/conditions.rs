@@ -1,7 +1,9 @@
+//! Parses the predicates that restrict transforms to certain records.
+
 use std::collections::HashMap;
 
-use super::listed;
-use crate::config::reader::Reader;
+use super::read_aliases;
+use crate::config::reader::ConfigReader;
 use crate::model::{Case, JavaPattern};
 use crate::router::{Condition, Predicate};
 
@@ -10,25 +12,25 @@ const HAS_HEADER_KEY: &str = "org.apache.kafka.connect.transforms.predicates.Has
 const RECORD_IS_TOMBSTONE: &str =
     "org.apache.kafka.connect.transforms.predicates.RecordIsTombstone";
 
-/// The predicates by their names (`predicates`).
+/// Reads the predicates listed in `predicates`, keyed by alias.
 pub(super) fn predicates(
-    reader: &mut Reader<'_>,
-    others: &mut Vec<(String, Option<&'static [&'static str]>)>,
+    reader: &mut ConfigReader<'_>,
+    known_options: &mut Vec<(String, Option<&'static [&'static str]>)>,
 ) -> HashMap<String, Option<Predicate>> {
-    let mut found = HashMap::new();
-    for alias in listed(reader, "predicates") {
+    let mut predicates_by_alias = HashMap::new();
+    for alias in read_aliases(reader, "predicates") {
         let class_key = format!("predicates.{alias}.type");
         let remedy =
-            format!("write {class_key}={TOPIC_NAME_MATCHES}, HasHeaderKey or RecordIsTombstone");
+            format!("set {class_key}={TOPIC_NAME_MATCHES}, HasHeaderKey or RecordIsTombstone");
         let class = reader.required(&class_key, &remedy);
         let (predicate, keys): (_, &'static [&'static str]) = match class {
             Some(TOPIC_NAME_MATCHES) => {
                 let key = format!("predicates.{alias}.pattern");
-                let remedy = "write a Java regular expression for the whole topic";
+                let remedy = "specify a Java regular expression that matches the whole topic name";
                 let pattern = reader.required(&key, remedy);
                 let pattern = pattern.and_then(|pattern| {
                     JavaPattern::new(pattern, Case::Sensitive)
-                        .map_err(|error| reader.unusable(&key, &error, remedy))
+                        .map_err(|error| reader.report_invalid(&key, &error, remedy))
                         .ok()
                 });
                 (
@@ -38,43 +40,46 @@ pub(super) fn predicates(
             }
             Some(HAS_HEADER_KEY) => {
                 let key = format!("predicates.{alias}.name");
-                let name = reader.required(&key, "write a header's name");
+                let name = reader.required(&key, "specify a header name");
                 let name = name.map(str::to_owned);
                 (name.map(Predicate::HasHeaderKey), &["name"])
             }
             Some(RECORD_IS_TOMBSTONE) => (Some(Predicate::RecordIsTombstone), &[]),
             Some(_) => {
-                let what = format!(
+                let message = format!(
                     "the predicate {} is not supported",
-                    reader.shown(&class_key)
+                    reader.display_value(&class_key)
                 );
-                reader.problem(&class_key, what, remedy);
+                reader.problem(&class_key, message, remedy);
                 (None, &[])
             }
             None => (None, &[]),
         };
         let is_known = predicate.is_some();
-        others.push((format!("predicates.{alias}."), is_known.then_some(keys)));
-        found.insert(alias, predicate);
+        known_options.push((format!("predicates.{alias}."), is_known.then_some(keys)));
+        predicates_by_alias.insert(alias, predicate);
     }
-    found
+    predicates_by_alias
 }
 
-/// When the transform with these keys applies; the outer `None` is a problem.
-pub(super) fn condition(
-    reader: &mut Reader<'_>,
+/// Reads the condition of the transform with this prefix. The outer `None` indicates an error.
+pub(super) fn read_condition(
+    reader: &mut ConfigReader<'_>,
     prefix: &str,
     predicates: &HashMap<String, Option<Predicate>>,
 ) -> Option<Option<Condition>> {
     let key = format!("{prefix}.predicate");
     let negate_key = format!("{prefix}.negate");
-    let negated = flag(reader, &negate_key)?;
-    let Some(name) = reader.written(&key).filter(|name| !name.is_empty()) else {
+    let negated = read_flag(reader, &negate_key)?;
+    let Some(name) = reader
+        .configured_value(&key)
+        .filter(|name| !name.is_empty())
+    else {
         if negated {
             reader.problem(
                 &negate_key,
                 "there is no predicate to negate",
-                format!("write {key} too, or leave negate out"),
+                format!("set {key} as well, or remove this option"),
             );
             return None;
         }
@@ -85,17 +90,27 @@ pub(super) fn condition(
             .clone()
             .map(|predicate| Some(Condition { predicate, negated })),
         None => {
-            let what = format!("{} is not among the predicates", reader.shown(&key));
-            reader.problem(&key, what, "add it to predicates, with its type");
+            let message = format!("{} is not listed in predicates", reader.display_value(&key));
+            reader.problem(
+                &key,
+                message,
+                "add the alias to predicates and set its type",
+            );
             None
         }
     }
 }
 
-/// The condition that some transforms of Debezium bring along (`topic.regex`); the outer `None` is a
-/// problem.
-pub(super) fn topic_regex(reader: &mut Reader<'_>, key: &str) -> Option<Option<Condition>> {
-    let Some(regex) = reader.written(key).filter(|regex| !regex.is_empty()) else {
+/// Reads the `topic.regex` condition that some Debezium transforms support. The outer `None`
+/// indicates an error.
+pub(super) fn read_topic_regex(
+    reader: &mut ConfigReader<'_>,
+    key: &str,
+) -> Option<Option<Condition>> {
+    let Some(regex) = reader
+        .configured_value(key)
+        .filter(|regex| !regex.is_empty())
+    else {
         return Some(None);
     };
     match JavaPattern::new(regex, Case::Sensitive) {
@@ -104,21 +119,21 @@ pub(super) fn topic_regex(reader: &mut Reader<'_>, key: &str) -> Option<Option<C
             negated: false,
         })),
         Err(error) => {
-            reader.unusable(key, &error, "write a Java regular expression");
+            reader.report_invalid(key, &error, "specify a Java regular expression");
             None
         }
     }
 }
 
-/// A boolean that is false where nothing is written.
-pub(super) fn flag(reader: &mut Reader<'_>, key: &str) -> Option<bool> {
-    match reader.written(key) {
+/// Reads a boolean that defaults to false.
+pub(super) fn read_flag(reader: &mut ConfigReader<'_>, key: &str) -> Option<bool> {
+    match reader.configured_value(key) {
         None => Some(false),
         Some(text) if text.eq_ignore_ascii_case("true") => Some(true),
         Some(text) if text.eq_ignore_ascii_case("false") => Some(false),
         Some(_) => {
-            let what = format!("{} is not one of the possible values", reader.shown(key));
-            reader.problem(key, what, "write true or false");
+            let message = format!("{} is not a valid value", reader.display_value(key));
+            reader.problem(key, message, "use true or false");
             None
         }
     }

@@ -1,31 +1,33 @@
+//! Conversion of `numeric` and `money` columns.
+
 use num_bigint::BigInt;
 
 use super::DecimalMode;
 use crate::convert::{ConvertError, Data, Decimal, Field, Kind, Schema};
 
-/// What PostgreSQL adds to the precision and scale in a type modifier (`VARHDRSZ`).
+/// The offset that PostgreSQL adds to precision and scale in a type modifier (`VARHDRSZ`).
 const MODIFIER_OFFSET: i32 = 4;
-/// Digits behind the point of `money` (`money.fraction.digits`).
+/// The number of fractional digits of `money` (`money.fraction.digits`).
 const MONEY_SCALE: i32 = 2;
 
-/// How a `numeric` is represented.
+/// The representation of a `numeric` value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::convert) enum Form {
-    /// A decimal of this scale.
+pub(in crate::convert) enum NumericFormat {
+    /// A decimal with a fixed scale.
     Scaled(i32),
-    /// A struct of scale and unscaled value.
+    /// A struct containing the scale and the unscaled value.
     VariableScale,
     /// A 64-bit float.
     Double,
-    /// Its text.
+    /// A string.
     String,
 }
 
-/// The schema and form of a `numeric` with this type modifier.
-pub(super) fn numeric(modifier: i32, mode: DecimalMode) -> (Schema, Form) {
+/// Returns the schema and representation of a `numeric` column with the given type modifier.
+pub(super) fn numeric_schema(modifier: i32, mode: DecimalMode) -> (Schema, NumericFormat) {
     match mode {
-        DecimalMode::Double => (Schema::optional(Kind::Float64), Form::Double),
-        DecimalMode::String => (Schema::optional(Kind::String), Form::String),
+        DecimalMode::Double => (Schema::optional(Kind::Float64), NumericFormat::Double),
+        DecimalMode::String => (Schema::optional(Kind::String), NumericFormat::String),
         DecimalMode::Precise if modifier < MODIFIER_OFFSET => {
             let field = |name: &str, kind| Field {
                 name: name.into(),
@@ -34,23 +36,23 @@ pub(super) fn numeric(modifier: i32, mode: DecimalMode) -> (Schema, Form) {
             let fields = [field("scale", Kind::Int32), field("value", Kind::Bytes)];
             let schema = Schema::optional(Kind::Struct(fields.into()))
                 .named("io.debezium.data.VariableScaleDecimal", 1)
-                .explained("Variable scaled decimal");
-            (schema, Form::VariableScale)
+                .with_doc("Variable scaled decimal");
+            (schema, NumericFormat::VariableScale)
         }
         DecimalMode::Precise => {
-            let packed = modifier - MODIFIER_OFFSET;
-            let precision = (packed >> 16) & 0xffff;
-            // Since PostgreSQL 15 eleven bits with a sign.
-            let scale = ((packed & 0x7ff) ^ 1024) - 1024;
+            let packed_modifier = modifier - MODIFIER_OFFSET;
+            let precision = (packed_modifier >> 16) & 0xffff;
+            // Since PostgreSQL 15, the scale is a signed 11-bit integer.
+            let scale = ((packed_modifier & 0x7ff) ^ 1024) - 1024;
             let mut schema = decimal_schema(scale);
             let parameter = ("connect.decimal.precision".into(), precision.to_string());
             schema.parameters.push(parameter);
-            (schema, Form::Scaled(scale))
+            (schema, NumericFormat::Scaled(scale))
         }
     }
 }
 
-/// The schema of `money`.
+/// Returns the schema of a `money` column.
 pub(super) fn money_schema(mode: DecimalMode) -> Schema {
     match mode {
         DecimalMode::Precise => decimal_schema(MONEY_SCALE),
@@ -66,18 +68,18 @@ fn decimal_schema(scale: i32) -> Schema {
     schema
 }
 
-impl Form {
-    pub(super) fn read(self, text: &str) -> Result<Data, ConvertError> {
-        let not_a_number = || ConvertError::not_in_form("numeric");
+impl NumericFormat {
+    pub(super) fn parse(self, text: &str) -> Result<Data, ConvertError> {
+        let invalid_numeric = || ConvertError::invalid_format("numeric");
         if matches!(text, "NaN" | "Infinity" | "-Infinity") {
-            // No decimal can be these (`SpecialValueDecimal.fromLogical`).
+            // A decimal cannot represent these values (`SpecialValueDecimal.fromLogical`).
             return Ok(match self {
                 Self::Scaled(_) | Self::VariableScale => Data::Null,
-                Self::Double => Data::Float64(text.parse().map_err(|_| not_a_number())?),
+                Self::Double => Data::Float64(text.parse().map_err(|_| invalid_numeric())?),
                 Self::String => text.into(),
             });
         }
-        let decimal: Decimal = text.parse().map_err(|_| not_a_number())?;
+        let decimal: Decimal = text.parse().map_err(|_| invalid_numeric())?;
         Ok(match self {
             Self::Scaled(scale) if scale > decimal.scale => {
                 Data::Decimal(decimal.with_scale(scale))
@@ -90,28 +92,28 @@ impl Form {
                     Data::Bytes(decimal.unscaled.to_signed_bytes_be()),
                 ])
             }
-            Self::Double => Data::Float64(text.parse().map_err(|_| not_a_number())?),
+            Self::Double => Data::Float64(text.parse().map_err(|_| invalid_numeric())?),
             Self::String => text.into(),
         })
     }
 }
 
-/// A `money` as the locale `C` writes it, `-$1,234.50`.
-pub(super) fn money(text: &str, mode: DecimalMode) -> Result<Data, ConvertError> {
-    let plain: String = text
+/// Parses a `money` value formatted in the `C` locale, such as `-$1,234.50`.
+pub(super) fn parse_money(text: &str, mode: DecimalMode) -> Result<Data, ConvertError> {
+    let digits: String = text
         .chars()
         .filter(|c| c.is_ascii_digit() || matches!(c, '-' | '.'))
         .collect();
-    let decimal: Decimal = plain
+    let decimal: Decimal = digits
         .parse()
-        .map_err(|_| ConvertError::not_in_form("money"))?;
+        .map_err(|_| ConvertError::invalid_format("money"))?;
     let decimal = decimal.with_scale(MONEY_SCALE);
     Ok(match mode {
         DecimalMode::Precise => Data::Decimal(decimal),
         DecimalMode::Double => Data::Float64(
-            plain
+            digits
                 .parse()
-                .map_err(|_| ConvertError::not_in_form("money"))?,
+                .map_err(|_| ConvertError::invalid_format("money"))?,
         ),
         DecimalMode::String => Data::Text(decimal.to_plain_string()),
     })
@@ -120,7 +122,7 @@ pub(super) fn money(text: &str, mode: DecimalMode) -> Result<Data, ConvertError>
 impl std::str::FromStr for Decimal {
     type Err = num_bigint::ParseBigIntError;
 
-    /// Reads digits with a point or without, as PostgreSQL writes them.
+    /// Parses digits with an optional decimal point, as PostgreSQL formats them.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
         let digits = format!("{whole}{fraction}");

@@ -1,88 +1,90 @@
+//! Debezium's options for the representation of temporal, decimal, binary and `hstore` values.
+
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
-use crate::convert::bytes::bytes_of_hex;
+use crate::convert::bytes::decode_bytea;
 use crate::convert::{ConvertError, Data};
 
-/// How values of some types are represented; [`Default`] gives Debezium's defaults.
+/// The representation of each configurable type. [`Default`] returns Debezium's defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Modes {
-    /// Dates and times (`time.precision.mode`).
+    /// The mode for dates and times (`time.precision.mode`).
     pub time: TimeMode,
-    /// `numeric` and `money` (`decimal.handling.mode`).
+    /// The mode for `numeric` and `money` (`decimal.handling.mode`).
     pub decimal: DecimalMode,
-    /// `bytea` (`binary.handling.mode`).
+    /// The mode for `bytea` (`binary.handling.mode`).
     pub binary: BinaryMode,
-    /// `hstore` (`hstore.handling.mode`).
+    /// The mode for `hstore` (`hstore.handling.mode`).
     pub hstore: HstoreMode,
-    /// `interval` (`interval.handling.mode`).
+    /// The mode for `interval` (`interval.handling.mode`).
     pub interval: IntervalMode,
 }
 
-/// `time.precision.mode` (`TemporalPrecisionMode`).
+/// The representation of dates and times (`time.precision.mode`, `TemporalPrecisionMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum TimeMode {
-    /// By the column's precision.
+    /// The unit depends on the column's precision.
     #[default]
     Adaptive,
-    /// The same, and `time` in microseconds.
+    /// Like `Adaptive`, but `time` is always in microseconds.
     AdaptiveTimeMicroseconds,
-    /// Kafka Connect's own types, in milliseconds.
+    /// Kafka Connect's logical types, with millisecond precision.
     Connect,
-    /// Text by ISO 8601.
+    /// ISO 8601 strings.
     IsoString,
     Microseconds,
     Nanoseconds,
 }
 
-/// `decimal.handling.mode` (`DecimalHandlingMode`).
+/// The representation of decimals (`decimal.handling.mode`, `DecimalHandlingMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DecimalMode {
-    /// Decimals with all their digits.
+    /// Arbitrary-precision decimals.
     #[default]
     Precise,
     /// 64-bit floats.
     Double,
-    /// Text.
+    /// Strings.
     String,
 }
 
-/// `binary.handling.mode` (`BinaryHandlingMode`).
+/// The representation of binary values (`binary.handling.mode`, `BinaryHandlingMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BinaryMode {
     #[default]
     Bytes,
-    /// Text in base64.
+    /// A base64 string.
     Base64,
-    /// Text in base64 with `-` and `_`.
+    /// A URL-safe base64 string, which uses `-` and `_`.
     Base64UrlSafe,
-    /// Text in hexadecimal digits.
+    /// A hexadecimal string.
     Hex,
 }
 
-/// `hstore.handling.mode` (`HStoreHandlingMode`).
+/// The representation of `hstore` values (`hstore.handling.mode`, `HStoreHandlingMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum HstoreMode {
-    /// A JSON object as text.
+    /// A string containing a JSON object.
     #[default]
     Json,
     Map,
 }
 
-/// `interval.handling.mode` (`IntervalHandlingMode`).
+/// The representation of intervals (`interval.handling.mode`, `IntervalHandlingMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum IntervalMode {
-    /// Microseconds, with months of 30.4375 days.
+    /// Microseconds, counting a month as 30.4375 days.
     #[default]
     Numeric,
-    /// Text by ISO 8601.
+    /// An ISO 8601 string.
     String,
 }
 
 impl BinaryMode {
-    /// The text for a `bytea` in hexadecimal form.
+    /// Converts a hex-format `bytea` to this mode's representation.
     pub(super) fn encode(self, hex: &str) -> Result<Data, ConvertError> {
-        let bytes = bytes_of_hex(hex.as_bytes())?;
+        let bytes = decode_bytea(hex.as_bytes())?;
         Ok(match self {
             Self::Bytes => Data::Bytes(bytes),
             Self::Base64 => Data::Text(STANDARD.encode(bytes)),

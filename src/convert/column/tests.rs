@@ -1,16 +1,18 @@
+//! Tests for column schemas and value parsing.
+
 use proptest::prelude::*;
 
 use super::*;
 use crate::convert::{Converter, DecimalFormat};
 
 fn column(oid: TypeOid, modifier: i32, modes: &Modes) -> Column {
-    Column::new(&ColumnType::of(oid, modifier), false, None, modes).unwrap()
+    Column::new(&ColumnType::from_oid(oid, modifier), false, None, modes).unwrap()
 }
 
-/// The value as JsonConverter writes it, with its schema and without.
-fn json(column: &Column, text: &str) -> (String, String) {
+/// Returns the schema and the value as JsonConverter serialises them.
+fn to_json(column: &Column, text: &str) -> (String, String) {
     let data = column.read(text.as_bytes()).unwrap();
-    let written = |schemas| {
+    let serialize = |schemas| {
         let converter = Converter::Json {
             schemas,
             decimal: DecimalFormat::Base64,
@@ -21,16 +23,17 @@ fn json(column: &Column, text: &str) -> (String, String) {
         assert!(converter.write(schema, &data, &mut out).unwrap());
         String::from_utf8(out).unwrap()
     };
-    let (with, without) = (written(true), written(false));
-    let schema = with
+    let (with_schema, without_schema) = (serialize(true), serialize(false));
+    let schema = with_schema
         .strip_prefix(r#"{"schema":{"type":"#)
         .and_then(|rest| rest.split_once(r#"},"payload":"#));
-    (schema.unwrap().0.to_owned(), without)
+    (schema.unwrap().0.to_owned(), without_schema)
 }
 
-/// Debezium's recordings `envelope-types-schemas`, `envelope-types-rare` and `envelope-numeric-*`.
+/// Based on the Debezium recordings `envelope-types-schemas`, `envelope-types-rare` and
+/// `envelope-numeric-*`.
 #[test]
-fn columns_have_debeziums_schemas_and_values() {
+fn schemas_and_values_match_debezium() {
     let numeric_10_2 = (10 << 16 | 2) + 4;
     for (oid, modifier, text, schema, value) in [
         (TypeOid::INT4, -1, "-5", r#""int32","optional":true"#, "-5"),
@@ -163,86 +166,87 @@ fn columns_have_debeziums_schemas_and_values() {
             "[]",
         ),
     ] {
-        let found = json(&column(oid, modifier, &Modes::default()), text);
-        assert_eq!(found, (schema.to_owned(), value.to_owned()));
+        let actual = to_json(&column(oid, modifier, &Modes::default()), text);
+        assert_eq!(actual, (schema.to_owned(), value.to_owned()));
     }
 }
 
-/// Recordings `envelope-time-mode-*`, `envelope-numeric-modes-*`, `payload-bytea-mode-*`.
+/// Based on the recordings `envelope-time-mode-*`, `envelope-numeric-modes-*` and
+/// `payload-bytea-mode-*`.
 #[test]
 fn modes_change_schema_and_value() {
-    let mode = |change: fn(&mut Modes)| {
+    let modes_with = |configure: fn(&mut Modes)| {
         let mut modes = Modes::default();
-        change(&mut modes);
+        configure(&mut modes);
         modes
     };
     let timestamp = "2020-02-03 04:05:06.789654";
     for (modes, oid, text, name, value) in [
         (
-            mode(|m| m.time = TimeMode::Connect),
+            modes_with(|m| m.time = TimeMode::Connect),
             TypeOid::TIMESTAMP,
             timestamp,
             "org.apache.kafka.connect.data.Timestamp",
             "1580702706789",
         ),
         (
-            mode(|m| m.time = TimeMode::Connect),
+            modes_with(|m| m.time = TimeMode::Connect),
             TypeOid::TIME,
             "04:05:06.789654",
             "org.apache.kafka.connect.data.Time",
             "14706789",
         ),
         (
-            mode(|m| m.time = TimeMode::IsoString),
+            modes_with(|m| m.time = TimeMode::IsoString),
             TypeOid::TIMESTAMP,
             timestamp,
             "io.debezium.time.IsoTimestamp",
             r#""2020-02-03T04:05:06.789654Z""#,
         ),
         (
-            mode(|m| m.time = TimeMode::IsoString),
+            modes_with(|m| m.time = TimeMode::IsoString),
             TypeOid::DATE,
             "2020-02-03",
             "io.debezium.time.IsoDate",
             r#""2020-02-03Z""#,
         ),
         (
-            mode(|m| m.time = TimeMode::Nanoseconds),
+            modes_with(|m| m.time = TimeMode::Nanoseconds),
             TypeOid::TIMESTAMP,
             timestamp,
             "io.debezium.time.NanoTimestamp",
             "1580702706789654000",
         ),
         (
-            mode(|m| m.interval = IntervalMode::String),
+            modes_with(|m| m.interval = IntervalMode::String),
             TypeOid::INTERVAL,
             "1 year 2 mons 3 days 04:05:06.7",
             "io.debezium.time.Interval",
             r#""P1Y2M3DT4H5M6.7S""#,
         ),
         (
-            mode(|m| m.decimal = DecimalMode::String),
+            modes_with(|m| m.decimal = DecimalMode::String),
             TypeOid::NUMERIC,
             "123.4500",
             "",
             r#""123.4500""#,
         ),
         (
-            mode(|m| m.decimal = DecimalMode::Double),
+            modes_with(|m| m.decimal = DecimalMode::Double),
             TypeOid::NUMERIC,
             "12345.60",
             "",
             "12345.6",
         ),
         (
-            mode(|m| m.binary = BinaryMode::Base64UrlSafe),
+            modes_with(|m| m.binary = BinaryMode::Base64UrlSafe),
             TypeOid::BYTEA,
             r"\xfbff",
             "",
             r#""-_8=""#,
         ),
         (
-            mode(|m| m.binary = BinaryMode::Hex),
+            modes_with(|m| m.binary = BinaryMode::Hex),
             TypeOid::BYTEA,
             r"\x00ff",
             "",
@@ -250,14 +254,14 @@ fn modes_change_schema_and_value() {
         ),
     ] {
         let column = column(oid, -1, &modes);
-        let found = column.schema().name.as_deref().unwrap_or_default();
-        assert_eq!((found, json(&column, text).1.as_str()), (name, value));
+        let actual = column.schema().name.as_deref().unwrap_or_default();
+        assert_eq!((actual, to_json(&column, text).1.as_str()), (name, value));
     }
 }
 
-/// Recording `header-timestamps`.
+/// Based on the recording `header-timestamps`.
 #[test]
-fn infinite_dates_and_times_are_numbers_or_words() {
+fn infinite_dates_and_times_match_debezium() {
     for (oid, text, expected) in [
         (TypeOid::TIMESTAMPTZ, "infinity", Data::from("infinity")),
         (
@@ -274,13 +278,13 @@ fn infinite_dates_and_times_are_numbers_or_words() {
 }
 
 #[test]
-fn types_of_the_database_are_told_by_the_catalog() {
+fn user_defined_types_use_catalog_information() {
     let modes = Modes::default();
     let labels = vec!["sad".to_owned(), "ok".to_owned()];
     let mood = ColumnType::Enum { labels };
     let column = Column::new(&mood, true, Some("ok"), &modes).unwrap();
     assert_eq!(
-        json(&column, "sad"),
+        to_json(&column, "sad"),
         (
             r#""string","optional":false,"name":"io.debezium.data.Enum","version":1,"parameters":{"allowed":"sad,ok"},"default":"ok""#.to_owned(),
             r#""sad""#.to_owned()
@@ -290,28 +294,28 @@ fn types_of_the_database_are_told_by_the_catalog() {
         name: "hstore".to_owned(),
     };
     let column = Column::new(&hstore, false, None, &modes).unwrap();
-    let (_, value) = json(&column, r#""b"=>NULL, "a"=>"1\"", "q"=>"x, y""#);
+    let (_, value) = to_json(&column, r#""b"=>NULL, "a"=>"1\"", "q"=>"x, y""#);
     assert_eq!(value, r#""{\"a\":\"1\\\"\",\"q\":\"x, y\",\"b\":null}""#);
-    let gone = ColumnType::of(TypeOid(16_500), -1);
-    let column = Column::new(&gone, false, None, &modes).unwrap();
-    assert_eq!(json(&column, "sad").1, r#""sad""#);
-    // `name` and composite types are not sent by Debezium either.
+    let dropped_type = ColumnType::from_oid(TypeOid(16_500), -1);
+    let column = Column::new(&dropped_type, false, None, &modes).unwrap();
+    assert_eq!(to_json(&column, "sad").1, r#""sad""#);
+    // Debezium does not send `name` or composite types either.
     let composite = ColumnType::Extension {
         name: "address".to_owned(),
     };
-    for (unknown, shown) in [
-        (ColumnType::of(TypeOid(19), -1), "oid 19"),
+    for (column_type, type_name) in [
+        (ColumnType::from_oid(TypeOid(19), -1), "oid 19"),
         (composite, "address"),
     ] {
-        let error = Column::new(&unknown, false, None, &modes).unwrap_err();
-        assert!(error.to_string().contains(shown), "{error}");
+        let error = Column::new(&column_type, false, None, &modes).unwrap_err();
+        assert!(error.to_string().contains(type_name), "{error}");
     }
 }
 
 proptest! {
-    /// Whatever stands in a row: an error, never a panic.
+    /// Invalid column data may cause an error, but never a panic.
     #[test]
-    fn no_text_is_a_panic(text in ".{0,60}", oid in prop::sample::select(vec![
+    fn arbitrary_input_does_not_panic(text in ".{0,60}", oid in prop::sample::select(vec![
         TypeOid::NUMERIC, TypeOid::MONEY, TypeOid::BIT, TypeOid::POINT, TypeOid::TIMESTAMP,
         TypeOid::INTERVAL, TypeOid::TIMETZ, TypeOid(1009), TypeOid(1231), TypeOid::BYTEA,
     ])) {
@@ -321,19 +325,18 @@ proptest! {
         let _ = hstore.unwrap().read(text.as_bytes());
     }
 
-    /// Arrays of any text come through.
     #[test]
-    fn arrays_of_any_text_are_read(items in prop::collection::vec(prop::option::of(".{0,12}"), 0..6)) {
-        let quoted: Vec<String> = items
+    fn text_arrays_round_trip(items in prop::collection::vec(prop::option::of(".{0,12}"), 0..6)) {
+        let quoted_items: Vec<String> = items
             .iter()
             .map(|item| match item {
                 None => "NULL".to_owned(),
                 Some(text) => format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"")),
             })
             .collect();
-        let text = format!("{{{}}}", quoted.join(","));
-        let found = column(TypeOid(1009), -1, &Modes::default()).read(text.as_bytes()).unwrap();
+        let text = format!("{{{}}}", quoted_items.join(","));
+        let actual = column(TypeOid(1009), -1, &Modes::default()).read(text.as_bytes()).unwrap();
         let expected = items.into_iter().map(|item| item.map_or(Data::Null, Data::Text));
-        prop_assert!(found == Data::Array(expected.collect()));
+        prop_assert!(actual == Data::Array(expected.collect()));
     }
 }

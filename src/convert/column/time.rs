@@ -1,40 +1,42 @@
+//! Conversion of date, time, timestamp and interval columns.
+
 use super::{IntervalMode, Modes, TimeMode};
-use crate::convert::calendar::{self, Moment, NANOS_PER_DAY};
+use crate::convert::calendar::{self, NANOS_PER_DAY, UtcDateTime};
 use crate::convert::{ConvertError, Data, Kind, Schema};
 use crate::model::TypeOid;
 
-/// What pgjdbc makes of an infinite timestamp, in whatever unit (`PGStatement`).
+/// pgjdbc's value for an infinite timestamp, regardless of the unit (`PGStatement`).
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
-/// What becomes of an infinite date: PostgreSQL's largest and smallest, counted from 1970 in 32
-/// bits.
+/// The values for infinite dates: PostgreSQL's maximum and minimum, converted to days since the
+/// Unix epoch in 32-bit arithmetic.
 const INFINITE_DAY: i64 = -2_147_472_692;
 const NEGATIVE_INFINITE_DAY: i64 = -2_147_472_691;
-/// Without a modifier a time has all the digits there are in PostgreSQL.
-const MOST_DIGITS: u8 = 6;
+/// PostgreSQL's maximum time precision, which applies if the column has no type modifier.
+const MAX_PRECISION: u8 = 6;
 
-/// How a date or a time is represented.
+/// The representation of a date or time value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::convert) enum Form {
-    /// A date in days since 1970.
+pub(in crate::convert) enum TemporalFormat {
+    /// A date in days since the Unix epoch.
     Days,
     /// A date in ISO 8601.
     IsoDate,
-    /// A time of day, in this unit since midnight.
+    /// A time of day, in the given unit since midnight.
     TimeOfDay(Unit),
     /// A time of day in ISO 8601, in UTC.
     IsoTime,
-    /// A time of day with a zone, in ISO 8601 and UTC.
+    /// A time with time zone, converted to UTC, in ISO 8601.
     ZonedTime,
-    /// A moment, in this unit since 1970.
+    /// A timestamp, in the given unit since the Unix epoch.
     Timestamp(Unit),
-    /// A moment in ISO 8601.
+    /// A timestamp in ISO 8601.
     IsoTimestamp,
-    /// A moment in UTC and ISO 8601, with so many digits behind the seconds.
+    /// A UTC timestamp in ISO 8601 with the given number of fractional digits.
     ZonedTimestamp(u8),
-    /// A moment in ISO 8601, with the offset from UTC that it came with.
+    /// A timestamp in ISO 8601 with its original UTC offset.
     OffsetTimestamp,
-    /// Microseconds, with months of 30.4375 days.
+    /// An interval in microseconds, counting a month as 30.4375 days.
     Duration,
     /// An interval in ISO 8601.
     Interval,
@@ -48,17 +50,17 @@ pub(in crate::convert) enum Unit {
 }
 
 impl Unit {
-    /// The largest that does not come after the moment; `None` where that is no 64-bit number.
-    fn of(self, moment: Moment) -> Option<i64> {
+    /// Converts a timestamp to this unit, rounding down. Returns `None` if it overflows 64 bits.
+    fn convert_timestamp(self, timestamp: UtcDateTime) -> Option<i64> {
         match self {
-            Self::Milliseconds => Some(moment.micros().div_euclid(1000)),
-            Self::Microseconds => Some(moment.micros()),
-            Self::Nanoseconds => moment.nanos(),
+            Self::Milliseconds => Some(timestamp.micros().div_euclid(1000)),
+            Self::Microseconds => Some(timestamp.micros()),
+            Self::Nanoseconds => timestamp.nanos(),
         }
     }
 
-    /// The same of a time of day.
-    fn of_time(self, nanos: i64) -> i64 {
+    /// Converts a time of day to this unit, rounding down.
+    fn convert_time(self, nanos: i64) -> i64 {
         match self {
             Self::Milliseconds => nanos / 1_000_000,
             Self::Microseconds => nanos / 1000,
@@ -67,77 +69,99 @@ impl Unit {
     }
 }
 
-/// The schema and form of a column with this type and modifier.
-pub(super) fn schema(oid: TypeOid, modifier: i32, modes: &Modes) -> (Schema, Form) {
-    let debezium =
+/// Returns the schema and representation of a column with the given type and modifier.
+pub(super) fn schema(oid: TypeOid, modifier: i32, modes: &Modes) -> (Schema, TemporalFormat) {
+    let debezium_schema =
         |kind, name: &str| Schema::optional(kind).named(&format!("io.debezium.time.{name}"), 1);
-    let connect = |kind, name: &str| {
+    let connect_schema = |kind, name: &str| {
         Schema::optional(kind).named(&format!("org.apache.kafka.connect.data.{name}"), 1)
     };
-    let digits = u8::try_from(modifier).unwrap_or(MOST_DIGITS);
-    // As only SQL Server has them.
-    let is_finer = digits > MOST_DIGITS;
+    let digits = u8::try_from(modifier).unwrap_or(MAX_PRECISION);
+    // Only SQL Server supports sub-microsecond precision.
+    let is_sub_microsecond = digits > MAX_PRECISION;
     match (oid, modes.time) {
-        (TypeOid::DATE, TimeMode::Connect) => (connect(Kind::Int32, "Date"), Form::Days),
-        (TypeOid::DATE, TimeMode::IsoString) => (debezium(Kind::String, "IsoDate"), Form::IsoDate),
-        (TypeOid::DATE, _) => (debezium(Kind::Int32, "Date"), Form::Days),
-        (TypeOid::TIME, TimeMode::Connect) => {
-            let form = Form::TimeOfDay(Unit::Milliseconds);
-            (connect(Kind::Int32, "Time"), form)
+        (TypeOid::DATE, TimeMode::Connect) => {
+            (connect_schema(Kind::Int32, "Date"), TemporalFormat::Days)
         }
-        (TypeOid::TIME, TimeMode::IsoString) => (debezium(Kind::String, "IsoTime"), Form::IsoTime),
+        (TypeOid::DATE, TimeMode::IsoString) => (
+            debezium_schema(Kind::String, "IsoDate"),
+            TemporalFormat::IsoDate,
+        ),
+        (TypeOid::DATE, _) => (debezium_schema(Kind::Int32, "Date"), TemporalFormat::Days),
+        (TypeOid::TIME, TimeMode::Connect) => {
+            let format = TemporalFormat::TimeOfDay(Unit::Milliseconds);
+            (connect_schema(Kind::Int32, "Time"), format)
+        }
+        (TypeOid::TIME, TimeMode::IsoString) => (
+            debezium_schema(Kind::String, "IsoTime"),
+            TemporalFormat::IsoTime,
+        ),
         (TypeOid::TIME, TimeMode::Adaptive) if digits <= 3 => {
-            let form = Form::TimeOfDay(Unit::Milliseconds);
-            (debezium(Kind::Int32, "Time"), form)
+            let format = TemporalFormat::TimeOfDay(Unit::Milliseconds);
+            (debezium_schema(Kind::Int32, "Time"), format)
         }
         (TypeOid::TIME, mode)
-            if mode == TimeMode::Nanoseconds || is_finer && mode == TimeMode::Adaptive =>
+            if mode == TimeMode::Nanoseconds
+                || is_sub_microsecond && mode == TimeMode::Adaptive =>
         {
-            let form = Form::TimeOfDay(Unit::Nanoseconds);
-            (debezium(Kind::Int64, "NanoTime"), form)
+            let format = TemporalFormat::TimeOfDay(Unit::Nanoseconds);
+            (debezium_schema(Kind::Int64, "NanoTime"), format)
         }
         (TypeOid::TIME, _) => {
-            let form = Form::TimeOfDay(Unit::Microseconds);
-            (debezium(Kind::Int64, "MicroTime"), form)
+            let format = TemporalFormat::TimeOfDay(Unit::Microseconds);
+            (debezium_schema(Kind::Int64, "MicroTime"), format)
         }
-        (TypeOid::TIMETZ, _) => (debezium(Kind::String, "ZonedTime"), Form::ZonedTime),
+        (TypeOid::TIMETZ, _) => (
+            debezium_schema(Kind::String, "ZonedTime"),
+            TemporalFormat::ZonedTime,
+        ),
         (TypeOid::TIMESTAMPTZ, _) => {
-            let form = Form::ZonedTimestamp(digits);
-            (debezium(Kind::String, "ZonedTimestamp"), form)
+            let format = TemporalFormat::ZonedTimestamp(digits);
+            (debezium_schema(Kind::String, "ZonedTimestamp"), format)
         }
         (TypeOid::DATETIMEOFFSET, _) => {
-            let schema = debezium(Kind::String, "ZonedTimestamp");
-            (schema, Form::OffsetTimestamp)
+            let schema = debezium_schema(Kind::String, "ZonedTimestamp");
+            (schema, TemporalFormat::OffsetTimestamp)
         }
         (TypeOid::INTERVAL, _) => match modes.interval {
-            IntervalMode::Numeric => (debezium(Kind::Int64, "MicroDuration"), Form::Duration),
-            IntervalMode::String => (debezium(Kind::String, "Interval"), Form::Interval),
+            IntervalMode::Numeric => (
+                debezium_schema(Kind::Int64, "MicroDuration"),
+                TemporalFormat::Duration,
+            ),
+            IntervalMode::String => (
+                debezium_schema(Kind::String, "Interval"),
+                TemporalFormat::Interval,
+            ),
         },
         (_, TimeMode::Connect) => {
-            let form = Form::Timestamp(Unit::Milliseconds);
-            (connect(Kind::Int64, "Timestamp"), form)
+            let format = TemporalFormat::Timestamp(Unit::Milliseconds);
+            (connect_schema(Kind::Int64, "Timestamp"), format)
         }
-        (_, TimeMode::IsoString) => (debezium(Kind::String, "IsoTimestamp"), Form::IsoTimestamp),
+        (_, TimeMode::IsoString) => (
+            debezium_schema(Kind::String, "IsoTimestamp"),
+            TemporalFormat::IsoTimestamp,
+        ),
         (_, TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds) if digits <= 3 => {
-            let form = Form::Timestamp(Unit::Milliseconds);
-            (debezium(Kind::Int64, "Timestamp"), form)
+            let format = TemporalFormat::Timestamp(Unit::Milliseconds);
+            (debezium_schema(Kind::Int64, "Timestamp"), format)
         }
         (_, mode)
-            if mode == TimeMode::Nanoseconds || is_finer && mode != TimeMode::Microseconds =>
+            if mode == TimeMode::Nanoseconds
+                || is_sub_microsecond && mode != TimeMode::Microseconds =>
         {
-            let form = Form::Timestamp(Unit::Nanoseconds);
-            (debezium(Kind::Int64, "NanoTimestamp"), form)
+            let format = TemporalFormat::Timestamp(Unit::Nanoseconds);
+            (debezium_schema(Kind::Int64, "NanoTimestamp"), format)
         }
         (_, _) => {
-            let form = Form::Timestamp(Unit::Microseconds);
-            (debezium(Kind::Int64, "MicroTimestamp"), form)
+            let format = TemporalFormat::Timestamp(Unit::Microseconds);
+            (debezium_schema(Kind::Int64, "MicroTimestamp"), format)
         }
     }
 }
 
-impl Form {
-    pub(super) fn read(self, text: &str) -> Result<Data, ConvertError> {
-        let wrong = || ConvertError::not_in_form("date or time");
+impl TemporalFormat {
+    pub(super) fn parse(self, text: &str) -> Result<Data, ConvertError> {
+        let invalid_format = || ConvertError::invalid_format("date or time");
         match (self, text) {
             (Self::Days, "infinity") => return Ok(Data::Integer(INFINITE_DAY)),
             (Self::Days, "-infinity") => return Ok(Data::Integer(NEGATIVE_INFINITE_DAY)),
@@ -147,53 +171,56 @@ impl Form {
             _ => {}
         }
         Ok(match self {
-            Self::Days => Data::Integer(calendar::read_date(text).ok_or_else(wrong)?),
+            Self::Days => {
+                Data::Integer(calendar::parse_epoch_days(text).ok_or_else(invalid_format)?)
+            }
             Self::IsoDate => {
-                let days = calendar::read_date(text).ok_or_else(wrong)?;
-                let midnight = Moment::of_days(days).ok_or_else(wrong)?;
-                Data::Text(format!("{}Z", midnight.date()))
+                let days = calendar::parse_epoch_days(text).ok_or_else(invalid_format)?;
+                let midnight = UtcDateTime::from_days(days).ok_or_else(invalid_format)?;
+                Data::Text(format!("{}Z", midnight.format_date()))
             }
             Self::TimeOfDay(unit) => {
-                let nanos = calendar::read_time(text).ok_or_else(wrong)?;
-                Data::Integer(unit.of_time(nanos))
+                let nanos = calendar::parse_time(text).ok_or_else(invalid_format)?;
+                Data::Integer(unit.convert_time(nanos))
             }
             Self::IsoTime => {
-                let nanos = calendar::read_time(text).ok_or_else(wrong)?;
-                Data::Text(format!("{}Z", calendar::time_of_day(nanos, None)))
+                let nanos = calendar::parse_time(text).ok_or_else(invalid_format)?;
+                Data::Text(format!("{}Z", calendar::format_time_of_day(nanos, None)))
             }
             Self::ZonedTime => {
-                let (time, zone) = calendar::split_zone(text).ok_or_else(wrong)?;
-                let local = calendar::read_time(time).ok_or_else(wrong)?;
-                let nanos = (local - zone).rem_euclid(NANOS_PER_DAY);
-                Data::Text(format!("{}Z", calendar::time_of_day(nanos, None)))
+                let (time, offset) = calendar::split_utc_offset(text).ok_or_else(invalid_format)?;
+                let local = calendar::parse_time(time).ok_or_else(invalid_format)?;
+                let nanos = (local - offset).rem_euclid(NANOS_PER_DAY);
+                Data::Text(format!("{}Z", calendar::format_time_of_day(nanos, None)))
             }
             Self::Timestamp(unit) => {
-                let moment = Moment::read(text).ok_or_else(wrong)?;
-                // Debezium, too, has no value for what is too far away.
-                unit.of(moment).map_or(Data::Null, Data::Integer)
+                let timestamp = UtcDateTime::parse(text).ok_or_else(invalid_format)?;
+                // Debezium also returns null for out-of-range values.
+                unit.convert_timestamp(timestamp)
+                    .map_or(Data::Null, Data::Integer)
             }
             Self::IsoTimestamp => {
-                let moment = Moment::read(text).ok_or_else(wrong)?;
-                Data::Text(moment.iso(None))
+                let timestamp = UtcDateTime::parse(text).ok_or_else(invalid_format)?;
+                Data::Text(timestamp.to_iso_string(None))
             }
             Self::ZonedTimestamp(digits) => {
-                let moment = Moment::read_zoned(text).ok_or_else(wrong)?;
-                Data::Text(moment.iso(Some(digits)))
+                let timestamp = UtcDateTime::parse_zoned(text).ok_or_else(invalid_format)?;
+                Data::Text(timestamp.to_iso_string(Some(digits)))
             }
             Self::OffsetTimestamp => {
                 let text = text.replacen(' ', "T", 1);
                 Data::Text(match text.strip_suffix("+00:00") {
-                    Some(in_utc) => format!("{in_utc}Z"),
+                    Some(utc_timestamp) => format!("{utc_timestamp}Z"),
                     None => text,
                 })
             }
             Self::Duration => {
-                let interval = calendar::Interval::read(text).ok_or_else(wrong)?;
+                let interval = calendar::Interval::parse(text).ok_or_else(invalid_format)?;
                 Data::Integer(interval.micros())
             }
             Self::Interval => {
-                let interval = calendar::Interval::read(text).ok_or_else(wrong)?;
-                Data::Text(interval.iso())
+                let interval = calendar::Interval::parse(text).ok_or_else(invalid_format)?;
+                Data::Text(interval.to_iso_string())
             }
         })
     }

@@ -1,3 +1,5 @@
+//! Tests that compare encoder output with Debezium recordings.
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
@@ -18,7 +20,7 @@ const fn json(schemas: bool) -> Converter {
 }
 
 fn column(type_oid: TypeOid, not_null: bool) -> Column {
-    let column_type = ColumnType::of(type_oid, -1);
+    let column_type = ColumnType::from_oid(type_oid, -1);
     Column::new(&column_type, not_null, None, &Modes::default()).unwrap()
 }
 
@@ -26,25 +28,25 @@ fn encoder(converter: Converter, type_oid: TypeOid, not_null: bool) -> Encoder {
     converter.encoder(&column(type_oid, not_null)).unwrap()
 }
 
-/// The bytes as text, `None` for a null.
-fn encoded(encoder: &Encoder, value: Value<'_>) -> Result<Option<String>, ConvertError> {
-    let mut arena = b"what another piece left".to_vec();
+/// Encodes `value` and returns the output as a string, or `None` for a null.
+fn encode_value(encoder: &Encoder, value: Value<'_>) -> Result<Option<String>, ConvertError> {
+    let mut arena = b"earlier arena contents".to_vec();
     let piece = encoder.encode(value, &mut arena)?;
     let bytes = piece.bytes(&arena).map(<[u8]>::to_vec);
     Ok(bytes.map(|bytes| String::from_utf8(bytes).unwrap()))
 }
 
-fn text_of(converter: Converter, type_oid: TypeOid, not_null: bool, text: &str) -> String {
+fn encode_text(converter: Converter, type_oid: TypeOid, not_null: bool, text: &str) -> String {
     let encoder = encoder(converter, type_oid, not_null);
-    encoded(&encoder, Value::Text(text.as_bytes()))
+    encode_value(&encoder, Value::Text(text.as_bytes()))
         .unwrap()
         .unwrap()
 }
 
-/// Debezium's recordings `seed-*`: three events of jsonb payloads.
+/// Based on the Debezium recordings `seed-*`, which contain three events with jsonb payloads.
 #[test]
-fn payloads_are_those_of_debezium() {
-    for (sent, json) in [
+fn payloads_match_debezium() {
+    for (input, json) in [
         (
             r#"{"amount": 1250.50, "claimId": "CLM-1001", "currency": "USD"}"#,
             r#""{\"amount\": 1250.50, \"claimId\": \"CLM-1001\", \"currency\": \"USD\"}""#,
@@ -59,11 +61,11 @@ fn payloads_are_those_of_debezium() {
         ),
     ] {
         for converter in [Converter::Plain, Converter::String] {
-            assert_eq!(text_of(converter, TypeOid::JSONB, false, sent), sent);
+            assert_eq!(encode_text(converter, TypeOid::JSONB, false, input), input);
         }
-        assert_eq!(text_of(JSON, TypeOid::JSONB, false, sent), json);
+        assert_eq!(encode_text(JSON, TypeOid::JSONB, false, input), json);
         assert_eq!(
-            text_of(JSON_WITH_SCHEMAS, TypeOid::JSONB, false, sent),
+            encode_text(JSON_WITH_SCHEMAS, TypeOid::JSONB, false, input),
             format!(
                 r#"{{"schema":{{"type":"string","optional":true,"name":"io.debezium.data.Json","version":1}},"payload":{json}}}"#
             )
@@ -71,10 +73,10 @@ fn payloads_are_those_of_debezium() {
     }
 }
 
-/// Recordings `key-*-json-schemas`, and the same without schemas.
+/// Based on the recordings `key-*-json-schemas` and their schemaless equivalents.
 #[test]
-fn keys_are_those_of_debezium() {
-    for (type_oid, not_null, sent, schema, json) in [
+fn keys_match_debezium() {
+    for (type_oid, not_null, input, schema, json) in [
         (
             TypeOid::TEXT,
             true,
@@ -125,32 +127,35 @@ fn keys_are_those_of_debezium() {
             r#""aaaaaaaa-bbbb-4ccc-8ddd-eeeeeeeeeeee""#,
         ),
     ] {
-        assert_eq!(text_of(JSON, type_oid, not_null, sent), json);
+        assert_eq!(encode_text(JSON, type_oid, not_null, input), json);
         assert_eq!(
-            text_of(JSON_WITH_SCHEMAS, type_oid, not_null, sent),
+            encode_text(JSON_WITH_SCHEMAS, type_oid, not_null, input),
             format!(r#"{{"schema":{{{schema}}},"payload":{json}}}"#)
         );
-        assert_eq!(text_of(Converter::String, type_oid, not_null, sent), sent);
+        assert_eq!(
+            encode_text(Converter::String, type_oid, not_null, input),
+            input
+        );
     }
 }
 
-/// Recordings `unicode-json` and `text-escapes-json`.
+/// Based on the recordings `unicode-json` and `text-escapes-json`.
 #[test]
-fn unusual_text_is_escaped_as_debezium_does() {
+fn special_character_escaping_matches_debezium() {
     assert_eq!(
-        text_of(JSON, TypeOid::TEXT, true, "schlüssel-日本 😀"),
+        encode_text(JSON, TypeOid::TEXT, true, "schlüssel-日本 😀"),
         r#""schlüssel-日本 \uD83D\uDE00""#
     );
     assert_eq!(
-        text_of(JSON, TypeOid::JSON, false, r#"{"esc":"\u001b"}"#),
+        encode_text(JSON, TypeOid::JSON, false, r#"{"esc":"\u001b"}"#),
         r#""{\"esc\":\"\\u001b\"}""#
     );
 }
 
-/// Recordings `headers-types-simple` and `headers-types-json-no-schemas`.
+/// Based on the recordings `headers-types-simple` and `headers-types-json-no-schemas`.
 #[test]
-fn headers_are_those_of_debezium() {
-    for (type_oid, sent, simple, json) in [
+fn headers_match_debezium() {
+    for (type_oid, input, simple, json) in [
         (TypeOid::INT4, "-5", "-5", "-5"),
         (
             TypeOid::INT8,
@@ -170,23 +175,27 @@ fn headers_are_those_of_debezium() {
         (TypeOid::BYTEA, r"\x00ff", "AP8=", r#""AP8=""#),
     ] {
         assert_eq!(
-            text_of(Converter::SimpleHeader, type_oid, false, sent),
+            encode_text(Converter::SimpleHeader, type_oid, false, input),
             simple
         );
-        assert_eq!(text_of(JSON, type_oid, false, sent), json);
+        assert_eq!(encode_text(JSON, type_oid, false, input), json);
     }
 }
 
-/// Recordings `key-null*`, `payload-null*` and `header-null-value`.
+/// Based on the recordings `key-null*`, `payload-null*` and `header-null-value`.
 #[test]
-fn null_is_null_but_for_json() {
+fn null_becomes_kafka_null_except_with_json_converter() {
     for converter in [Converter::Plain, Converter::String, Converter::SimpleHeader] {
         let encoder = encoder(converter, TypeOid::TEXT, false);
-        assert_eq!(encoded(&encoder, Value::Null), Ok(None));
-        assert_eq!(encoded(&encoder, Value::Text(b"")), Ok(Some(String::new())));
+        assert_eq!(encode_value(&encoder, Value::Null), Ok(None));
+        assert_eq!(
+            encode_value(&encoder, Value::Text(b"")),
+            Ok(Some(String::new()))
+        );
     }
-    let null =
-        |converter, not_null| encoded(&encoder(converter, TypeOid::TEXT, not_null), Value::Null);
+    let null = |converter, not_null| {
+        encode_value(&encoder(converter, TypeOid::TEXT, not_null), Value::Null)
+    };
     assert_eq!(null(JSON, false), Ok(Some("null".to_owned())));
     assert_eq!(
         null(JSON_WITH_SCHEMAS, false),
@@ -201,7 +210,7 @@ fn null_is_null_but_for_json() {
 }
 
 #[test]
-fn text_is_pointed_to_and_not_copied() {
+fn text_is_borrowed_without_copying() {
     let mut arena = Vec::new();
     let payload = br#"{"a": 1}"#;
     let encoder = encoder(Converter::String, TypeOid::JSONB, false);
@@ -211,16 +220,16 @@ fn text_is_pointed_to_and_not_copied() {
 }
 
 #[test]
-fn bytea_becomes_its_bytes_or_base64() {
+fn bytea_is_encoded_as_raw_bytes_or_base64() {
     let encoder = encoder(Converter::Plain, TypeOid::BYTEA, false);
     let mut arena = vec![b'!'];
     let piece = encoder
         .encode(Value::Text(br"\x0001feff"), &mut arena)
         .unwrap();
     assert_eq!(piece.bytes(&arena), Some([0, 1, 0xfe, 0xff].as_slice()));
-    // Recording `payload-bytea-json`.
+    // Based on the recording `payload-bytea-json`.
     assert_eq!(
-        text_of(
+        encode_text(
             JSON_WITH_SCHEMAS,
             TypeOid::BYTEA,
             false,
@@ -228,13 +237,13 @@ fn bytea_becomes_its_bytes_or_base64() {
         ),
         r#"{"schema":{"type":"bytes","optional":true},"payload":"AP8Q3q2+7w=="}"#
     );
-    assert_eq!(text_of(JSON, TypeOid::BYTEA, false, r"\x"), r#""""#);
+    assert_eq!(encode_text(JSON, TypeOid::BYTEA, false, r"\x"), r#""""#);
 }
 
 #[test]
-fn values_not_in_their_types_form_are_errors() {
+fn malformed_values_are_rejected() {
     let error = |converter, type_oid, value| {
-        encoded(&encoder(converter, type_oid, false), value).unwrap_err()
+        encode_value(&encoder(converter, type_oid, false), value).unwrap_err()
     };
     assert_eq!(
         error(JSON, TypeOid::BOOL, Value::Text(b"yes")),
@@ -258,10 +267,10 @@ fn values_not_in_their_types_form_are_errors() {
     }
 }
 
-/// Recording `payload-bytea-string`, and those that take no text.
+/// Covers the recording `payload-bytea-string` and converters that reject text.
 #[test]
-fn converters_that_do_not_fit_say_what_they_are_given() {
-    let text = text_of(Converter::String, TypeOid::BYTEA, false, r"\x00ff10");
+fn mismatched_converters_behave_like_kafka_connect() {
+    let text = encode_text(Converter::String, TypeOid::BYTEA, false, r"\x00ff10");
     assert_eq!(text, "java.nio.HeapByteBuffer[pos=0 lim=3 cap=3]");
     let error = Converter::ByteArray
         .encoder(&column(TypeOid::TEXT, false))
@@ -270,17 +279,17 @@ fn converters_that_do_not_fit_say_what_they_are_given() {
     assert!(
         error
             .to_string()
-            .contains("ByteArrayConverter takes bytes only"),
+            .contains("ByteArrayConverter accepts only bytes"),
         "{error}"
     );
 }
 
 proptest! {
     #[test]
-    fn base64_of_any_bytea_decodes_to_it(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn bytea_round_trips_through_base64(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let text = format!(r"\x{hex}");
-        let base64 = text_of(Converter::SimpleHeader, TypeOid::BYTEA, true, &text);
+        let base64 = encode_text(Converter::SimpleHeader, TypeOid::BYTEA, true, &text);
         prop_assert_eq!(STANDARD.decode(base64).unwrap(), bytes);
     }
 }

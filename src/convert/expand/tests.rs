@@ -1,9 +1,15 @@
+//! Tests for JSON payload expansion.
+
 use proptest::prelude::*;
 
 use super::*;
 use crate::convert::{Converter, DecimalFormat};
 
-fn written(expansion: &Expansion, text: &str, schemas: bool) -> Result<String, WhyNot> {
+fn expand_and_serialize(
+    expansion: &Expansion,
+    text: &str,
+    schemas: bool,
+) -> Result<String, ExpansionError> {
     let (schema, data) = expansion.expand(text)?;
     let converter = Converter::Json {
         schemas,
@@ -15,13 +21,13 @@ fn written(expansion: &Expansion, text: &str, schemas: bool) -> Result<String, W
     Ok(String::from_utf8(out).unwrap())
 }
 
-fn expanded(text: &str) -> Result<String, WhyNot> {
-    written(&Expansion::default(), text, false)
+fn expand_with_defaults(text: &str) -> Result<String, ExpansionError> {
+    expand_and_serialize(&Expansion::default(), text, false)
 }
 
-/// Debezium's recordings `expand-*`.
+/// Based on the Debezium recordings `expand-*`.
 #[test]
-fn structures_are_those_of_debezium() {
+fn expansion_matches_debezium() {
     for (text, expected) in [
         (
             r#"{"z":1,"a":{"y":2,"b":[1,2]},"m":"s"}"#,
@@ -50,14 +56,18 @@ fn structures_are_those_of_debezium() {
         (r#"{"a":1} trailing"#, r#"{"a":1}"#),
         ("{}", "{}"),
     ] {
-        assert_eq!(expanded(text).as_deref(), Ok(expected), "{text}");
+        assert_eq!(
+            expand_with_defaults(text).as_deref(),
+            Ok(expected),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn schemas_are_named_by_their_path() {
     assert_eq!(
-        written(
+        expand_and_serialize(
             &Expansion::default(),
             r#"{"i":1,"o":{"p":{"q":"r"}}}"#,
             true
@@ -67,11 +77,12 @@ fn schemas_are_named_by_their_path() {
             r#"{"schema":{"type":"struct","fields":[{"type":"int32","optional":true,"field":"i"},{"type":"struct","fields":[{"type":"struct","fields":[{"type":"string","optional":true,"field":"q"}],"optional":true,"name":"payload.o.p","field":"p"}],"optional":true,"name":"payload.o","field":"o"}],"optional":true,"name":"payload"},"payload":{"i":1,"o":{"p":{"q":"r"}}}}"#
         )
     );
-    // Two kinds of elements become one, which is not optional.
-    let found = written(&Expansion::default(), r#"{"o":[{"a":1},{"b":"x"}]}"#, true).unwrap();
+    // Two different element schemas are merged into one, which is not optional.
+    let actual =
+        expand_and_serialize(&Expansion::default(), r#"{"o":[{"a":1},{"b":"x"}]}"#, true).unwrap();
     assert!(
-        found.contains(r#""optional":false,"name":"payload.o"}"#),
-        "{found}"
+        actual.contains(r#""optional":false,"name":"payload.o"}"#),
+        "{actual}"
     );
 }
 
@@ -82,15 +93,21 @@ fn options_keep_nulls_and_empty_arrays_and_change_names() {
         ..Expansion::default()
     };
     let text = r#"{"a":null,"b":{"c":null},"d":[null,null]}"#;
-    assert_eq!(written(&nulls, text, false).as_deref(), Ok(text));
+    assert_eq!(
+        expand_and_serialize(&nulls, text, false).as_deref(),
+        Ok(text)
+    );
     let text = r#"{"d":[{"e":null},{"e":"x"}]}"#;
-    assert_eq!(written(&nulls, text, false).as_deref(), Ok(text));
+    assert_eq!(
+        expand_and_serialize(&nulls, text, false).as_deref(),
+        Ok(text)
+    );
     let arrays = Expansion {
         empty_arrays: EmptyArrays::OptionalString,
         ..Expansion::default()
     };
     assert_eq!(
-        written(&arrays, r#"{"e":[]}"#, false).as_deref(),
+        expand_and_serialize(&arrays, r#"{"e":[]}"#, false).as_deref(),
         Ok(r#"{"e":[]}"#)
     );
     for (field_names, expected) in [
@@ -104,32 +121,32 @@ fn options_keep_nulls_and_empty_arrays_and_change_names() {
             field_names,
             ..Expansion::default()
         };
-        let found = written(&names, r#"{"a.b":1,"1x":2,"ok":3}"#, false);
-        assert_eq!(found.as_deref(), Ok(expected));
+        let actual = expand_and_serialize(&names, r#"{"a.b":1,"1x":2,"ok":3}"#, false);
+        assert_eq!(actual.as_deref(), Ok(expected));
     }
 }
 
 #[test]
-fn what_has_no_structure_is_told() {
-    for (text, why) in [
-        ("hello", WhyNot::NoStructure),
-        (r#" {"a":1}"#, WhyNot::NoStructure),
-        ("", WhyNot::NoStructure),
-        (r#"{"a":"#, WhyNot::NoJson),
-        ("[1,2,3]", WhyNot::TopLevelArray),
-        ("[]", WhyNot::TopLevelArray),
-        (r#"{"k":9223372036854775808}"#, WhyNot::HugeInteger),
-        (r#"{"a":1,"":5}"#, WhyNot::NamelessMember),
-        (r#"{"e":[[],[]]}"#, WhyNot::MixedArray),
-        (r#"{"e":[null]}"#, WhyNot::MixedArray),
-        (r#"{"m":[1,"a"]}"#, WhyNot::MixedArray),
-        (r#"{"m":[1,3000000000]}"#, WhyNot::MixedArray),
-        (r#"{"m":[1,1.5]}"#, WhyNot::MixedArray),
-        (r#"{"m":[{"a":1},[1]]}"#, WhyNot::MixedArray),
-        (r#"{"o":[{"a":1},{"a":"x"}]}"#, WhyNot::MixedArray),
-        (r#"{"o":[[1],[2.5]]}"#, WhyNot::MixedArray),
+fn unexpandable_payloads_report_the_reason() {
+    for (text, expected) in [
+        ("hello", ExpansionError::NoStructure),
+        (r#" {"a":1}"#, ExpansionError::NoStructure),
+        ("", ExpansionError::NoStructure),
+        (r#"{"a":"#, ExpansionError::NoJson),
+        ("[1,2,3]", ExpansionError::TopLevelArray),
+        ("[]", ExpansionError::TopLevelArray),
+        (r#"{"k":9223372036854775808}"#, ExpansionError::HugeInteger),
+        (r#"{"a":1,"":5}"#, ExpansionError::NamelessMember),
+        (r#"{"e":[[],[]]}"#, ExpansionError::MixedArray),
+        (r#"{"e":[null]}"#, ExpansionError::MixedArray),
+        (r#"{"m":[1,"a"]}"#, ExpansionError::MixedArray),
+        (r#"{"m":[1,3000000000]}"#, ExpansionError::MixedArray),
+        (r#"{"m":[1,1.5]}"#, ExpansionError::MixedArray),
+        (r#"{"m":[{"a":1},[1]]}"#, ExpansionError::MixedArray),
+        (r#"{"o":[{"a":1},{"a":"x"}]}"#, ExpansionError::MixedArray),
+        (r#"{"o":[[1],[2.5]]}"#, ExpansionError::MixedArray),
     ] {
-        assert_eq!(expanded(text), Err(why), "{text}");
+        assert_eq!(expand_with_defaults(text), Err(expected), "{text}");
     }
 }
 
@@ -140,24 +157,30 @@ fn depth_is_bounded_as_in_debezium() {
 }
 
 fn check_depth_limit() {
-    let nested = |depth: usize| format!("{}1{}", r#"{"a":"#.repeat(depth), "}".repeat(depth));
+    let nested_json = |depth: usize| format!("{}1{}", r#"{"a":"#.repeat(depth), "}".repeat(depth));
     assert_eq!(
-        expanded(&nested(1000)).as_deref(),
-        Ok(nested(1000).as_str())
+        expand_with_defaults(&nested_json(1000)).as_deref(),
+        Ok(nested_json(1000).as_str())
     );
-    assert_eq!(expanded(&nested(1001)), Err(WhyNot::NoJson));
-    assert_eq!(expanded(&nested(1_000_000)), Err(WhyNot::NoJson));
-    // Brackets in text have no depth.
+    assert_eq!(
+        expand_with_defaults(&nested_json(1001)),
+        Err(ExpansionError::NoJson)
+    );
+    assert_eq!(
+        expand_with_defaults(&nested_json(1_000_000)),
+        Err(ExpansionError::NoJson)
+    );
+    // Brackets inside strings do not count towards the depth.
     let text = format!(r#"{{"a":"{}"}}"#, r#"{[\""#.repeat(2000));
-    assert!(expanded(&text).is_ok());
+    assert!(expand_with_defaults(&text).is_ok());
 }
 
-/// JSON of every kind, with the numbers that are hard.
+/// Generates arbitrary JSON, including edge-case numbers.
 fn json() -> impl Strategy<Value = Value> {
     let number = prop_oneof![
         any::<i64>().prop_map(|number| number.to_string()),
         any::<f64>()
-            .prop_filter("a number", |number| number.is_finite())
+            .prop_filter("finite number", |number| number.is_finite())
             .prop_map(|number| format!("{number:?}")),
         "-?[1-9][0-9]{17,25}",
         "-?[0-9]\\.[0-9]{1,30}",
@@ -178,55 +201,58 @@ fn json() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Whether `found` is `sent`, but for what Debezium changes: nulls and empty arrays that are left
-/// out, fields of other elements that are added as null, and numbers with a fraction or an
-/// exponent, which are the nearest 64-bit floats.
-fn is_same(sent: &Value, found: &Value) -> bool {
-    match (sent, found) {
-        (Value::Number(sent), Value::Number(found)) => {
-            let (sent, found) = (sent.as_str(), found.as_str());
-            match sent.contains(['.', 'e', 'E']) {
-                true => sent.parse::<f64>().unwrap() == found.parse::<f64>().unwrap(),
-                false => sent.trim_start_matches('-') == found.trim_start_matches('-'),
+/// Compares two values, allowing for the changes that Debezium makes: nulls and empty arrays are
+/// omitted, fields of other array elements are added as null, and numbers with a fraction or an
+/// exponent are rounded to the nearest 64-bit float.
+fn is_equivalent(input: &Value, actual: &Value) -> bool {
+    match (input, actual) {
+        (Value::Number(input), Value::Number(actual)) => {
+            let (input, actual) = (input.as_str(), actual.as_str());
+            match input.contains(['.', 'e', 'E']) {
+                true => input.parse::<f64>().unwrap() == actual.parse::<f64>().unwrap(),
+                false => input.trim_start_matches('-') == actual.trim_start_matches('-'),
             }
         }
-        (Value::Number(sent), Value::String(found)) => {
-            sent.as_str().parse::<f64>().unwrap() == found.parse::<f64>().unwrap()
+        (Value::Number(input), Value::String(actual)) => {
+            input.as_str().parse::<f64>().unwrap() == actual.parse::<f64>().unwrap()
         }
-        (Value::Array(sent), Value::Array(found)) => {
-            sent.len() == found.len() && sent.iter().zip(found).all(|(a, b)| is_same(a, b))
+        (Value::Array(input), Value::Array(actual)) => {
+            input.len() == actual.len()
+                && input.iter().zip(actual).all(|(a, b)| is_equivalent(a, b))
         }
-        (Value::Object(sent), Value::Object(found)) => {
-            let is_kept = |(name, value): (&String, &Value)| match found.get(name) {
-                Some(found) => is_same(value, found) || is_of_another_element(value, found),
-                None => is_left_out(value),
+        (Value::Object(input), Value::Object(actual)) => {
+            let is_preserved = |(name, value): (&String, &Value)| match actual.get(name) {
+                Some(actual) => {
+                    is_equivalent(value, actual) || matches_sibling_schema(value, actual)
+                }
+                None => is_omitted(value),
             };
-            let is_known =
-                |(name, value): (&String, &Value)| sent.contains_key(name) || value.is_null();
-            sent.iter().all(is_kept) && found.iter().all(is_known)
+            let is_expected =
+                |(name, value): (&String, &Value)| input.contains_key(name) || value.is_null();
+            input.iter().all(is_preserved) && actual.iter().all(is_expected)
         }
-        (sent, found) => sent == found,
+        (input, actual) => input == actual,
     }
 }
 
-fn is_left_out(value: &Value) -> bool {
+fn is_omitted(value: &Value) -> bool {
     value.is_null() || value.as_array().is_some_and(Vec::is_empty)
 }
 
-/// Debezium takes the first element's fields for those of an object in the next.
-fn is_of_another_element(sent: &Value, found: &Value) -> bool {
-    match (sent, found) {
-        (Value::Object(_), Value::Object(found)) => found.iter().all(|(name, value)| {
+/// Debezium applies the schema of the first array element to nested objects in later elements.
+fn matches_sibling_schema(input: &Value, actual: &Value) -> bool {
+    match (input, actual) {
+        (Value::Object(_), Value::Object(actual)) => actual.iter().all(|(name, value)| {
             value.is_null()
-                || is_same(&sent[name], value)
-                || is_of_another_element(&sent[name], value)
+                || is_equivalent(&input[name], value)
+                || matches_sibling_schema(&input[name], value)
         }),
-        (Value::Array(sent), Value::Array(found)) => {
-            sent.len() == found.len()
-                && sent
+        (Value::Array(input), Value::Array(actual)) => {
+            input.len() == actual.len()
+                && input
                     .iter()
-                    .zip(found)
-                    .all(|(a, b)| is_same(a, b) || is_of_another_element(a, b))
+                    .zip(actual)
+                    .all(|(a, b)| is_equivalent(a, b) || matches_sibling_schema(a, b))
         }
         _ => false,
     }
@@ -235,19 +261,19 @@ fn is_of_another_element(sent: &Value, found: &Value) -> bool {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// Whatever JSON comes: a structure with the same digits, or the text as it is.
+    /// Any JSON is either expanded without changing its numbers or left as a string.
     #[test]
-    fn no_json_stops_the_stream_and_no_digit_changes(value in json()) {
+    fn arbitrary_json_is_preserved_or_left_unexpanded(value in json()) {
         let text = value.to_string();
-        if let Ok(found) = expanded(&text) {
-            let found: Value = serde_json::from_str(&found).unwrap();
-            let sent: Value = serde_json::from_str(&text).unwrap();
-            prop_assert!(is_same(&sent, &found), "{} became {}", text, found);
+        if let Ok(actual) = expand_with_defaults(&text) {
+            let actual: Value = serde_json::from_str(&actual).unwrap();
+            let input: Value = serde_json::from_str(&text).unwrap();
+            prop_assert!(is_equivalent(&input, &actual), "{} became {}", text, actual);
         }
     }
 
     #[test]
-    fn no_text_is_a_panic(text in "[\\[\\{\\]\\}\",:0-9a-e. -]{0,60}") {
-        let _ = expanded(&text);
+    fn arbitrary_input_does_not_panic(text in "[\\[\\{\\]\\}\",:0-9a-e. -]{0,60}") {
+        let _ = expand_with_defaults(&text);
     }
 }

@@ -1,28 +1,30 @@
+//! Translates Java character classes.
+
 use std::fmt::Write as _;
 
 use super::PatternError;
 use super::escape::{Escape, escape};
 use super::scanner::Scanner;
 
-/// What the dot leaves out: Java's line terminators (`Pattern`, "Line terminators").
+/// The characters that `.` does not match (`Pattern`, "Line terminators").
 pub(super) const LINE_TERMINATORS: &str = r"\n\r\x{85}\x{2028}\x{2029}";
 
-/// The members of a predefined class, and whether the class is all characters but these.
-pub(super) struct Predefined {
+/// The members of a predefined class, and whether the class is negated.
+pub(super) struct PredefinedClass {
     pub(super) members: &'static str,
     pub(super) negated: bool,
 }
 
-impl Predefined {
-    /// The class as one item of a bracketed class, or a class of its own.
+impl PredefinedClass {
+    /// Formats the class so that it works both standalone and inside a bracketed class.
     pub(super) fn to_class(&self) -> String {
-        let not = if self.negated { "^" } else { "" };
-        format!("[{not}{}]", self.members)
+        let negation = if self.negated { "^" } else { "" };
+        format!("[{negation}{}]", self.members)
     }
 }
 
-/// `\d`, `\W` … by the letter behind the backslash (`Pattern`, "Predefined character classes").
-pub(super) fn predefined(letter: char) -> Option<Predefined> {
+/// Returns the class for `\d`, `\W` and so on (`Pattern`, "Predefined character classes").
+pub(super) fn predefined(letter: char) -> Option<PredefinedClass> {
     let members = match letter.to_ascii_lowercase() {
         'd' => "0-9",
         'h' => r" \t\x{A0}\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}",
@@ -31,13 +33,13 @@ pub(super) fn predefined(letter: char) -> Option<Predefined> {
         'w' => "0-9A-Za-z_",
         _ => return None,
     };
-    Some(Predefined {
+    Some(PredefinedClass {
         members,
         negated: letter.is_ascii_uppercase(),
     })
 }
 
-/// The members of `\p{name}` for the POSIX names, which are ASCII in Java.
+/// Returns the members of a POSIX class `\p{name}`. In Java these classes are ASCII-only.
 pub(super) fn posix(name: &str) -> Option<&'static str> {
     Some(match name {
         "ASCII" => r"\x{0}-\x{7F}",
@@ -57,7 +59,7 @@ pub(super) fn posix(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Appends a character in a form that is literal everywhere, in a class and outside.
+/// Appends a character in a form that is literal both inside and outside a class.
 pub(super) fn push_literal(regex: &mut String, c: char) {
     if c.is_ascii_alphanumeric() {
         regex.push(c);
@@ -67,8 +69,8 @@ pub(super) fn push_literal(regex: &mut String, c: char) {
     }
 }
 
-/// Appends the range as items of a bracketed class, with the other case of its ASCII letters
-/// when case does not count.
+/// Appends a range to a bracketed class. With `ignore_case`, also appends the opposite case of its
+/// ASCII letters.
 pub(super) fn push_range(regex: &mut String, first: char, last: char, ignore_case: bool) {
     let mut push = |first: char, last: char| {
         push_literal(regex, first);
@@ -96,28 +98,31 @@ fn swap_case(letter: char) -> char {
     }
 }
 
-/// A class, behind its `[`, in the engine's language.
-pub(super) fn bracketed(scanner: &mut Scanner, ignore_case: bool) -> Result<String, PatternError> {
+/// Translates a bracketed class, starting after its `[`.
+pub(super) fn translate_bracketed(
+    scanner: &mut Scanner,
+    ignore_case: bool,
+) -> Result<String, PatternError> {
     let mut items = String::from(if scanner.eat('^') { "[^" } else { "[" });
-    let empty = items.len();
-    while items.len() == empty || !scanner.eat(']') {
-        if scanner.special(0) == Some('&') && scanner.special(1) == Some('&') {
+    let empty_len = items.len();
+    while items.len() == empty_len || !scanner.eat(']') {
+        if scanner.peek_unquoted(0) == Some('&') && scanner.peek_unquoted(1) == Some('&') {
             return Err(scanner.error(
-                "the intersection && of classes is not supported; write \\& for a literal one",
+                "class intersection (&&) is not supported; use \\& for a literal ampersand",
             ));
         }
-        let Some(first) = member(scanner, ignore_case, &mut items)? else {
+        let Some(first) = parse_member(scanner, ignore_case, &mut items)? else {
             continue;
         };
-        let is_range =
-            scanner.special(0) == Some('-') && scanner.special(1).is_none_or(|c| c != ']');
+        let is_range = scanner.peek_unquoted(0) == Some('-')
+            && scanner.peek_unquoted(1).is_none_or(|c| c != ']');
         let last = if is_range {
             scanner.skip();
-            match member(scanner, ignore_case, &mut items)? {
+            match parse_member(scanner, ignore_case, &mut items)? {
                 Some(last) if last >= first => last,
                 _ => {
                     return Err(
-                        scanner.error("a range's ends are two characters, the lower one first")
+                        scanner.error("a range must consist of two characters in ascending order")
                     );
                 }
             }
@@ -130,21 +135,21 @@ pub(super) fn bracketed(scanner: &mut Scanner, ignore_case: bool) -> Result<Stri
     Ok(items)
 }
 
-/// The next member: a character, or `None` when it was a class, now part of `items`.
-fn member(
+/// Parses the next member. Returns its character, or `None` after appending a class to `items`.
+fn parse_member(
     scanner: &mut Scanner,
     ignore_case: bool,
     items: &mut String,
 ) -> Result<Option<char>, PatternError> {
     let Some(symbol) = scanner.next() else {
-        return Err(scanner.error("a class is not closed; write \\[ for a literal bracket"));
+        return Err(scanner.error("unclosed character class; use \\[ for a literal bracket"));
     };
     match symbol.c {
         c if symbol.quoted => Ok(Some(c)),
         '[' => Err(scanner
-            .error("a class within a class is not supported; write \\[ for a literal bracket")),
-        // Only the first member can be one; readers disagree about what it means there.
-        ']' => Err(scanner.error("a class is empty; write \\] for a literal bracket")),
+            .error("nested character classes are not supported; use \\[ for a literal bracket")),
+        // This can only be the first member, and engines disagree about its meaning there.
+        ']' => Err(scanner.error("empty character class; use \\] for a literal bracket")),
         '\\' => match escape(scanner, ignore_case)? {
             Escape::Char(c) => Ok(Some(c)),
             Escape::Class(predefined) => {
@@ -152,7 +157,7 @@ fn member(
                 Ok(None)
             }
             Escape::Construct(..) => {
-                Err(scanner.error("this escape has no meaning within a class"))
+                Err(scanner.error("invalid escape sequence in character class"))
             }
         },
         c => Ok(Some(c)),

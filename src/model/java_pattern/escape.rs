@@ -1,33 +1,35 @@
-use super::PatternError;
-use super::class::{self, Predefined};
-use super::scanner::{Scanner, Symbol};
-use super::translate::Takes;
+//! Translates Java escape sequences.
 
-/// What an escape stands for.
+use super::PatternError;
+use super::class::{self, PredefinedClass};
+use super::scanner::{Scanner, Symbol};
+use super::translate::MatchWidth;
+
+/// A parsed escape sequence.
 pub(super) enum Escape {
     Char(char),
-    Class(Predefined),
-    /// A construct of its own, already in the engine's language.
-    Construct(String, Takes),
+    Class(PredefinedClass),
+    /// A standalone construct, already translated to the target syntax.
+    Construct(String, MatchWidth),
 }
 
-/// Java's `$` and `\Z`: the end, or before a line terminator that ends the text.
+/// Java's `$` and `\Z`, which match at the end of input or before a final line terminator.
 pub(super) const END_OR_LAST_TERMINATOR: &str =
     r"(?:\z|(?=(?:\r\n|[\r\x{85}\x{2028}\x{2029}])\z)|(?<!\r)(?=\n\z))";
 /// Java's `\R`.
 const LINE_BREAK: &str = r"(?:\r\n|[\n\x{B}\x{C}\r\x{85}\x{2028}\x{2029}])";
 
-/// What stands behind a backslash.
+/// Parses an escape sequence, starting after the backslash.
 pub(super) fn escape(scanner: &mut Scanner, ignore_case: bool) -> Result<Escape, PatternError> {
     let Some(Symbol { c, .. }) = scanner.next() else {
         return Err(
-            scanner.error("the pattern ends with a backslash; write \\\\ for a literal one")
+            scanner.error("the pattern ends with a backslash; use \\\\ for a literal backslash")
         );
     };
     if let Some(predefined) = class::predefined(c) {
         return Ok(Escape::Class(predefined));
     }
-    let position = |text: &str| Ok(Escape::Construct(text.to_owned(), Takes::Nothing));
+    let assertion = |text: &str| Ok(Escape::Construct(text.to_owned(), MatchWidth::Zero));
     match c {
         't' => Ok(Escape::Char('\t')),
         'n' => Ok(Escape::Char('\n')),
@@ -37,60 +39,64 @@ pub(super) fn escape(scanner: &mut Scanner, ignore_case: bool) -> Result<Escape,
         'e' => Ok(Escape::Char('\x1B')),
         'x' | 'u' => code_point(scanner, c).map(Escape::Char),
         'p' | 'P' => property(scanner, c == 'P', ignore_case).map(Escape::Class),
-        'A' => position(r"\A"),
-        'z' => position(r"\z"),
-        'Z' => position(END_OR_LAST_TERMINATOR),
-        // Unicode before JDK 19, ASCII since.
+        'A' => assertion(r"\A"),
+        'z' => assertion(r"\z"),
+        'Z' => assertion(END_OR_LAST_TERMINATOR),
+        // Unicode-aware before JDK 19, ASCII-only from JDK 19 on.
         'b' | 'B' => Err(scanner.error(format!(
-            "\\{c} is not supported: Java's releases differ in its meaning"
+            "\\{c} is not supported: its meaning differs between Java versions"
         ))),
-        'R' => Ok(Escape::Construct(LINE_BREAK.to_owned(), Takes::Something)),
-        '0'..='9' | 'k' => {
-            Err(scanner.error("back references and octal escapes are not supported"))
-        }
+        'R' => Ok(Escape::Construct(
+            LINE_BREAK.to_owned(),
+            MatchWidth::NonEmpty,
+        )),
+        '0'..='9' | 'k' => Err(scanner.error("backreferences and octal escapes are not supported")),
         c if c.is_ascii_alphabetic() => Err(scanner.error(format!("\\{c} is not supported"))),
         c => Ok(Escape::Char(c)),
     }
 }
 
-/// `\xhh`, `\x{h…h}` or `\uhhhh`, behind the letter.
+/// Parses `\xhh`, `\x{h…h}` or `\uhhhh`, starting after the letter.
 fn code_point(scanner: &mut Scanner, letter: char) -> Result<char, PatternError> {
-    let (digits, complete) = if letter == 'x' && scanner.eat('{') {
+    let (digits, is_complete) = if letter == 'x' && scanner.eat('{') {
         let digits = scanner.take_while(6, char::is_ascii_hexdigit);
         (digits, scanner.eat('}'))
     } else {
-        let wanted = if letter == 'x' { 2 } else { 4 };
-        let digits = scanner.take_while(wanted, char::is_ascii_hexdigit);
-        let complete = digits.len() == wanted;
-        (digits, complete)
+        let length = if letter == 'x' { 2 } else { 4 };
+        let digits = scanner.take_while(length, char::is_ascii_hexdigit);
+        let is_complete = digits.len() == length;
+        (digits, is_complete)
     };
     let code = u32::from_str_radix(&digits, 16)
         .ok()
         .and_then(char::from_u32);
-    code.filter(|_| complete).ok_or_else(|| {
-        scanner.error("a character code looks like \\x2D, \\x{2D} or \\u002D, and is no surrogate")
+    code.filter(|_| is_complete).ok_or_else(|| {
+        scanner.error(
+            "a character code must have the form \\x2D, \\x{2D} or \\u002D and must not be a \
+            surrogate",
+        )
     })
 }
 
-/// The name behind `\p` or `\P`: one letter, or more in braces.
+/// Parses the property name after `\p` or `\P`: a single letter, or a name in braces.
 fn property(
     scanner: &mut Scanner,
     negated: bool,
     ignore_case: bool,
-) -> Result<Predefined, PatternError> {
-    let (name, complete) = if scanner.eat('{') {
+) -> Result<PredefinedClass, PatternError> {
+    let (name, is_complete) = if scanner.eat('{') {
         let name = scanner.take_while(usize::MAX, |c| *c != '}');
         (name, scanner.eat('}'))
     } else {
         let letter = scanner.next().map(|symbol| symbol.c);
         (letter.map(String::from).unwrap_or_default(), true)
     };
-    // Java's releases differ in what these two match when case does not count.
-    let unclear = ignore_case && matches!(name.as_str(), "Lower" | "Upper");
+    // In case-insensitive mode, these two classes differ between Java versions.
+    let is_ambiguous = ignore_case && matches!(name.as_str(), "Lower" | "Upper");
     match class::posix(&name) {
-        Some(members) if complete && !unclear => Ok(Predefined { members, negated }),
+        Some(members) if is_complete && !is_ambiguous => Ok(PredefinedClass { members, negated }),
         _ => Err(scanner.error(format!(
-            "\\p{{{name}}} is not supported; write the characters as [a-z0-9]"
+            "\\p{{{name}}} is not supported; list the characters explicitly, as in [a-z0-9]"
         ))),
     }
 }

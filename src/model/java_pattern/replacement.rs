@@ -1,62 +1,67 @@
+//! Parses and expands Java replacement strings.
+
 use fancy_regex::Captures;
 
 use super::JavaPattern;
 
-/// A replacement string with the meaning `Matcher.replaceFirst` gives it: `$1` and `${name}`
-/// stand for groups, a backslash makes the next character literal.
+/// A replacement string with the semantics of `Matcher.replaceFirst`: `$1` and `${name}` refer to
+/// groups, and a backslash escapes the next character.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JavaReplacement {
-    parts: Vec<Part>,
+    parts: Vec<ReplacementPart>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Part {
+enum ReplacementPart {
     Literal(String),
     Group(usize),
 }
 
-/// The replacement is not one that Java accepts with this pattern.
+/// An error for a replacement that Java would reject for the given pattern.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplacementError {
-    /// A backslash with nothing behind it.
-    #[error("it ends with a backslash; write \\\\ for a literal one")]
+    /// The replacement ends with a backslash.
+    #[error("the replacement ends with a backslash; use \\\\ for a literal backslash")]
     NothingEscaped,
-    /// A dollar that begins neither `$1` nor `${name}`.
-    #[error("a $ is followed by neither a digit nor {{name}}; write \\$ for a literal one")]
+    /// A `$` starts neither `$1` nor `${name}`.
+    #[error("a $ is followed by neither a digit nor {{name}}; use \\$ for a literal $")]
     NoGroup,
-    /// `${` without a name of letters and digits, beginning with a letter, and a `}`.
+    /// `${` is not followed by a valid group name and a closing `}`.
     #[error(
-        "${{ is not followed by a group's name (letters and digits, a letter first) and }}; write \\$ for a literal $"
+        "${{ is not followed by a group name (letters and digits, starting with a letter) and }}; use \
+         \\$ for a literal $"
     )]
     MalformedName,
     /// The pattern has no such named group.
-    #[error("the pattern has no group named '{0}'; write (?<{0}>…) in it")]
+    #[error("the pattern has no group named '{0}'; add (?<{0}>…) to it")]
     UnknownName(String),
-    /// The pattern has fewer groups.
-    #[error("it uses group ${group}, but the pattern has {groups} capturing group(s)")]
+    /// The group number exceeds the number of groups in the pattern.
+    #[error(
+        "the replacement refers to group ${group}, but the pattern has {groups} capturing group(s)"
+    )]
     UnknownNumber {
-        /// The group asked for.
+        /// The referenced group.
         group: usize,
-        /// How many the pattern has.
+        /// The number of capturing groups in the pattern.
         groups: usize,
     },
 }
 
 impl JavaReplacement {
-    /// Reads a replacement for what `pattern` finds, by the rules of
-    /// `Matcher.appendReplacement`: the first digit behind `$` is always part of the group's
-    /// number, further ones as long as there is such a group.
+    /// Parses a replacement for `pattern` by the rules of `Matcher.appendReplacement`. The first
+    /// digit after `$` is always part of the group number; further digits are included as long as
+    /// the resulting group exists.
     ///
     /// # Errors
-    /// When it is malformed, or names a group that the pattern does not have. Java notices
-    /// only at the first match.
+    /// Fails if the replacement is malformed or refers to a group that does not exist. Java detects
+    /// this only at the first match.
     pub fn parse(text: &str, pattern: &JavaPattern) -> Result<Self, ReplacementError> {
         let mut parts = Vec::new();
         let mut literal = String::new();
         let mut rest = text;
-        while let Some(c) = take(&mut rest) {
+        while let Some(c) = next_char(&mut rest) {
             match c {
-                '\\' => literal.push(take(&mut rest).ok_or(ReplacementError::NothingEscaped)?),
+                '\\' => literal.push(next_char(&mut rest).ok_or(ReplacementError::NothingEscaped)?),
                 '$' => {
                     let group = match rest.strip_prefix('{') {
                         Some(name) => {
@@ -66,25 +71,25 @@ impl JavaReplacement {
                         None => numbered_group(&mut rest, pattern)?,
                     };
                     if !literal.is_empty() {
-                        parts.push(Part::Literal(std::mem::take(&mut literal)));
+                        parts.push(ReplacementPart::Literal(std::mem::take(&mut literal)));
                     }
-                    parts.push(Part::Group(group));
+                    parts.push(ReplacementPart::Group(group));
                 }
                 c => literal.push(c),
             }
         }
         if !literal.is_empty() {
-            parts.push(Part::Literal(literal));
+            parts.push(ReplacementPart::Literal(literal));
         }
         Ok(Self { parts })
     }
 
-    /// Appends the replacement for these captures; a group that took no part gives nothing.
+    /// Appends the replacement for these captures. An unmatched group expands to nothing.
     pub(super) fn expand(&self, captures: &Captures<'_, str>, out: &mut String) {
         for part in &self.parts {
             match part {
-                Part::Literal(text) => out.push_str(text),
-                Part::Group(number) => {
+                ReplacementPart::Literal(text) => out.push_str(text),
+                ReplacementPart::Group(number) => {
                     if let Some(group) = captures.get(*number) {
                         out.push_str(group.as_str());
                     }
@@ -93,17 +98,17 @@ impl JavaReplacement {
         }
     }
 
-    /// How many bytes of the replacement are literal.
+    /// Returns the number of literal bytes in the replacement.
     pub(super) fn literal_len(&self) -> usize {
-        let bytes = |part: &Part| match part {
-            Part::Literal(text) => text.len(),
-            Part::Group(_) => 0,
+        let bytes = |part: &ReplacementPart| match part {
+            ReplacementPart::Literal(text) => text.len(),
+            ReplacementPart::Group(_) => 0,
         };
         self.parts.iter().map(bytes).sum()
     }
 }
 
-fn take(rest: &mut &str) -> Option<char> {
+fn next_char(rest: &mut &str) -> Option<char> {
     let mut chars = rest.chars();
     let c = chars.next()?;
     *rest = chars.as_str();
@@ -111,17 +116,17 @@ fn take(rest: &mut &str) -> Option<char> {
 }
 
 fn named_group(rest: &mut &str, pattern: &JavaPattern) -> Result<usize, ReplacementError> {
-    let (name, behind) = rest
+    let (name, after) = rest
         .split_once('}')
         .ok_or(ReplacementError::MalformedName)?;
-    let well_formed = name.starts_with(|c: char| c.is_ascii_alphabetic())
+    let is_well_formed = name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric());
-    if !well_formed {
+    if !is_well_formed {
         return Err(ReplacementError::MalformedName);
     }
-    *rest = behind;
+    *rest = after;
     pattern
-        .group_named(name)
+        .group_index(name)
         .ok_or_else(|| ReplacementError::UnknownName(name.to_owned()))
 }
 
@@ -135,14 +140,14 @@ fn numbered_group(rest: &mut &str, pattern: &JavaPattern) -> Result<usize, Repla
     if group > groups {
         return Err(ReplacementError::UnknownNumber { group, groups });
     }
-    take(rest);
+    next_char(rest);
     while let Some(next) = digit(rest) {
-        let longer = group * 10 + next;
-        if longer > groups {
+        let candidate = group * 10 + next;
+        if candidate > groups {
             break;
         }
-        group = longer;
-        take(rest);
+        group = candidate;
+        next_char(rest);
     }
     Ok(group)
 }

@@ -1,6 +1,8 @@
+//! A character scanner for Java patterns.
+
 use super::PatternError;
 
-/// A character of the pattern; one from within `\Q…\E` has no special meaning.
+/// A pattern character. A character quoted by `\Q…\E` has no special meaning.
 #[derive(Clone, Copy)]
 pub(super) struct Symbol {
     pub(super) c: char,
@@ -8,7 +10,7 @@ pub(super) struct Symbol {
     position: usize,
 }
 
-/// Resolves `\Q…\E`, as Java does before anything else.
+/// Resolves `\Q…\E` quoting, which Java does before any other parsing.
 fn unquote(pattern: &str) -> Vec<Symbol> {
     let mut symbols = Vec::with_capacity(pattern.len());
     let mut quoted = false;
@@ -29,7 +31,7 @@ fn unquote(pattern: &str) -> Vec<Symbol> {
                 chars.next();
                 quoted = true;
             }
-            // A pair is kept together: the second backslash of \\Q begins nothing.
+            // Keep escape pairs together, so that \\Q does not start a quotation.
             ('\\', Some(next)) if !quoted => {
                 chars.next();
                 symbols.extend([symbol(c, index), symbol(next, index + 1)]);
@@ -40,68 +42,68 @@ fn unquote(pattern: &str) -> Vec<Symbol> {
     symbols
 }
 
-/// Steps through the characters of a pattern.
+/// A cursor over the characters of a pattern.
 pub(super) struct Scanner {
     symbols: Vec<Symbol>,
-    at: usize,
+    index: usize,
 }
 
 impl Scanner {
     pub(super) fn new(pattern: &str) -> Self {
         Self {
             symbols: unquote(pattern),
-            at: 0,
+            index: 0,
         }
     }
 
     pub(super) fn peek(&self) -> Option<Symbol> {
-        self.symbols.get(self.at).copied()
+        self.symbols.get(self.index).copied()
     }
 
-    /// The character `ahead` of the next, unless it is quoted.
-    pub(super) fn special(&self, ahead: usize) -> Option<char> {
-        let symbol = self.symbols.get(self.at + ahead)?;
+    /// Returns the character `ahead` positions after the next one, unless it is quoted.
+    pub(super) fn peek_unquoted(&self, ahead: usize) -> Option<char> {
+        let symbol = self.symbols.get(self.index + ahead)?;
         (!symbol.quoted).then_some(symbol.c)
     }
 
     pub(super) fn next(&mut self) -> Option<Symbol> {
         let symbol = self.peek()?;
-        self.at += 1;
+        self.index += 1;
         Some(symbol)
     }
 
-    /// Steps over `c` if it is next and not quoted.
+    /// Consumes `c` if it is the next character and is not quoted.
     pub(super) fn eat(&mut self, c: char) -> bool {
-        let found = self.special(0) == Some(c);
-        if found {
-            self.at += 1;
+        let is_match = self.peek_unquoted(0) == Some(c);
+        if is_match {
+            self.index += 1;
         }
-        found
+        is_match
     }
 
-    /// An error at what was read last.
+    /// Creates an error at the position of the last consumed character.
     pub(super) fn error(&self, reason: impl Into<String>) -> PatternError {
-        let read = self.symbols.get(self.at.saturating_sub(1));
+        let last = self.symbols.get(self.index.saturating_sub(1));
         PatternError {
             reason: reason.into(),
-            position: read.map_or(1, |symbol| symbol.position),
+            position: last.map_or(1, |symbol| symbol.position),
         }
     }
 
-    /// Steps over the characters that are `wanted` and not quoted, `most` at the most.
-    pub(super) fn take_while(&mut self, most: usize, wanted: impl Fn(&char) -> bool) -> String {
-        let mut taken = String::new();
-        while taken.len() < most
-            && let Some(c) = self.special(0).filter(&wanted)
+    /// Consumes up to `max` unquoted characters that satisfy the predicate.
+    pub(super) fn take_while(&mut self, max: usize, predicate: impl Fn(&char) -> bool) -> String {
+        let mut consumed = String::new();
+        while consumed.len() < max
+            && let Some(c) = self.peek_unquoted(0).filter(&predicate)
         {
-            taken.push(c);
-            self.at += 1;
+            consumed.push(c);
+            self.index += 1;
         }
-        taken
+        consumed
     }
 
-    /// Steps over one character.
+    /// Consumes one character.
     pub(super) fn skip(&mut self) {
-        self.at += 1;
+        self.index += 1;
     }
 }

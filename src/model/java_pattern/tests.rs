@@ -1,13 +1,16 @@
+//! Tests for Java pattern and replacement semantics.
+
 use proptest::prelude::*;
 
 use super::*;
 
-/// `Some(topic)` of Kafka's `RegexRouter`, or the error's text.
-fn replaced(regex: &str, replacement: &str, text: &str) -> Result<Option<String>, String> {
+/// Applies the replacement as Kafka's `RegexRouter` does, returning any error as text.
+fn replace(regex: &str, replacement: &str, text: &str) -> Result<Option<String>, String> {
     let pattern = JavaPattern::new(regex, Case::Sensitive).map_err(|error| error.to_string())?;
-    let by = JavaReplacement::parse(replacement, &pattern).map_err(|error| error.to_string())?;
+    let parsed =
+        JavaReplacement::parse(replacement, &pattern).map_err(|error| error.to_string())?;
     pattern
-        .replace_whole(text, &by)
+        .replace_whole(text, &parsed)
         .map_err(|error| error.to_string())
 }
 
@@ -18,14 +21,14 @@ fn matches(regex: &str, text: &str) -> bool {
         .unwrap()
 }
 
-fn refusal(regex: &str) -> String {
+fn compile_error(regex: &str) -> String {
     JavaPattern::new(regex, Case::Insensitive)
         .unwrap_err()
         .to_string()
 }
 
 #[test]
-fn a_match_is_of_the_whole_text() {
+fn match_must_cover_whole_input() {
     for (regex, text, expected) in [
         ("cla", "claim", false),
         ("a|ab", "ab", true),
@@ -47,9 +50,9 @@ fn a_match_is_of_the_whole_text() {
     }
 }
 
-/// Constructs that Rust's engines read differently, checked against java.util.regex of JDK 17.
+/// Covers constructs that Rust's engines interpret differently, verified against JDK 17.
 #[test]
-fn ambiguous_constructs_have_javas_meaning() {
+fn ambiguous_constructs_follow_java_semantics() {
     for (regex, text, expected) in [
         (".", "\n", false),
         (".", "\r", false),
@@ -109,84 +112,84 @@ fn case_folding_is_ascii_only() {
     assert!(matches("(?i)a", "A") && matches("(?i:a)b", "Ab") && !matches("(?i:a)b", "AB"));
     assert!(
         matches("a(?i)b|c", "C"),
-        "the flag holds to the end of the group"
+        "the flag applies to the end of the group"
     );
-    assert!(!matches("(?:(?i)a)b", "aB"), "and no further");
+    assert!(
+        !matches("(?:(?i)a)b", "aB"),
+        "the flag does not apply after the group"
+    );
 }
 
 #[test]
-fn what_java_refuses_or_has_no_twin_here_is_refused_with_its_place() {
+fn invalid_and_unsupported_patterns_are_rejected_with_position() {
     for (regex, reason) in [
         (
             "ab(",
-            "a group is not closed; write \\( for a literal parenthesis (at character 3 of the pattern)",
+            "unclosed group; use \\( for a literal parenthesis (at character 3 of the pattern)",
         ),
-        ("ab)", "without its ("),
-        ("[a", "a class is not closed"),
-        ("[]", "a class is empty"),
-        ("[b-a]", "the lower one first"),
-        ("[a[b]]", "a class within a class is not supported"),
+        ("ab)", "unmatched )"),
+        ("[a", "unclosed character class"),
+        ("[]", "empty character class"),
+        ("[b-a]", "in ascending order"),
+        ("[a[b]]", "nested character classes are not supported"),
+        ("[a-z&&[^b]]", "class intersection (&&) is not supported"),
+        ("*a", "dangling quantifier *"),
+        ("a**", "dangling quantifier *"),
+        ("{", "dangling quantifier {"),
+        ("a{,2}", "a repetition must have the form"),
+        ("^*", "a zero-width expression cannot be repeated"),
         (
-            "[a-z&&[^b]]",
-            "the intersection && of classes is not supported",
+            "(a*)+",
+            "an expression that can match the empty string cannot be repeated",
         ),
-        ("*a", "nothing for * to repeat"),
-        ("a**", "nothing for * to repeat"),
-        ("{", "nothing for { to repeat"),
-        ("a{,2}", "a repetition looks like"),
-        (
-            "^*",
-            "a quantifier follows something that cannot be repeated",
-        ),
-        ("(a*)+", "what can match the empty text cannot be repeated"),
         (
             "(?:a?|b){2}",
-            "what can match the empty text cannot be repeated",
+            "an expression that can match the empty string cannot be repeated",
         ),
         (
             "(a|(?=b)){0,1}",
-            "what can match the empty text cannot be repeated",
+            "an expression that can match the empty string cannot be repeated",
         ),
-        ("(?<1a>b)", "a group's name has letters and digits"),
-        ("(?<a>b)(?<a>c)", "two groups named 'a'"),
+        (
+            "(?<1a>b)",
+            "a group name must consist of letters and digits",
+        ),
+        ("(?<a>b)(?<a>c)", "duplicate group name 'a'"),
         ("(?<=a)b", "look-behind is not supported"),
-        ("(?!(a)).", "a capturing group within look-ahead"),
         (
-            "(?>(a)b|a)",
-            "an atomic group or a possessive repetition is not supported",
+            "(?!(a)).",
+            "capturing groups are not supported inside look-ahead",
         ),
-        (
-            "(?<n>a)++",
-            "an atomic group or a possessive repetition is not supported",
-        ),
+        ("(?>(a)b|a)", "capturing groups are not supported inside"),
+        ("(?<n>a)++", "capturing groups are not supported inside"),
         ("(?U)a", "the flag (?U) is not supported"),
         ("(?x)a", "the flag (?x) is not supported"),
         ("(?m)^a", "the flag (?m) is not supported"),
         (
             r"(a)\1",
-            "back references and octal escapes are not supported",
+            "backreferences and octal escapes are not supported",
         ),
         (r"\bword", r"\b is not supported"),
         (r"\X", r"\X is not supported"),
         (
             r"\p{javaLowerCase}",
-            "is not supported; write the characters",
+            "is not supported; list the characters",
         ),
-        (r"\p{Alpha", "is not supported; write the characters"),
-        (r"\pL", "is not supported; write the characters"),
-        (r"\p{Upper}", "is not supported; write the characters"),
-        (r"\uD83D", "is no surrogate"),
-        (r"\x4", "a character code looks like"),
+        (r"\p{Alpha", "is not supported; list the characters"),
+        (r"\pL", "is not supported; list the characters"),
+        (r"\p{Upper}", "is not supported; list the characters"),
+        (r"\uD83D", "must not be a surrogate"),
+        (r"\x4", "a character code must have the form"),
         ("a\\", "ends with a backslash"),
-        (&"(".repeat(60), "nested more than 50 deep"),
+        (&"(".repeat(60), "nested more than 50 levels deep"),
     ] {
-        let error = refusal(regex);
+        let error = compile_error(regex);
         assert!(error.contains(reason), "{regex}: {error}");
     }
 }
 
 #[test]
-fn replacing_follows_kafkas_regex_router() {
+fn replacement_matches_kafka_regex_router() {
     for (regex, replacement, text, expected) in [
         (
             "(?<routedByValue>.*)",
@@ -204,16 +207,16 @@ fn replacing_follows_kafkas_regex_router() {
         ("(.*)-(.*)", "$2.$1", "a-b-c", Some("c.a-b")),
         ("(.*)", r"a\.b-$0-$1", "claim", Some("a.b-claim-claim")),
         ("(.*)", r"\$1\\", "claim", Some(r"$1\")),
-        // A second digit belongs to the number only if there is such a group.
+        // A second digit is part of the number only if that group exists.
         ("(.*)", "$12", "a", Some("a2")),
         ("(a)?(b)", "<$1$2>", "b", Some("<b>")),
         // Text from a group is literal.
         ("(.*)", "x.$1", r"a$1\b", Some(r"x.a$1\b")),
-        // replaceFirst searches again, and may find less than the whole.
+        // replaceFirst searches again and may match only part of the input.
         ("a|ab", "x", "ab", Some("xb")),
         ("(a*?)", "<$1>", "aa", Some("<>aa")),
     ] {
-        let result = replaced(regex, replacement, text).unwrap();
+        let result = replace(regex, replacement, text).unwrap();
         assert_eq!(
             result.as_deref(),
             expected,
@@ -223,35 +226,35 @@ fn replacing_follows_kafkas_regex_router() {
 }
 
 #[test]
-fn a_malformed_replacement_is_refused_before_any_match() {
+fn malformed_replacement_is_rejected_before_matching() {
     for (replacement, reason) in [
-        ("a\\", "it ends with a backslash"),
+        ("a\\", "the replacement ends with a backslash"),
         ("a$", "neither a digit nor {name}"),
         ("$x", "neither a digit nor {name}"),
-        ("${", "${ is not followed by a group's name"),
-        ("${}", "${ is not followed by a group's name"),
-        ("${1a}", "${ is not followed by a group's name"),
-        ("${a_b}", "${ is not followed by a group's name"),
+        ("${", "${ is not followed by a group name"),
+        ("${}", "${ is not followed by a group name"),
+        ("${1a}", "${ is not followed by a group name"),
+        ("${a_b}", "${ is not followed by a group name"),
         (
             "${nope}",
-            "the pattern has no group named 'nope'; write (?<nope>…) in it",
+            "the pattern has no group named 'nope'; add (?<nope>…) to it",
         ),
         (
             "$2",
-            "it uses group $2, but the pattern has 1 capturing group(s)",
+            "the replacement refers to group $2, but the pattern has 1 capturing group(s)",
         ),
     ] {
-        let error = replaced("(?<n>.*)", replacement, "").unwrap_err();
+        let error = replace("(?<n>.*)", replacement, "").unwrap_err();
         assert!(error.contains(reason), "{replacement}: {error}");
     }
 }
 
 #[test]
 fn catastrophic_backtracking_is_an_error_not_a_hang() {
-    // The look-ahead keeps it from being handed to an engine that cannot backtrack.
-    let error = replaced("(?:(?=a)a|a|aa)+b", "x", &"a".repeat(60)).unwrap_err();
+    // The look-ahead prevents delegation to the non-backtracking engine.
+    let error = replace("(?:(?=a)a|a|aa)+b", "x", &"a".repeat(60)).unwrap_err();
     assert!(
-        error.contains("backtracks too much on a text of 60 bytes"),
+        error.contains("exceeded the backtracking limit on an input of 60 bytes"),
         "{error}"
     );
 }
@@ -265,15 +268,15 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_or_refused(regex in r"[ab(\[{^$.*+?|\\)\]}QEdpx&<>:=!0-2,-]{0,16}", text in "[ab-]{0,4}") {
+    fn arbitrary_pattern_never_panics(regex in r"[ab(\[{^$.*+?|\\)\]}QEdpx&<>:=!0-2,-]{0,16}", text in "[ab-]{0,4}") {
         if let Ok(pattern) = JavaPattern::new(&regex, Case::Insensitive) {
             let _ = pattern.matches(&text);
         }
     }
 
     #[test]
-    fn any_replacement_is_read_or_refused(replacement in r"[a$\\{}0-9n]{0,10}") {
-        let result = replaced("(?<n>a)(b)?", &replacement, "ab");
+    fn arbitrary_replacement_is_applied_or_rejected(replacement in r"[a$\\{}0-9n]{0,10}") {
+        let result = replace("(?<n>a)(b)?", &replacement, "ab");
         prop_assert!(result.is_err() || result.is_ok_and(|topic| topic.is_some()));
     }
 }

@@ -1,24 +1,26 @@
+//! Translates a Java pattern to `fancy_regex` syntax.
+
 use super::class;
 use super::escape::{END_OR_LAST_TERMINATOR, Escape, escape};
 use super::scanner::{Scanner, Symbol};
 use super::{Case, PatternError};
 
-/// Deeper nesting than this is refused, so that reading a pattern cannot exhaust the stack.
+/// The nesting limit, which prevents parsing from overflowing the stack.
 const MAX_DEPTH: usize = 50;
 
-/// A pattern in the engine's language, without any flag or construct that the two read
+/// A pattern in `fancy_regex` syntax, free of flags and constructs that the two engines interpret
 /// differently.
 pub(super) struct Translation {
     pub(super) regex: String,
-    /// Number of capturing groups, named ones included.
+    /// The number of capturing groups, including named ones.
     pub(super) groups: usize,
-    /// Names of groups and their numbers.
+    /// The group names and their numbers.
     pub(super) names: Vec<(String, usize)>,
 }
 
-/// Reads `pattern` by the rules of `java.util.regex.Pattern` and rewrites it.
+/// Parses `pattern` by the rules of `java.util.regex.Pattern` and translates it.
 pub(super) fn translate(pattern: &str, case: Case) -> Result<Translation, PatternError> {
-    let mut reader = Reader {
+    let mut translator = PatternTranslator {
         scanner: Scanner::new(pattern),
         depth: 0,
         ignore_case: case == Case::Insensitive,
@@ -29,31 +31,31 @@ pub(super) fn translate(pattern: &str, case: Case) -> Result<Translation, Patter
             names: Vec::new(),
         },
     };
-    reader.alternatives()?;
-    if reader.scanner.peek().is_some() {
-        return Err(reader.scanner.error("there is a ) without its ("));
+    translator.translate_alternation()?;
+    if translator.scanner.peek().is_some() {
+        return Err(translator.scanner.error("unmatched )"));
     }
-    Ok(reader.out)
+    Ok(translator.out)
 }
 
-/// How much text a part of the pattern takes.
+/// The amount of input that a subexpression consumes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takes {
-    /// It matches a position and cannot be repeated.
-    Nothing,
-    /// It can match the empty text. Repeated, Java counts and captures empty rounds in ways of
-    /// its own.
-    Perhaps,
-    Something,
+pub(super) enum MatchWidth {
+    /// A zero-width assertion, which cannot be repeated.
+    Zero,
+    /// An expression that can match the empty string. When it is repeated, Java counts and captures
+    /// empty iterations differently from other engines.
+    MaybeEmpty,
+    NonEmpty,
 }
 
 struct Quantifier {
     text: String,
-    /// Whether the part may be left out.
-    none_will_do: bool,
+    /// Whether zero repetitions are allowed.
+    allows_zero: bool,
 }
 
-struct Reader {
+struct PatternTranslator {
     scanner: Scanner,
     depth: usize,
     ignore_case: bool,
@@ -61,9 +63,9 @@ struct Reader {
     out: Translation,
 }
 
-impl Reader {
-    /// What stands between parentheses, and whether it can match the empty text.
-    fn alternatives(&mut self) -> Result<bool, PatternError> {
+impl PatternTranslator {
+    /// Translates an alternation and returns whether it can match the empty string.
+    fn translate_alternation(&mut self) -> Result<bool, PatternError> {
         let mut can_be_empty = false;
         loop {
             let mut all_can_be_empty = true;
@@ -71,7 +73,7 @@ impl Reader {
                 && (symbol.quoted || !matches!(symbol.c, '|' | ')'))
             {
                 self.scanner.skip();
-                all_can_be_empty &= self.piece(symbol)?;
+                all_can_be_empty &= self.translate_piece(symbol)?;
             }
             can_be_empty |= all_can_be_empty;
             if !self.scanner.eat('|') {
@@ -81,30 +83,30 @@ impl Reader {
         }
     }
 
-    /// A part with its quantifier, and whether it can match the empty text.
-    fn piece(&mut self, symbol: Symbol) -> Result<bool, PatternError> {
+    /// Translates an atom with its quantifier and returns whether it can match the empty string.
+    fn translate_piece(&mut self, symbol: Symbol) -> Result<bool, PatternError> {
         let start = self.out.regex.len();
         let groups = self.out.groups;
-        let takes = self.atom(symbol)?;
-        let Some(quantifier) = self.quantifier()? else {
-            return Ok(takes != Takes::Something);
+        let width = self.translate_atom(symbol)?;
+        let Some(quantifier) = self.parse_quantifier()? else {
+            return Ok(width != MatchWidth::NonEmpty);
         };
-        match takes {
-            Takes::Nothing => {
+        match width {
+            MatchWidth::Zero => {
                 return Err(self
                     .scanner
-                    .error("a quantifier follows something that cannot be repeated"));
+                    .error("a zero-width expression cannot be repeated"));
             }
-            Takes::Perhaps if quantifier.text != "?" => {
+            MatchWidth::MaybeEmpty if quantifier.text != "?" => {
                 return Err(self
                     .scanner
-                    .error("what can match the empty text cannot be repeated"));
+                    .error("an expression that can match the empty string cannot be repeated"));
             }
-            Takes::Perhaps | Takes::Something => {}
+            MatchWidth::MaybeEmpty | MatchWidth::NonEmpty => {}
         }
         if self.scanner.eat('+') {
-            // Possessive: no way back into the repetition, nor into any of its rounds.
-            self.no_capture_since(groups)?;
+            // Possessive: no backtracking into the repetition or any of its iterations.
+            self.reject_captures_since(groups)?;
             self.out.regex.insert_str(start, "(?>(?>");
             self.out.regex.push(')');
             self.out.regex.push_str(&quantifier.text);
@@ -115,88 +117,88 @@ impl Reader {
                 self.out.regex.push('?');
             }
         }
-        Ok(takes == Takes::Perhaps || quantifier.none_will_do)
+        Ok(width == MatchWidth::MaybeEmpty || quantifier.allows_zero)
     }
 
-    /// `?`, `*`, `+` or `{n,m}`, if one is next.
-    fn quantifier(&mut self) -> Result<Option<Quantifier>, PatternError> {
-        let (text, none_will_do) = match self.scanner.special(0) {
+    /// Parses `?`, `*`, `+` or `{n,m}`, if present.
+    fn parse_quantifier(&mut self) -> Result<Option<Quantifier>, PatternError> {
+        let (text, allows_zero) = match self.scanner.peek_unquoted(0) {
             Some(c @ ('?' | '*' | '+')) => {
                 self.scanner.skip();
                 (c.to_string(), c != '+')
             }
             Some('{') => {
                 self.scanner.skip();
-                let least = self.scanner.take_while(usize::MAX, char::is_ascii_digit);
-                let most = self
+                let min = self.scanner.take_while(usize::MAX, char::is_ascii_digit);
+                let max = self
                     .scanner
                     .eat(',')
                     .then(|| self.scanner.take_while(usize::MAX, char::is_ascii_digit));
-                if least.is_empty() || !self.scanner.eat('}') {
+                if min.is_empty() || !self.scanner.eat('}') {
                     return Err(self.scanner.error(
-                        "a repetition looks like {2}, {2,} or {2,5}; write \\{ for a literal brace",
+                        "a repetition must have the form {2}, {2,} or {2,5}; use \\{ for a literal brace",
                     ));
                 }
-                let most = most.map(|most| format!(",{most}")).unwrap_or_default();
+                let max = max.map(|max| format!(",{max}")).unwrap_or_default();
                 (
-                    format!("{{{least}{most}}}"),
-                    least.bytes().all(|digit| digit == b'0'),
+                    format!("{{{min}{max}}}"),
+                    min.bytes().all(|digit| digit == b'0'),
                 )
             }
             _ => return Ok(None),
         };
-        Ok(Some(Quantifier { text, none_will_do }))
+        Ok(Some(Quantifier { text, allows_zero }))
     }
 
-    fn atom(&mut self, symbol: Symbol) -> Result<Takes, PatternError> {
+    fn translate_atom(&mut self, symbol: Symbol) -> Result<MatchWidth, PatternError> {
         if symbol.quoted {
-            self.literal(symbol.c);
-            return Ok(Takes::Something);
+            self.push_literal(symbol.c);
+            return Ok(MatchWidth::NonEmpty);
         }
         match symbol.c {
-            '(' => return self.group(),
+            '(' => return self.translate_group(),
             '[' => {
-                let class = class::bracketed(&mut self.scanner, self.ignore_case)?;
+                let class = class::translate_bracketed(&mut self.scanner, self.ignore_case)?;
                 self.out.regex.push_str(&class);
             }
             '\\' => match escape(&mut self.scanner, self.ignore_case)? {
-                Escape::Char(c) => self.literal(c),
+                Escape::Char(c) => self.push_literal(c),
                 Escape::Class(predefined) => self.out.regex.push_str(&predefined.to_class()),
-                Escape::Construct(text, takes) => {
+                Escape::Construct(text, width) => {
                     self.out.regex.push_str(&text);
-                    return Ok(takes);
+                    return Ok(width);
                 }
             },
             '.' if self.dot_all => self.out.regex.push_str("(?s:.)"),
             '.' => {
-                let not_a_terminator = format!("[^{}]", class::LINE_TERMINATORS);
-                self.out.regex.push_str(&not_a_terminator);
+                let dot_class = format!("[^{}]", class::LINE_TERMINATORS);
+                self.out.regex.push_str(&dot_class);
             }
             '^' => {
                 self.out.regex.push_str(r"\A");
-                return Ok(Takes::Nothing);
+                return Ok(MatchWidth::Zero);
             }
             '$' => {
                 self.out.regex.push_str(END_OR_LAST_TERMINATOR);
-                return Ok(Takes::Nothing);
+                return Ok(MatchWidth::Zero);
             }
             '*' | '+' | '?' => {
                 return Err(self.scanner.error(format!(
-                    "there is nothing for {0} to repeat; write \\{0} for a literal one",
+                    "dangling quantifier {0}; use \\{0} to match it literally",
                     symbol.c
                 )));
             }
             '{' => {
                 return Err(self
                     .scanner
-                    .error("there is nothing for { to repeat; write \\{ for a literal one"));
+                    .error("dangling quantifier {; use \\{ to match it literally"));
             }
-            c => self.literal(c),
+            c => self.push_literal(c),
         }
-        Ok(Takes::Something)
+        Ok(MatchWidth::NonEmpty)
     }
 
-    fn literal(&mut self, c: char) {
+    fn push_literal(&mut self, c: char) {
         if self.ignore_case && c.is_ascii_alphabetic() {
             self.out.regex.push('[');
             class::push_range(&mut self.out.regex, c, c, true);
@@ -208,19 +210,19 @@ impl Reader {
 
     // === Groups ===
 
-    fn group(&mut self) -> Result<Takes, PatternError> {
+    fn translate_group(&mut self) -> Result<MatchWidth, PatternError> {
         let flags = (self.ignore_case, self.dot_all);
         let groups = self.out.groups;
-        let mut looks_around = false;
+        let mut is_look_around = false;
         let mut captures_leak = false;
         if self.scanner.eat('?') {
-            match (self.scanner.special(0), self.scanner.special(1)) {
+            match (self.scanner.peek_unquoted(0), self.scanner.peek_unquoted(1)) {
                 (Some('<'), Some('=' | '!')) => {
                     return Err(self.scanner.error("look-behind is not supported"));
                 }
                 (Some('<'), _) => {
                     self.scanner.skip();
-                    self.group_name()?;
+                    self.parse_group_name()?;
                     self.out.regex.push('(');
                 }
                 (Some(c @ ('=' | '!')), _) => {
@@ -228,7 +230,7 @@ impl Reader {
                     self.out
                         .regex
                         .push_str(if c == '=' { "(?=" } else { "(?!" });
-                    looks_around = true;
+                    is_look_around = true;
                     captures_leak = true;
                 }
                 (Some('>'), _) => {
@@ -237,10 +239,10 @@ impl Reader {
                     captures_leak = true;
                 }
                 _ => {
-                    self.flags()?;
+                    self.parse_flags()?;
                     if self.scanner.eat(')') {
-                        // (?i): from here to the end of the enclosing group.
-                        return Ok(Takes::Nothing);
+                        // (?i) applies from here to the end of the enclosing group.
+                        return Ok(MatchWidth::Zero);
                     }
                     self.scanner.skip();
                     self.out.regex.push_str("(?:");
@@ -252,76 +254,75 @@ impl Reader {
         }
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(self
-                .scanner
-                .error(format!("groups are nested more than {MAX_DEPTH} deep")));
+            return Err(self.scanner.error(format!(
+                "groups are nested more than {MAX_DEPTH} levels deep"
+            )));
         }
-        let can_be_empty = self.alternatives()?;
+        let can_be_empty = self.translate_alternation()?;
         self.depth -= 1;
         if !self.scanner.eat(')') {
             return Err(self
                 .scanner
-                .error("a group is not closed; write \\( for a literal parenthesis"));
+                .error("unclosed group; use \\( for a literal parenthesis"));
         }
         if captures_leak {
-            self.no_capture_since(groups)?;
+            self.reject_captures_since(groups)?;
         }
         (self.ignore_case, self.dot_all) = flags;
         self.out.regex.push(')');
-        Ok(match (looks_around, can_be_empty) {
-            (true, _) => Takes::Nothing,
-            (false, true) => Takes::Perhaps,
-            (false, false) => Takes::Something,
+        Ok(match (is_look_around, can_be_empty) {
+            (true, _) => MatchWidth::Zero,
+            (false, true) => MatchWidth::MaybeEmpty,
+            (false, false) => MatchWidth::NonEmpty,
         })
     }
 
-    /// Refuses capturing groups opened since there were `groups`. In look-around, atomic groups
-    /// and possessive repetitions, Java keeps what they captured even where the match then
-    /// takes another way.
-    fn no_capture_since(&self, groups: usize) -> Result<(), PatternError> {
+    /// Returns an error if the number of capturing groups has grown beyond `groups`. In look-around,
+    /// atomic groups and possessive repetitions, Java keeps captures even after the match backtracks
+    /// to another path.
+    fn reject_captures_since(&self, groups: usize) -> Result<(), PatternError> {
         if self.out.groups == groups {
             return Ok(());
         }
         Err(self.scanner.error(
-            "a capturing group within look-ahead, an atomic group or a possessive repetition is not supported; write (?:…)",
+            "capturing groups are not supported inside look-ahead, atomic groups or possessive \
+             repetitions; use (?:…)",
         ))
     }
 
-    /// The name and the `>` behind it.
-    fn group_name(&mut self) -> Result<(), PatternError> {
+    /// Parses a group name and the closing `>`.
+    fn parse_group_name(&mut self) -> Result<(), PatternError> {
         let name = self
             .scanner
             .take_while(usize::MAX, char::is_ascii_alphanumeric);
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) || !self.scanner.eat('>') {
             return Err(self
                 .scanner
-                .error("a group's name has letters and digits, a letter first: (?<name>…)"));
+                .error("a group name must consist of letters and digits and start with a letter: (?<name>…)"));
         }
-        if self.out.names.iter().any(|(known, _)| *known == name) {
-            return Err(self
-                .scanner
-                .error(format!("there are two groups named '{name}'")));
+        if self.out.names.iter().any(|(existing, _)| *existing == name) {
+            return Err(self.scanner.error(format!("duplicate group name '{name}'")));
         }
         self.out.groups += 1;
         self.out.names.push((name, self.out.groups));
         Ok(())
     }
 
-    /// Flags of `(?i-s)` or `(?i-s:…)`, up to but not including the `)` or `:`.
-    fn flags(&mut self) -> Result<(), PatternError> {
-        let mut on = true;
+    /// Parses the flags of `(?i-s)` or `(?i-s:…)`, up to but not including the `)` or `:`.
+    fn parse_flags(&mut self) -> Result<(), PatternError> {
+        let mut is_enabled = true;
         loop {
-            match self.scanner.special(0) {
-                Some('i') => self.ignore_case = on,
-                Some('s') => self.dot_all = on,
-                Some('-') if on => on = false,
+            match self.scanner.peek_unquoted(0) {
+                Some('i') => self.ignore_case = is_enabled,
+                Some('s') => self.dot_all = is_enabled,
+                Some('-') if is_enabled => is_enabled = false,
                 Some(')' | ':') => return Ok(()),
                 Some(c @ ('d' | 'm' | 'u' | 'x' | 'U')) => {
                     return Err(self
                         .scanner
                         .error(format!("the flag (?{c}) is not supported")));
                 }
-                _ => return Err(self.scanner.error("(? begins no group that Java knows")),
+                _ => return Err(self.scanner.error("(? does not start a valid Java group")),
             }
             self.scanner.skip();
         }

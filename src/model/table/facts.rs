@@ -1,25 +1,28 @@
+//! Column metadata read from the catalog.
+
 use std::collections::HashMap;
 
 use crate::model::ColumnType;
 
-/// What the stream does not say of a table but the catalog does (rule R6).
+/// Table metadata that is available from the catalog but not from the stream (rule R6).
 ///
-/// As in Debezium (`PgOutputMessageDecoder.handleRelationMessage`) this is the catalog's state
-/// when the Relation message is handled, not when the row was written.
+/// As in Debezium (`PgOutputMessageDecoder.handleRelationMessage`), this reflects the catalog at
+/// the time the Relation message is handled, not at the time the row was written.
 #[derive(Debug, Clone, Default)]
 pub struct TableFacts {
     columns: HashMap<String, ColumnFacts>,
 }
 
+/// Catalog metadata for one column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnFacts {
-    /// Its data type, through domains and with an enumeration's labels.
+    /// The data type, with domains resolved and enum labels included.
     pub column_type: ColumnType,
-    /// Declared NOT NULL, or part of the primary key.
+    /// Whether the column is declared NOT NULL or is part of the primary key.
     pub not_null: bool,
-    /// Part of the primary key.
+    /// Whether the column is part of the primary key.
     pub in_primary_key: bool,
-    /// A default that is a constant, in the type's text form.
+    /// The default value in text format, if it is a constant.
     pub constant_default: Option<String>,
 }
 
@@ -32,7 +35,7 @@ impl FromIterator<(String, ColumnFacts)> for TableFacts {
 }
 
 impl TableFacts {
-    /// The facts of the column, if the catalog knows it.
+    /// Returns the metadata of a column, or `None` if the column is not in the catalog.
     pub fn column(&self, name: &str) -> Option<&ColumnFacts> {
         self.columns.get(name)
     }

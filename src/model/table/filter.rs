@@ -1,49 +1,52 @@
+//! Table include and exclude lists.
+
 use crate::model::{MatchError, NameFilter, PatternList, PatternListError, TableName};
 
-/// Which tables are captured: Debezium's `table.include.list` or `table.exclude.list`.
+/// A filter for captured tables: Debezium's `table.include.list` or `table.exclude.list`.
 ///
-/// A list has Java regular expressions separated by commas (`\,` is a comma within one), each
-/// of which has to match all of `schema.table`, whatever the case (Debezium's `Filters`,
-/// `Strings.setOfRegex`). Lists of schemas leave out more. System tables are never captured.
+/// A list consists of comma-separated Java regular expressions (`\,` is a literal comma). Each is
+/// matched case-insensitively against the whole of `schema.table` (Debezium's `Filters`,
+/// `Strings.setOfRegex`). Schema lists restrict the result further. System tables are never
+/// captured.
 #[derive(Debug, Clone)]
 pub struct TableFilter {
     list: NameFilter,
     schemas: NameFilter,
 }
 
-/// An entry of a list that matches nothing there is.
+/// A list entry that matches no existing table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmatchedEntry {
-    /// Such as `table.include.list`.
+    /// The option name, such as `table.include.list`.
     pub list: &'static str,
-    /// The pattern as it is written.
+    /// The pattern as configured.
     pub entry: String,
 }
 
-/// The lists cannot be used.
+/// An invalid table list configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TableFilterError {
-    /// Debezium takes one of them only.
-    #[error("table.include.list and table.exclude.list are both given; keep one of them")]
+    /// Both lists are set. Debezium accepts only one.
+    #[error("table.include.list and table.exclude.list are both set; remove one of them")]
     BothLists,
-    /// One of them has an item that is no usable pattern.
+    /// A list contains an invalid pattern.
     #[error("{list}: {problem}")]
     List {
         /// `table.include.list` or `table.exclude.list`.
         list: &'static str,
-        /// What is wrong with it.
+        /// The pattern error.
         problem: PatternListError,
     },
 }
 
 impl TableFilter {
-    /// Reads the lists; an absent one and a blank one are the same.
+    /// Parses the lists. A blank list is treated as unset.
     ///
     /// # Errors
-    /// When both are given, or an item is not a pattern that can be used.
+    /// Fails if both lists are set or a pattern is invalid.
     pub fn new(include: Option<&str>, exclude: Option<&str>) -> Result<Self, TableFilterError> {
-        let is_given = |text: &&str| !text.trim().is_empty();
-        let list = match (include.filter(is_given), exclude.filter(is_given)) {
+        let is_set = |text: &&str| !text.trim().is_empty();
+        let list = match (include.filter(is_set), exclude.filter(is_set)) {
             (None, None) => NameFilter::All,
             (Some(include), None) => NameFilter::Include(patterns("table.include.list", include)?),
             (None, Some(exclude)) => NameFilter::Exclude(patterns("table.exclude.list", exclude)?),
@@ -55,37 +58,37 @@ impl TableFilter {
         })
     }
 
-    /// Of these schemas only (`schema.include.list`, `schema.exclude.list`).
+    /// Restricts the filter to these schemas (`schema.include.list`, `schema.exclude.list`).
     pub fn within(self, schemas: NameFilter) -> Self {
         Self { schemas, ..self }
     }
 
-    /// Whether rows of `table` are captured.
+    /// Returns whether rows of `table` are captured.
     ///
     /// # Errors
-    /// When a pattern backtracks too much on the name: no answer would be a safe guess.
+    /// Fails if a pattern exceeds the backtracking limit, because neither result is a safe default.
     pub fn includes(&self, table: &TableName) -> Result<bool, MatchError> {
-        if is_system(table) {
+        if is_system_table(table) {
             return Ok(false);
         }
         Ok(self.schemas.includes(&table.schema)? && self.list.includes(&table.to_string())?)
     }
 
-    /// The tables that are named as they are, not by a pattern: `schema.table` of letters,
-    /// digits and `_`, with or without a backslash before the dot.
+    /// Returns the tables that are listed by literal name: `schema.table` consisting of letters,
+    /// digits and `_`, optionally with a backslash before the dot.
     pub fn plain_names(&self) -> Vec<TableName> {
         let NameFilter::Include(patterns) = &self.list else {
             return Vec::new();
         };
-        let plain = |text: &str| {
-            let allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
-            !text.is_empty() && text.chars().all(allowed)
+        let is_literal = |text: &str| {
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
+            !text.is_empty() && text.chars().all(is_allowed)
         };
         patterns
             .texts()
             .filter_map(|pattern| pattern.split_once('.'))
             .map(|(schema, name)| (schema.strip_suffix('\\').unwrap_or(schema), name))
-            .filter(|(schema, name)| plain(schema) && plain(name))
+            .filter(|(schema, name)| is_literal(schema) && is_literal(name))
             .map(|(schema, name)| TableName {
                 schema: schema.to_owned(),
                 name: name.to_owned(),
@@ -93,36 +96,40 @@ impl TableFilter {
             .collect()
     }
 
-    /// The entries of `table.include.list` and `schema.include.list` that none of these tables is
-    /// captured by.
+    /// Returns the entries in `table.include.list` and `schema.include.list` that do not match any
+    /// of `tables`.
     ///
     /// # Errors
-    /// As [`includes`](Self::includes).
+    /// See [`includes`](Self::includes).
     pub fn unmatched(&self, tables: &[&TableName]) -> Result<Vec<UnmatchedEntry>, MatchError> {
         let mut unmatched = Vec::new();
         if let NameFilter::Include(patterns) = &self.schemas {
             let names = tables.iter().map(|table| table.schema.clone());
-            unmatched.extend(entries("schema.include.list", patterns, names)?);
+            unmatched.extend(unmatched_entries("schema.include.list", patterns, names)?);
         }
         if let NameFilter::Include(patterns) = &self.list {
             let mut names = Vec::new();
             for table in tables {
-                if !is_system(table) && self.schemas.includes(&table.schema)? {
+                if !is_system_table(table) && self.schemas.includes(&table.schema)? {
                     names.push(table.to_string());
                 }
             }
-            unmatched.extend(entries("table.include.list", patterns, names.into_iter())?);
+            unmatched.extend(unmatched_entries(
+                "table.include.list",
+                patterns,
+                names.into_iter(),
+            )?);
         }
         Ok(unmatched)
     }
 
-    /// Whether the tables to capture are named, rather than those to leave out.
+    /// Returns whether the filter is based on an include list.
     pub fn has_include_list(&self) -> bool {
         matches!(self.list, NameFilter::Include(_))
     }
 }
 
-fn entries(
+fn unmatched_entries(
     list: &'static str,
     patterns: &PatternList,
     names: impl Iterator<Item = String>,
@@ -135,11 +142,11 @@ fn entries(
     Ok(unmatched.map(entry).collect())
 }
 
-fn patterns(list: &'static str, text: &str) -> Result<PatternList, TableFilterError> {
-    PatternList::new(text).map_err(|problem| TableFilterError::List { list, problem })
+fn patterns(list: &'static str, value: &str) -> Result<PatternList, TableFilterError> {
+    PatternList::new(value).map_err(|problem| TableFilterError::List { list, problem })
 }
 
-fn is_system(table: &TableName) -> bool {
+fn is_system_table(table: &TableName) -> bool {
     let schema = table.schema.as_str();
     matches!(schema, "pg_catalog" | "information_schema")
         || schema.starts_with("pg_temp")
@@ -163,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_another_schema_is_left_out() {
+    fn table_in_unlisted_schema_is_excluded() {
         let schemas = NameFilter::Include(PatternList::new("app, pub.*").unwrap());
         let filter = TableFilter::new(Some(".*[.]outbox"), None)
             .unwrap()
@@ -178,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_match_nothing_are_named() {
+    fn unmatched_entries_are_reported() {
         let schemas = NameFilter::Include(PatternList::new("app, pubic").unwrap());
         let filter = TableFilter::new(Some("app[.]a.*, app.typo, public.outbox"), None)
             .unwrap()
@@ -190,13 +197,13 @@ mod tests {
         let tables = [table("app", "a1"), table("public", "outbox")];
         let tables: Vec<&TableName> = tables.iter().collect();
         let unmatched = filter.unmatched(&tables).unwrap();
-        let entries: Vec<_> = unmatched
+        let unmatched_entries: Vec<_> = unmatched
             .iter()
-            .map(|one| (one.list, &*one.entry))
+            .map(|entry| (entry.list, &*entry.entry))
             .collect();
         let list = "table.include.list";
         assert_eq!(
-            entries,
+            unmatched_entries,
             [
                 ("schema.include.list", "pubic"),
                 (list, "app.typo"),
@@ -206,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_from_patterns() {
+    fn literal_names_are_distinguished_from_patterns() {
         let filter = TableFilter::new(Some(r"public.outbox, s\.o_1, public.out.*"), None).unwrap();
         let names: Vec<String> = filter
             .plain_names()
@@ -217,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_matches_the_whole_name_in_any_case() {
+    fn pattern_matches_whole_name_case_insensitively() {
         assert!(includes(Some("public.outbox"), None, "public", "outbox"));
         assert!(includes(Some("PUBLIC.Outbox"), None, "public", "outBOX"));
         assert!(!includes(Some("public.outbox"), None, "public", "outbox_2"));
@@ -237,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_has_several_items_with_blanks_around_them() {
+    fn whitespace_around_list_items_is_ignored() {
         for name in ["a", "b"] {
             assert!(
                 includes(Some(" public.a ,\tpublic.b ,"), None, "public", name),
@@ -248,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn an_escaped_comma_belongs_to_the_pattern() {
+    fn escaped_comma_is_part_of_pattern() {
         assert!(includes(
             Some(r"public\.t[0-9]{1\,2}"),
             None,
@@ -259,13 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn an_exclude_list_leaves_the_rest() {
+    fn exclude_list_captures_all_other_tables() {
         assert!(!includes(None, Some("public.log.*"), "public", "log_1"));
         assert!(includes(None, Some("public.log.*"), "public", "outbox"));
     }
 
     #[test]
-    fn without_lists_all_but_system_tables_are_captured() {
+    fn default_filter_captures_all_but_system_tables() {
         assert!(includes(None, None, "public", "outbox"));
         assert!(includes(Some(" "), Some(""), "public", "outbox"));
         let system = [
@@ -282,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn both_lists_together_are_refused() {
+    fn setting_both_lists_is_rejected() {
         assert_eq!(
             TableFilter::new(Some("a.b"), Some("c.d")).err(),
             Some(TableFilterError::BothLists)
@@ -290,22 +297,22 @@ mod tests {
     }
 
     #[test]
-    fn an_unusable_pattern_is_named_with_its_list() {
+    fn invalid_pattern_error_names_its_list() {
         let error = TableFilter::new(Some(r"public\.t\d{1,2}"), None)
             .unwrap_err()
             .to_string();
         assert!(
-            error.contains(r"table.include.list: 'public\.t\d{1' cannot be used"),
+            error.contains(r"table.include.list: invalid pattern 'public\.t\d{1'"),
             "{error}"
         );
         assert!(
-            error.contains(r"a comma within a pattern is written \,"),
+            error.contains(r"escape a comma within a pattern as \,"),
             "{error}"
         );
     }
 
     #[test]
-    fn only_an_include_list_names_the_tables() {
+    fn has_include_list_is_true_only_for_include_list() {
         assert!(
             TableFilter::new(Some("a.b"), None)
                 .unwrap()

@@ -1,3 +1,5 @@
+//! Classification of captured tables as outboxes, ignored tables or unsupported tables.
+
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
@@ -5,280 +7,304 @@ use fancy_regex::Regex;
 
 use crate::model::{MatchError, PatternList, TableFilter, TableName, UnmatchedEntry};
 
-/// Which tables are outboxes. Debezium captures every table that the lists name, and leaves it to
-/// the transforms what becomes of its changes; only the events of outboxes are relayed here.
+/// The rules that determine which tables are outboxes.
+///
+/// Debezium captures every table that the lists match and lets the transforms handle its changes.
+/// outboxd relays only outbox events.
 #[derive(Debug, Clone)]
 pub struct TableSelection {
     lists: TableFilter,
-    /// Those to be left alone (`outboxd.tables.passed.over`).
-    left_out: PatternList,
-    /// The columns that the router takes an event from. A table that has most of them is an outbox,
-    /// or was meant to be one.
+    /// Tables to ignore (`outboxd.tables.ignored`).
+    ignored: PatternList,
+    /// The columns from which the router builds an event. A table that has most of these columns
+    /// is assumed to be an outbox.
     columns: Vec<String>,
-    way: TableWay,
-    /// What `heartbeat.action.query` writes to.
-    heartbeats: Vec<NamedTable>,
-    /// `signal.data.collection`
-    signals: Option<NamedTable>,
+    disposition: DispositionResolver,
+    /// Tables that `heartbeat.action.query` writes to.
+    heartbeat_tables: Vec<TableRef>,
+    /// The signal table (`signal.data.collection`).
+    signal_table: Option<TableRef>,
 }
 
-/// What a table is to a connector.
+/// The role of a table in a connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TableKind {
-    /// Its rows are events.
+    /// An outbox, whose rows are events.
     Outbox,
-    /// The lists leave it out; or none names tables, and it has not an outbox's columns.
+    /// A table that the lists exclude, or that lacks the outbox columns when no include list is
+    /// set.
     Foreign,
-    /// It is captured, and nothing is missing without it.
-    PassedOver(PassedOver),
-    /// Debezium sends its changes as they are: it has nothing to do with the router.
+    /// A captured table that can be ignored without losing data.
+    PassedOver(IgnoreReason),
+    /// A table that bypasses the router, so Debezium sends its changes unmodified.
     SentAsItIs,
-    /// It is named, and the router, which takes it for an outbox, cannot read its rows.
+    /// A listed table that the router treats as an outbox but whose rows it cannot read.
     Unreadable,
 }
 
-/// Why nothing is missing without a table.
+/// The reason a captured table can be ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PassedOver {
-    /// The configuration says so.
+pub enum IgnoreReason {
+    /// The table is configured to be ignored.
     AsSaid,
-    /// It is there to move a slot that sees no events.
+    /// The table exists to advance an idle slot.
     Heartbeats,
-    /// Signals to Debezium are written to it.
+    /// The table receives Debezium signals.
     Signals,
-    /// A transform drops its changes.
+    /// A transform drops the table's changes.
     Dropped,
-    /// Nothing of it comes by the publication.
+    /// The publication does not publish the table's changes.
     Unpublished,
 }
 
-/// What the transforms before the event router make of a table's changes.
+/// The effect of the transforms before the event router on a table's changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
-    /// The router takes them.
+pub enum Disposition {
+    /// The changes reach the router.
     Routed,
-    /// They go on as they are.
+    /// The changes bypass the router and are sent unmodified.
     AsTheyAre,
-    /// They are not sent.
+    /// The changes are dropped.
     Dropped,
 }
 
-type FindWay = dyn Fn(&TableName) -> Result<Way, MatchError> + Send + Sync;
+type DispositionFn = dyn Fn(&TableName) -> Result<Disposition, MatchError> + Send + Sync;
 
-/// Says which way a table's changes go.
+/// A function that determines how a table's changes are handled.
 #[derive(Clone)]
-pub struct TableWay(Arc<FindWay>);
+pub struct DispositionResolver(Arc<DispositionFn>);
 
-impl TableWay {
-    /// What the function says.
+impl DispositionResolver {
+    /// Wraps the given function.
     pub fn new(
-        way: impl Fn(&TableName) -> Result<Way, MatchError> + Send + Sync + 'static,
+        resolve: impl Fn(&TableName) -> Result<Disposition, MatchError> + Send + Sync + 'static,
     ) -> Self {
-        Self(Arc::new(way))
+        Self(Arc::new(resolve))
     }
 }
 
-impl fmt::Debug for TableWay {
+impl fmt::Debug for DispositionResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TableWay")
+        f.write_str("DispositionResolver")
     }
 }
 
-/// A table as SQL or a setting names it, with its schema or without.
+/// A table name from SQL or a setting, optionally schema-qualified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct NamedTable {
+struct TableRef {
     schema: Option<String>,
     name: String,
 }
 
-impl NamedTable {
-    fn is(&self, table: &TableName) -> bool {
+impl TableRef {
+    fn matches(&self, table: &TableName) -> bool {
         self.name == table.name && self.schema.iter().all(|schema| *schema == table.schema)
     }
 }
 
 impl TableSelection {
-    /// All that the lists name, while nothing else is said.
+    /// Creates a selection that treats every table matched by `lists` as an outbox.
     pub fn new(lists: TableFilter) -> Self {
         Self {
             lists,
-            left_out: PatternList::default(),
+            ignored: PatternList::default(),
             columns: Vec::new(),
-            way: TableWay::new(|_| Ok(Way::Routed)),
-            heartbeats: Vec::new(),
-            signals: None,
+            disposition: DispositionResolver::new(|_| Ok(Disposition::Routed)),
+            heartbeat_tables: Vec::new(),
+            signal_table: None,
         }
     }
 
-    /// Leaves these alone, whatever they are.
-    pub fn without(self, left_out: PatternList) -> Self {
-        Self { left_out, ..self }
+    /// Ignores the matching tables, regardless of their columns.
+    pub fn without(self, ignored: PatternList) -> Self {
+        Self { ignored, ..self }
     }
 
-    /// Knows the tables that are there for Debezium itself: what this statement writes to
-    /// (`heartbeat.action.query`), and this one (`signal.data.collection`).
-    pub fn with_tables_of_debezium(self, heartbeat: &str, signals: &str) -> Self {
-        let signals = signals.rsplit_once('.').map(|(schema, name)| NamedTable {
-            // Others have the database's name before it.
+    /// Registers Debezium's own tables: those that the `heartbeat` statement writes to
+    /// (`heartbeat.action.query`) and the `signals` table (`signal.data.collection`).
+    pub fn with_debezium_tables(self, heartbeat: &str, signals: &str) -> Self {
+        let signals = signals.rsplit_once('.').map(|(schema, name)| TableRef {
+            // Some connectors prefix the schema with the database name.
             schema: schema.rsplit('.').next().map(str::to_owned),
             name: name.to_owned(),
         });
         Self {
-            heartbeats: written_by(heartbeat),
-            signals,
+            heartbeat_tables: target_tables(heartbeat),
+            signal_table: signals,
             ..self
         }
     }
 
-    /// Knows outboxes by the columns that the router takes an event from, and by the way that their
-    /// changes go.
-    pub fn routed(self, mut columns: Vec<String>, way: TableWay) -> Self {
+    /// Identifies outboxes by the columns that the router reads and by how the transforms handle
+    /// their changes.
+    pub fn routed(self, mut columns: Vec<String>, disposition: DispositionResolver) -> Self {
         columns.sort();
         columns.dedup();
         Self {
             columns,
-            way,
+            disposition,
             ..self
         }
     }
 
-    /// Whether a table with these columns is an outbox, or was meant to be one.
-    pub fn is_like_an_outbox(&self, has_column: impl Fn(&str) -> bool) -> bool {
-        let there = self.columns.iter().filter(|column| has_column(column));
-        there.count() * 2 > self.columns.len() || self.columns.is_empty()
+    /// Returns whether a table has enough of the outbox columns to be considered an outbox.
+    pub fn resembles_outbox(&self, has_column: impl Fn(&str) -> bool) -> bool {
+        let matching_columns = self.columns.iter().filter(|column| has_column(column));
+        matching_columns.count() * 2 > self.columns.len() || self.columns.is_empty()
     }
 
-    /// What the table is that has these columns.
+    /// Classifies a table by its name and columns.
     ///
     /// # Errors
-    /// When a pattern backtracks too much on its name: no answer would be a safe guess.
+    /// Fails if a pattern exceeds the backtracking limit, because there is no safe default.
     pub fn kind(
         &self,
         table: &TableName,
         has_column: impl Fn(&str) -> bool,
     ) -> Result<TableKind, MatchError> {
-        self.judge(table, self.is_like_an_outbox(has_column))
+        self.classify(table, self.resembles_outbox(has_column))
     }
 
-    /// What the table is, as far as its name says it: one that is to be an outbox is one.
+    /// Classifies a table by name only, assuming that any outbox has the required columns.
     ///
     /// # Errors
-    /// As [`kind`](Self::kind).
+    /// See [`kind`](Self::kind).
     pub fn kind_by_name(&self, table: &TableName) -> Result<TableKind, MatchError> {
-        match self.judge(table, false)? {
+        match self.classify(table, false)? {
             TableKind::Unreadable => Ok(TableKind::Outbox),
             TableKind::Foreign if self.lists.includes(table)? => Ok(TableKind::Outbox),
             kind => Ok(kind),
         }
     }
 
-    fn judge(&self, table: &TableName, is_like_an_outbox: bool) -> Result<TableKind, MatchError> {
+    fn classify(&self, table: &TableName, resembles_outbox: bool) -> Result<TableKind, MatchError> {
         if !self.lists.includes(table)? {
             return Ok(TableKind::Foreign);
         }
-        if self.left_out.matches(&table.to_string())? {
-            return Ok(TableKind::PassedOver(PassedOver::AsSaid));
+        if self.ignored.matches(&table.to_string())? {
+            return Ok(TableKind::PassedOver(IgnoreReason::AsSaid));
         }
-        let way = (self.way.0)(table)?;
-        let own = match is_like_an_outbox {
+        let disposition = (self.disposition.0)(table)?;
+        let ignore_reason = match resembles_outbox {
             true => None,
-            false => self.of_debezium(table, way),
+            false => self.debezium_ignore_reason(table, disposition),
         };
-        Ok(match (way, own) {
-            (Way::Dropped, _) => TableKind::PassedOver(PassedOver::Dropped),
-            (_, Some(own)) => TableKind::PassedOver(own),
-            (Way::AsTheyAre, None) => TableKind::SentAsItIs,
-            (Way::Routed, None) if is_like_an_outbox => TableKind::Outbox,
-            (Way::Routed, None) if self.lists.has_include_list() => TableKind::Unreadable,
-            (Way::Routed, None) => TableKind::Foreign,
+        Ok(match (disposition, ignore_reason) {
+            (Disposition::Dropped, _) => TableKind::PassedOver(IgnoreReason::Dropped),
+            (_, Some(ignore_reason)) => TableKind::PassedOver(ignore_reason),
+            (Disposition::AsTheyAre, None) => TableKind::SentAsItIs,
+            (Disposition::Routed, None) if resembles_outbox => TableKind::Outbox,
+            (Disposition::Routed, None) if self.lists.has_include_list() => TableKind::Unreadable,
+            (Disposition::Routed, None) => TableKind::Foreign,
         })
     }
 
-    /// Whether the table is there for Debezium itself.
-    fn of_debezium(&self, table: &TableName, way: Way) -> Option<PassedOver> {
-        if self.signals.iter().any(|signals| signals.is(table)) {
-            return Some(PassedOver::Signals);
+    /// Returns whether the configuration covers this table, as either captured or ignored.
+    pub(crate) fn covers(&self, table: &TableName) -> Result<bool, MatchError> {
+        Ok(self.lists.includes(table)? || self.ignored.matches(&table.to_string())?)
+    }
+
+    /// Returns the reason to ignore the table if it is one of Debezium's own.
+    fn debezium_ignore_reason(
+        &self,
+        table: &TableName,
+        disposition: Disposition,
+    ) -> Option<IgnoreReason> {
+        if self
+            .signal_table
+            .iter()
+            .any(|signals| signals.matches(table))
+        {
+            return Some(IgnoreReason::Signals);
         }
         let name = table.name.to_lowercase();
-        // Something else can write to it. Of a table that the router takes Debezium would send
-        // nothing; of another only a name says for whom it is there.
-        let is_named_so = name.contains("heartbeat")
-            && (way == Way::Routed || name.contains("debezium") || name.contains("dbz"));
-        let is_written = self.heartbeats.iter().any(|written| written.is(table));
-        (is_written || is_named_so).then_some(PassedOver::Heartbeats)
+        // Another client may write the heartbeats. If the table is routed, Debezium would send
+        // nothing from it, so it is safe to ignore. Otherwise its name must also mention Debezium.
+        let has_heartbeat_name = name.contains("heartbeat")
+            && (disposition == Disposition::Routed
+                || name.contains("debezium")
+                || name.contains("dbz"));
+        let is_heartbeat_target = self
+            .heartbeat_tables
+            .iter()
+            .any(|target| target.matches(table));
+        (is_heartbeat_target || has_heartbeat_name).then_some(IgnoreReason::Heartbeats)
     }
 
-    /// Whether an outbox's rows are events under this name, which it or a part of it has.
+    /// Returns whether rows published under this table or partition name are outbox events.
     ///
     /// # Errors
-    /// As [`kind`](Self::kind).
+    /// See [`kind`](Self::kind).
     pub fn includes(&self, table: &TableName) -> Result<bool, MatchError> {
-        Ok(self.judge(table, true)? == TableKind::Outbox)
+        Ok(self.classify(table, true)? == TableKind::Outbox)
     }
 
-    /// The tables that `table.include.list` names as they are, not by a pattern, each with what it is
-    /// as far as its name says it.
+    /// Returns the tables named literally in `table.include.list`, each classified by name
+    /// only.
     ///
     /// # Errors
-    /// As [`kind`](Self::kind).
+    /// See [`kind`](Self::kind).
     pub fn plain_names(&self) -> Result<Vec<(TableName, TableKind)>, MatchError> {
         let names = self.lists.plain_names().into_iter();
-        let judged = names.map(|name| {
+        let entries = names.map(|name| {
             let kind = self.kind_by_name(&name)?;
             Ok((name, kind))
         });
-        judged.collect()
+        entries.collect()
     }
 
-    /// The outboxes among them.
+    /// Returns the outboxes that `table.include.list` lists by literal name.
     ///
     /// # Errors
-    /// As [`kind`](Self::kind).
+    /// See [`kind`](Self::kind).
     pub fn named_outboxes(&self) -> Result<Vec<TableName>, MatchError> {
         let names = self.plain_names()?.into_iter();
         let outboxes = names.filter(|(_, kind)| *kind == TableKind::Outbox);
         Ok(outboxes.map(|(name, _)| name).collect())
     }
 
-    /// See [`TableFilter::unmatched`]; without those that are passed over.
+    /// Returns the result of [`TableFilter::unmatched`], excluding ignored tables.
     ///
     /// # Errors
-    /// As [`kind`](Self::kind).
+    /// See [`kind`](Self::kind).
     pub fn unmatched(&self, tables: &[&TableName]) -> Result<Vec<UnmatchedEntry>, MatchError> {
         let mut unmatched = self.lists.unmatched(tables)?;
         for (name, kind) in self.plain_names()? {
             if matches!(kind, TableKind::PassedOver(_)) {
-                let is_it = |entry: &str| entry.replace('\\', "") == name.to_string();
-                unmatched.retain(|unmatched| !is_it(&unmatched.entry));
+                let is_same_table = |entry: &str| entry.replace('\\', "") == name.to_string();
+                unmatched.retain(|unmatched| !is_same_table(&unmatched.entry));
             }
         }
         Ok(unmatched)
     }
 
-    /// Whether the tables to capture are named, rather than those to leave out.
+    /// Returns whether the selection is based on an include list.
     pub fn has_include_list(&self) -> bool {
         self.lists.has_include_list()
     }
 }
 
-/// The tables that a statement writes to.
-fn written_by(sql: &str) -> Vec<NamedTable> {
-    /// The schema, if there is one, and the name; each perhaps quoted.
+/// Returns the tables that a statement writes to.
+fn target_tables(sql: &str) -> Vec<TableRef> {
+    /// Captures the optional schema and the table name, each of which may be quoted.
     const TARGET: &str = r#"(?i)\b(?:insert\s+into|merge\s+into|delete\s+from|update)\s+(?:only\s+)?(?:("(?:[^"]|"")+"|[\w$]+)\s*\.\s*)?("(?:[^"]|"")+"|[\w$]+)"#;
-    static WRITTEN: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(TARGET).ok());
-    let unquoted = |name: &str| match name.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+    static TARGET_REGEX: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(TARGET).ok());
+    let unquote = |name: &str| match name
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'))
+    {
         Some(quoted) => quoted.replace("\"\"", "\""),
         None => name.to_lowercase(),
     };
-    let found = WRITTEN
+    let captures = TARGET_REGEX
         .iter()
-        .flat_map(|written| written.captures_iter(sql));
-    found
-        .filter_map(|found| {
-            let found = found.ok()?;
-            Some(NamedTable {
-                schema: found.get(1).map(|schema| unquoted(schema.as_str())),
-                name: unquoted(found.get(2)?.as_str()),
+        .flat_map(|regex| regex.captures_iter(sql));
+    captures
+        .filter_map(|captures| {
+            let captures = captures.ok()?;
+            Some(TableRef {
+                schema: captures.get(1).map(|schema| unquote(schema.as_str())),
+                name: unquote(captures.get(2)?.as_str()),
             })
         })
         .collect()
@@ -298,97 +324,139 @@ mod tests {
         }
     }
 
-    fn selection(list: Option<&str>, way: Way) -> TableSelection {
+    fn selection(list: Option<&str>, disposition: Disposition) -> TableSelection {
         let columns = ["aggregateid", "aggregatetype", "payload"];
         let lists = TableFilter::new(list, None).unwrap();
-        let way = TableWay::new(move |table| match table.name.as_str() {
-            "outbox" => Ok(Way::Routed),
-            _ => Ok(way),
+        let disposition = DispositionResolver::new(move |table| match table.name.as_str() {
+            "outbox" => Ok(Disposition::Routed),
+            _ => Ok(disposition),
         });
         TableSelection::new(lists)
-            .routed(columns.map(str::to_owned).to_vec(), way)
-            .with_tables_of_debezium("UPDATE beats SET ts = now()", "public.signals")
+            .routed(columns.map(str::to_owned).to_vec(), disposition)
+            .with_debezium_tables("UPDATE beats SET ts = now()", "public.signals")
             .without(PatternList::new("public.old_.*").unwrap())
     }
 
     #[test]
-    fn a_table_is_judged_by_lists_transforms_and_columns() {
-        use super::PassedOver::{AsSaid, Dropped, Heartbeats, Signals};
+    fn table_is_classified_by_lists_transforms_and_columns() {
+        use super::IgnoreReason::{AsSaid, Dropped, Heartbeats, Signals};
         use super::TableKind::{Foreign, Outbox, PassedOver, SentAsItIs, Unreadable};
         let all = Some("public.*");
-        for (list, way, name, columns, expected) in [
-            (all, Way::Routed, "outbox", OUTBOX, Outbox),
-            (None, Way::Routed, "outbox", OUTBOX, Outbox),
-            (Some("public.x"), Way::Routed, "outbox", OUTBOX, Foreign),
-            (all, Way::Routed, "outbox_2", OUTBOX, Outbox),
-            (all, Way::AsTheyAre, "outbox_2", OUTBOX, SentAsItIs),
-            (all, Way::Routed, "old_outbox", OUTBOX, PassedOver(AsSaid)),
-            (all, Way::Routed, "orders", ORDERS, Unreadable),
-            (None, Way::Routed, "orders", ORDERS, Foreign),
-            (all, Way::AsTheyAre, "orders", ORDERS, SentAsItIs),
-            (None, Way::AsTheyAre, "orders", ORDERS, SentAsItIs),
-            (all, Way::Dropped, "orders", ORDERS, PassedOver(Dropped)),
-            (all, Way::Routed, "beats", ORDERS, PassedOver(Heartbeats)),
-            (all, Way::AsTheyAre, "beats", ORDERS, PassedOver(Heartbeats)),
-            // Whoever keeps the slot moving by events of its own gets them.
-            (all, Way::Routed, "beats", OUTBOX, Outbox),
-            (all, Way::Routed, "signals", ORDERS, PassedOver(Signals)),
+        for (list, disposition, name, columns, expected) in [
+            (all, Disposition::Routed, "outbox", OUTBOX, Outbox),
+            (None, Disposition::Routed, "outbox", OUTBOX, Outbox),
+            (
+                Some("public.x"),
+                Disposition::Routed,
+                "outbox",
+                OUTBOX,
+                Foreign,
+            ),
+            (all, Disposition::Routed, "outbox_2", OUTBOX, Outbox),
+            (all, Disposition::AsTheyAre, "outbox_2", OUTBOX, SentAsItIs),
             (
                 all,
-                Way::Routed,
+                Disposition::Routed,
+                "old_outbox",
+                OUTBOX,
+                PassedOver(AsSaid),
+            ),
+            (all, Disposition::Routed, "orders", ORDERS, Unreadable),
+            (None, Disposition::Routed, "orders", ORDERS, Foreign),
+            (all, Disposition::AsTheyAre, "orders", ORDERS, SentAsItIs),
+            (None, Disposition::AsTheyAre, "orders", ORDERS, SentAsItIs),
+            (
+                all,
+                Disposition::Dropped,
+                "orders",
+                ORDERS,
+                PassedOver(Dropped),
+            ),
+            (
+                all,
+                Disposition::Routed,
+                "beats",
+                ORDERS,
+                PassedOver(Heartbeats),
+            ),
+            (
+                all,
+                Disposition::AsTheyAre,
+                "beats",
+                ORDERS,
+                PassedOver(Heartbeats),
+            ),
+            // Outbox events that an application writes to advance the slot are still delivered.
+            (all, Disposition::Routed, "beats", OUTBOX, Outbox),
+            (
+                all,
+                Disposition::Routed,
+                "signals",
+                ORDERS,
+                PassedOver(Signals),
+            ),
+            (
+                all,
+                Disposition::Routed,
                 "heartbeat",
                 ORDERS,
                 PassedOver(Heartbeats),
             ),
-            (all, Way::AsTheyAre, "heartbeat", ORDERS, SentAsItIs),
+            (all, Disposition::AsTheyAre, "heartbeat", ORDERS, SentAsItIs),
             (
                 all,
-                Way::AsTheyAre,
+                Disposition::AsTheyAre,
                 "dbz_heartbeat",
                 ORDERS,
                 PassedOver(Heartbeats),
             ),
         ] {
-            let kind = selection(list, way)
+            let kind = selection(list, disposition)
                 .kind(&table(name), |column| columns.contains(&column))
                 .unwrap();
-            assert_eq!(kind, expected, "{list:?} {way:?} {name}");
+            assert_eq!(kind, expected, "{list:?} {disposition:?} {name}");
         }
     }
 
     #[test]
-    fn a_name_alone_stands_for_an_outbox_unless_it_says_otherwise() {
+    fn listed_name_defaults_to_outbox_unless_ignored() {
         let selection = selection(
             Some("public.outbox,public.beats,public.orders"),
-            Way::Routed,
+            Disposition::Routed,
         );
         let names = selection.plain_names().unwrap();
         let kinds: Vec<TableKind> = names.iter().map(|(_, kind)| *kind).collect();
-        let beats = TableKind::PassedOver(PassedOver::Heartbeats);
-        assert_eq!(kinds, [TableKind::Outbox, beats, TableKind::Outbox]);
+        let heartbeat_kind = TableKind::PassedOver(IgnoreReason::Heartbeats);
+        assert_eq!(
+            kinds,
+            [TableKind::Outbox, heartbeat_kind, TableKind::Outbox]
+        );
         let unmatched = selection.unmatched(&[&table("outbox")]).unwrap();
-        let entries: Vec<&str> = unmatched.iter().map(|one| one.entry.as_str()).collect();
+        let entries: Vec<&str> = unmatched.iter().map(|entry| entry.entry.as_str()).collect();
         assert_eq!(entries, ["public.orders"]);
     }
 
     #[test]
-    fn the_tables_that_a_statement_writes_to_are_found() {
-        let named = |schema: Option<&str>, name: &str| NamedTable {
+    fn target_tables_are_extracted_from_statement() {
+        let table_ref = |schema: Option<&str>, name: &str| TableRef {
             schema: schema.map(str::to_owned),
             name: name.to_owned(),
         };
         for (sql, expected) in [
             (
                 "INSERT INTO Debezium_Heartbeat (id) VALUES (1) ON CONFLICT (id) DO NOTHING",
-                vec![named(None, "debezium_heartbeat")],
+                vec![table_ref(None, "debezium_heartbeat")],
             ),
             (
                 "update only \"App\" . \"Beat\"\"s\" set ts = (SELECT max(ts) FROM orders)",
-                vec![named(Some("App"), "Beat\"s")],
+                vec![table_ref(Some("App"), "Beat\"s")],
             ),
             (
                 "DELETE FROM dbz.beats; INSERT\nINTO dbz.beats VALUES (now())",
-                vec![named(Some("dbz"), "beats"), named(Some("dbz"), "beats")],
+                vec![
+                    table_ref(Some("dbz"), "beats"),
+                    table_ref(Some("dbz"), "beats"),
+                ],
             ),
             (
                 "SELECT pg_logical_emit_message(false, 'heartbeat', '')",
@@ -396,7 +464,7 @@ mod tests {
             ),
             ("", vec![]),
         ] {
-            assert_eq!(written_by(sql), expected, "{sql}");
+            assert_eq!(target_tables(sql), expected, "{sql}");
         }
     }
 }

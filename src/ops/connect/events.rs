@@ -1,3 +1,5 @@
+//! The event search endpoint, an outboxd extension to the Connect API.
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -6,73 +8,73 @@ use axum::http::StatusCode;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Answer, Refused, find, missing};
-use crate::ops::http::{Endpoint, json};
+use super::{ApiError, ApiResult, find_connector, not_found};
+use crate::ops::http::{AppState, json};
 
-/// Which events somebody asks for.
+/// The search criterion of an event lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EventQuery {
     Id(String),
-    /// Those with this key.
+    /// Events with this record key.
     Aggregate(String),
     Latest,
 }
 
-/// An event, and where one of its records is. It has neither key nor payload.
+/// An event and the location of one of its records. The key and payload are never included.
 #[derive(Debug, Clone, Serialize)]
 pub struct FoundEvent {
     pub id: String,
-    /// When its row was written, as its table says it.
+    /// The row's creation time, as stored in the table.
     pub written: Option<String>,
     /// `delivered`, `dead-letter`, `waiting`, `dead`, `not known` or `missing`.
     pub state: &'static str,
     pub topic: Option<String>,
     pub partition: Option<i32>,
     pub offset: Option<i64>,
-    /// When its record was sent, in seconds since 1970.
+    /// The time at which the record was sent, in Unix seconds.
     pub delivered: Option<f64>,
 }
 
-/// Looks for events, which takes as long as it takes to read their topics. It is told those that the connector has
-/// sent to.
+/// A callback that searches for events, blocking while it reads the topics. The second argument
+/// lists the topics to which the connector has sent events.
 pub type EventFinder =
     dyn Fn(&EventQuery, &[String]) -> Result<Vec<FoundEvent>, String> + Send + Sync;
 
-/// Where events are: `?id=ID` or `?aggregate=KEY`, and without either the latest ones.
+/// Searches by `?id=ID` or `?aggregate=KEY`, or returns the latest events if neither is given.
 pub(super) async fn events(
-    Shared(endpoint): Shared<Endpoint>,
+    Shared(state): Shared<AppState>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     Path(name): Path<String>,
-    Query(mut asked): Query<BTreeMap<String, String>>,
-) -> Answer {
-    let connector = find(&endpoint, &name)?;
-    // Each question makes the brokers bring a part of a topic.
-    if !endpoint.verbs && !peer.ip().to_canonical().is_loopback() {
-        let message = "only requests from the machine that outboxd runs on may look for events; outboxd.http.verbs=true lets everybody who reaches this port";
-        return Err(Refused(StatusCode::FORBIDDEN, message.to_owned()));
+    Query(mut params): Query<BTreeMap<String, String>>,
+) -> ApiResult {
+    let connector = find_connector(&state, &name)?;
+    // Restrict access, because every search fetches part of a topic from the brokers.
+    if !state.allow_remote_control && !peer.ip().to_canonical().is_loopback() {
+        let message = "event search is allowed only from localhost; set outboxd.http.verbs=true to allow any \
+            client that can reach this port";
+        return Err(ApiError(StatusCode::FORBIDDEN, message.to_owned()));
     }
     let Some(finder) = connector.event_finder() else {
-        let message =
-            "events can only be followed into Kafka or Event Hubs, which keep what was sent";
-        return Err(missing(message.to_owned()));
+        let message = "event search requires Kafka or Event Hubs, which retain delivered records";
+        return Err(not_found(message.to_owned()));
     };
-    let Ok(_only_one) = connector.searching().try_lock() else {
-        let message = "another search is still running; ask again in a moment";
-        return Err(Refused(StatusCode::TOO_MANY_REQUESTS, message.to_owned()));
+    let Ok(_search_guard) = connector.search_lock().try_lock() else {
+        let message = "another search is still running; try again shortly";
+        return Err(ApiError(StatusCode::TOO_MANY_REQUESTS, message.to_owned()));
     };
-    let query = match (asked.remove("id"), asked.remove("aggregate")) {
+    let query = match (params.remove("id"), params.remove("aggregate")) {
         (Some(id), _) => EventQuery::Id(id),
         (None, Some(key)) => EventQuery::Aggregate(key),
         (None, None) => EventQuery::Latest,
     };
     let topics = connector.events_by_topic().into_iter();
     let topics: Vec<String> = topics.map(|(topic, _)| topic).collect();
-    // Beside the relay, whose thread has other work.
-    let found = tokio::task::spawn_blocking(move || finder(&query, &topics)).await;
-    let failed = |why| Refused(StatusCode::INTERNAL_SERVER_ERROR, why);
-    let found = found.map_err(|error| failed(error.to_string()))?;
+    // Search on a separate thread so that the relay is not blocked.
+    let result = tokio::task::spawn_blocking(move || finder(&query, &topics)).await;
+    let internal_error = |reason| ApiError(StatusCode::INTERNAL_SERVER_ERROR, reason);
+    let result = result.map_err(|error| internal_error(error.to_string()))?;
     Ok(json(
         StatusCode::OK,
-        &json!({"events": found.map_err(failed)?}),
+        &json!({"events": result.map_err(internal_error)?}),
     ))
 }

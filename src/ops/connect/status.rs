@@ -1,77 +1,81 @@
+//! Connector and task status in Kafka Connect's format.
+
 use serde::Serialize;
 
 use super::VERSION;
 use crate::ops::ConnectorStatus;
-use crate::ops::health::State;
+use crate::ops::health::ConnectorHealthState;
 
-/// How a connector and its task stand.
+/// The status of a connector and its task.
 #[derive(Serialize)]
-pub(super) struct Status {
+pub(super) struct StatusResponse {
     name: String,
-    connector: Part,
-    pub(super) tasks: Vec<Task>,
+    connector: InstanceState,
+    pub(super) tasks: Vec<TaskState>,
     #[serde(rename = "type")]
     kind: &'static str,
 }
 
 #[derive(Serialize)]
-struct Part {
+struct InstanceState {
     state: &'static str,
     worker_id: String,
     version: &'static str,
 }
 
 #[derive(Serialize)]
-pub(super) struct Task {
+pub(super) struct TaskState {
     id: u32,
     #[serde(flatten)]
-    part: Part,
+    part: InstanceState,
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<String>,
 }
 
-impl Status {
-    pub(super) fn of(connector: &ConnectorStatus, worker: &str) -> Self {
+impl StatusResponse {
+    pub(super) fn new(connector: &ConnectorStatus, worker: &str) -> Self {
         let state = connector.health().state();
-        let part = |state| Part {
+        let instance_state = |state| InstanceState {
             state,
             worker_id: worker.to_owned(),
             version: VERSION,
         };
-        let (of_connector, of_task) = match &state {
-            // As in Connect, the connector itself goes on when its task fails.
-            State::Failed(_) => ("RUNNING", "FAILED"),
-            State::Paused => ("PAUSED", "PAUSED"),
-            State::Starting(_) => ("RUNNING", "UNASSIGNED"),
-            // What mends itself is no failure, as in Debezium.
-            State::Waiting(_)
-            | State::Standby(_)
-            | State::Streaming
-            | State::Degraded(_)
-            | State::Finishing(_) => ("RUNNING", "RUNNING"),
+        let (connector_state, task_state) = match &state {
+            // As in Connect, the connector keeps running when its task fails.
+            ConnectorHealthState::Failed(_) => ("RUNNING", "FAILED"),
+            ConnectorHealthState::Paused => ("PAUSED", "PAUSED"),
+            ConnectorHealthState::Starting(_) => ("RUNNING", "UNASSIGNED"),
+            // As in Debezium, a transient error is not reported as a failure.
+            ConnectorHealthState::Waiting(_)
+            | ConnectorHealthState::Standby(_)
+            | ConnectorHealthState::Streaming
+            | ConnectorHealthState::Degraded(_)
+            | ConnectorHealthState::Finishing(_) => ("RUNNING", "RUNNING"),
         };
         let trace = match state {
-            State::Failed(why)
-            | State::Waiting(why)
-            | State::Standby(why)
-            | State::Degraded(why)
-            | State::Finishing(why)
-            | State::Starting(Some(why)) => Some(why),
-            State::Starting(None) | State::Streaming | State::Paused => None,
+            ConnectorHealthState::Failed(reason)
+            | ConnectorHealthState::Waiting(reason)
+            | ConnectorHealthState::Standby(reason)
+            | ConnectorHealthState::Degraded(reason)
+            | ConnectorHealthState::Finishing(reason)
+            | ConnectorHealthState::Starting(Some(reason)) => Some(reason),
+            ConnectorHealthState::Starting(None)
+            | ConnectorHealthState::Streaming
+            | ConnectorHealthState::Paused => None,
         };
         Self {
-            name: connector.about().name.clone(),
-            connector: part(of_connector),
-            tasks: vec![Task {
+            name: connector.info().name.clone(),
+            connector: instance_state(connector_state),
+            tasks: vec![TaskState {
                 id: 0,
-                part: part(of_task),
+                part: instance_state(task_state),
                 trace,
             }],
             kind: "source",
         }
     }
 
-    /// The same while a new beginning has been asked for.
+    /// Marks the connector and its task as restarting.
     pub(super) fn restarting(mut self) -> Self {
         self.connector.state = "RESTARTING";
         for task in &mut self.tasks {

@@ -1,4 +1,4 @@
-//! What is measured, as handles that cost an atomic or two to use.
+//! Prometheus metrics, pre-registered so that an update costs only one or two atomic operations.
 
 mod capture;
 mod client;
@@ -16,32 +16,34 @@ use metrics::{Counter, counter, gauge, with_local_recorder};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use metrics_process::Collector;
 
-use super::About;
-use super::interruptions::{Kind, Total};
+use super::ConnectorInfo;
+use super::interruptions::{InterruptionKind, InterruptionTotals};
 pub use capture::CaptureMetrics;
 use client::ClientMetrics;
 use debezium::DebeziumMetrics;
-use names::{BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED, INTERRUPTIONS, TOKEN_EXPIRY};
+use names::{
+    BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED_SECONDS, INTERRUPTIONS, TOKEN_EXPIRY,
+};
 pub use queue::QueueMetrics;
-pub(super) use queue::Waiting;
+pub(super) use queue::TableBacklog;
 use slot::SlotMetrics;
 pub use table::TableMetrics;
 
 pub use names::Handles;
 
-use crate::model::{ClientStatistics, ErrorClass, SlotView};
+use crate::model::{ClientStatistics, DatabaseKind, ErrorClass, SlotView};
 
-/// Upper bounds in seconds: from what a broker next door takes to what is a case for an alert.
+/// Bucket upper bounds in seconds, from the latency of a nearby broker up to alert thresholds.
 const LATENCY_BUCKETS: [f64; 15] = [
     0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0,
 ];
 
-/// Topics come from the data. Beyond this many, further ones are counted together, so that
-/// neither we nor Prometheus grow without end.
+/// Maximum number of topic labels. Topic names come from the data, so additional topics share one
+/// label to bound memory use and cardinality.
 const MAX_TOPICS: usize = 1000;
-const FURTHER_TOPICS: &str = "(further topics)";
+const OVERFLOW_TOPIC_LABEL: &str = "(further topics)";
 
-/// All metrics of the process. No global state: tests can have many.
+/// The metrics registry. It is not global, so each test can create its own.
 pub(super) struct Metrics {
     recorder: PrometheusRecorder,
     process: Collector,
@@ -49,10 +51,10 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn new() -> Self {
-        // Every histogram here is of times.
+        // All histograms measure durations.
         let recorder = PrometheusBuilder::new()
             .set_buckets(&LATENCY_BUCKETS)
-            .expect("there are buckets")
+            .expect("the bucket list is not empty")
             .build_recorder();
         let process = Collector::default();
         with_local_recorder(&recorder, || {
@@ -62,8 +64,8 @@ impl Metrics {
         Self { recorder, process }
     }
 
-    /// Says what the process was built from; `client` is the version of the Kafka client.
-    pub(super) fn built(&self, client: &str) {
+    /// Sets the build info metric. `client` is the version of the Kafka client.
+    pub(super) fn set_build_info(&self, client: &str) {
         let client = client.to_owned();
         with_local_recorder(&self.recorder, || {
             gauge!(
@@ -76,13 +78,19 @@ impl Metrics {
         });
     }
 
-    /// The handles of a connector.
-    pub(super) fn connector(&self, about: &About) -> ConnectorMetrics {
-        with_local_recorder(&self.recorder, || ConnectorMetrics::register(about))
+    /// Registers the metrics of a connector.
+    pub(super) fn register_connector(
+        &self,
+        info: &ConnectorInfo,
+        database: DatabaseKind,
+    ) -> ConnectorMetrics {
+        with_local_recorder(&self.recorder, || {
+            ConnectorMetrics::register(info, database)
+        })
     }
 
-    /// The counter of a topic's events.
-    fn topic(&self, connector: &str, topic: &str) -> Counter {
+    /// Registers the delivered-events counter of a topic.
+    fn register_topic(&self, connector: &str, topic: &str) -> Counter {
         let (connector, topic) = (connector.to_owned(), topic.to_owned());
         with_local_recorder(
             &self.recorder,
@@ -90,51 +98,51 @@ impl Metrics {
         )
     }
 
-    /// Prometheus's text format.
+    /// Renders all metrics in the Prometheus text format.
     pub(super) fn render(&self) -> String {
         with_local_recorder(&self.recorder, || self.process.collect());
         self.recorder.handle().render()
     }
 
-    /// Sums the histograms' samples up. Without it they would be kept until somebody asks.
+    /// Aggregates histogram samples, which would otherwise accumulate until the next scrape.
     pub(super) fn upkeep(&self) {
         self.recorder.handle().run_upkeep();
     }
 }
 
-/// What is measured of one connector.
+/// The metrics of one connector.
 pub(super) struct ConnectorMetrics {
-    /// All that have no further label.
+    /// The metrics whose only label is the connector.
     pub(super) handles: Handles,
     errors: [(ErrorClass, Counter); 4],
-    /// Their number and their seconds.
-    interruptions: [(Kind, [Counter; 2]); 3],
+    /// The count and total seconds of each kind of interruption.
+    interruptions: [(InterruptionKind, [Counter; 2]); 3],
     slot: SlotMetrics,
     client: Mutex<ClientMetrics>,
     debezium: DebeziumMetrics,
-    topics: Mutex<HashMap<String, Topic>>,
+    topics: Mutex<HashMap<String, TopicCounter>>,
 }
 
-/// What was delivered to one topic.
-struct Topic {
+/// The number of events delivered to one topic.
+struct TopicCounter {
     counter: Counter,
     events: u64,
 }
 
-/// The way of events that were read, handed over and acknowledged together.
+/// Per-stage latencies of a batch of events that were read, enqueued and acknowledged together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stages {
-    /// From the oldest one's commit, by the database's clock, until it was read.
+    /// Time from the oldest event's commit, by the database's clock, until it was read.
     pub commit_to_decoded: Duration,
-    /// Until there was room for it, and it was handed to the sink.
+    /// Time from reading until capacity was available and the event was passed to the sink.
     pub decoded_to_enqueued: Duration,
-    /// Until the broker acknowledged it.
+    /// Time from enqueueing until the broker's acknowledgement.
     pub enqueued_to_acknowledged: Duration,
 }
 
 impl ConnectorMetrics {
-    fn register(about: &About) -> Self {
-        let name = about.name.as_str();
+    fn register(info: &ConnectorInfo, database: DatabaseKind) -> Self {
+        let name = info.name.as_str();
         let classes = [
             ErrorClass::Retry,
             ErrorClass::Rewind,
@@ -142,109 +150,127 @@ impl ConnectorMetrics {
             ErrorClass::Fatal,
         ];
         let handles = Handles::register(name);
-        let (events, bytes) = (about.max_events as u64, about.max_bytes as u64);
-        handles.in_flight_events_limit.set(float(events));
-        handles.in_flight_bytes_limit.set(float(bytes));
+        let (events, bytes) = (info.max_events as u64, info.max_bytes as u64);
+        handles.in_flight_events_limit.set(u64_to_f64(events));
+        handles.in_flight_bytes_limit.set(u64_to_f64(bytes));
         Self {
             handles,
             errors: classes.map(|class| {
-                let word = class.name();
-                let counter = counter!(ERRORS, "connector" => name.to_owned(), "class" => word);
+                let label = class.name();
+                let counter = counter!(ERRORS, "connector" => name.to_owned(), "class" => label);
                 (class, counter)
             }),
-            interruptions: Kind::ALL.map(|kind| {
-                let of = |metric: &'static str| counter!(metric, "connector" => name.to_owned(), "kind" => kind.name());
-                (kind, [of(INTERRUPTIONS), of(INTERRUPTED)])
+            interruptions: InterruptionKind::ALL.map(|kind| {
+                let kind_counter = |metric: &'static str| counter!(metric, "connector" => name.to_owned(), "kind" => kind.name());
+                (kind, [kind_counter(INTERRUPTIONS), kind_counter(INTERRUPTED_SECONDS)])
             }),
             slot: SlotMetrics::register(name),
             client: Mutex::new(ClientMetrics::register(name)),
             debezium: DebeziumMetrics::register(
-                &about.topic_prefix,
-                about.max_events,
-                about.max_bytes,
+ database,
+                &info.topic_prefix,
+                info.max_events,
+                info.max_bytes,
             ),
             topics: Mutex::new(HashMap::new()),
         }
     }
 
-    pub(super) fn delivered(&self, registry: &Metrics, connector: &str, topic: &str, events: u64) {
+    pub(super) fn record_delivered(
+        &self,
+        registry: &Metrics,
+        connector: &str,
+        topic: &str,
+        events: u64,
+    ) {
         let mut topics = self.topics();
-        if let Some(known) = topics.get_mut(topic) {
-            return known.add(events);
+        if let Some(entry) = topics.get_mut(topic) {
+            return entry.add(events);
         }
         let topic = if topics.len() < MAX_TOPICS {
             topic
         } else {
-            FURTHER_TOPICS
+            OVERFLOW_TOPIC_LABEL
         };
         topics
             .entry(topic.to_owned())
-            .or_insert_with(|| Topic {
-                counter: registry.topic(connector, topic),
+            .or_insert_with(|| TopicCounter {
+                counter: registry.register_topic(connector, topic),
                 events: 0,
             })
             .add(events);
     }
 
-    /// How many events each topic has had, from most to fewest.
+    /// Returns the number of delivered events per topic, in descending order.
     pub(super) fn events_by_topic(&self) -> Vec<(String, u64)> {
         let topics = self.topics();
         let mut events: Vec<(String, u64)> = topics
             .iter()
-            .map(|(topic, known)| (topic.clone(), known.events))
+            .map(|(topic, entry)| (topic.clone(), entry.events))
             .collect();
-        events.sort_by(|(one, few), (other, many)| many.cmp(few).then_with(|| one.cmp(other)));
+        events.sort_by(|(a_topic, a_count), (b_topic, b_count)| {
+            b_count.cmp(a_count).then_with(|| a_topic.cmp(b_topic))
+        });
         events
     }
 
-    fn topics(&self) -> MutexGuard<'_, HashMap<String, Topic>> {
+    fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicCounter>> {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn error(&self, class: ErrorClass) {
-        let counter = self.errors.iter().find(|(known, _)| *known == class);
+    pub(super) fn record_error(&self, class: ErrorClass) {
+        let counter = self.errors.iter().find(|(entry, _)| *entry == class);
         if let Some((_, counter)) = counter {
             counter.increment(1);
         }
     }
 
-    /// What is only known when somebody asks.
-    pub(super) fn health(&self, health: &Settled, seen: &Seen) {
+    /// Updates the metrics that are computed at scrape time.
+    pub(super) fn update_health(&self, health: &HealthSample, sample: &DebeziumSample) {
         let handles = &self.handles;
-        handles.streaming.set(flag(health.streaming));
-        handles.ready.set(flag(health.ready));
-        handles.paused.set(flag(health.paused));
-        handles.standby.set(flag(health.standby));
-        for (kind, [times, seconds]) in &self.interruptions {
+        handles.streaming.set(bool_to_f64(health.streaming));
+        handles.ready.set(bool_to_f64(health.ready));
+        handles.paused.set(bool_to_f64(health.paused));
+        handles.standby.set(bool_to_f64(health.standby));
+        for (kind, [count, seconds]) in &self.interruptions {
             let totals = health.interruptions.iter();
-            for (_, total) in totals.filter(|(of, _)| of == kind) {
-                times.absolute(total.times);
-                seconds.absolute(total.time.as_secs());
+            for (_, total) in totals.filter(|(total_kind, _)| total_kind == kind) {
+                count.absolute(total.count);
+                seconds.absolute(total.duration.as_secs());
             }
         }
         handles
             .oldest_unacknowledged
-            .set(health.oldest.unwrap_or_default().as_secs_f64());
-        self.debezium.set(seen);
+            .set(health.oldest_age.unwrap_or_default().as_secs_f64());
+        self.debezium.set(sample);
     }
 
-    /// The slot was looked at; `inactive` is for how long nothing has read it.
-    pub(super) fn slot(&self, view: Option<&SlotView>, inactive: Duration, now: SystemTime) {
-        self.slot.observed(view, inactive, now);
+    /// Records the state of the slot and the time since it last had a consumer.
+    pub(super) fn record_slot(
+        &self,
+        view: Option<&SlotView>,
+        inactive_duration: Duration,
+        now: SystemTime,
+    ) {
+        self.slot.record(view, inactive_duration, now);
     }
 
-    /// The server does not say how the slot stands now.
-    pub(super) fn slot_is_old(&self) {
-        self.slot.is_old();
+    /// Marks the slot metrics as stale, because the server did not respond.
+    pub(super) fn mark_slot_stale(&self) {
+        self.slot.mark_stale();
     }
 
-    pub(super) fn client(&self, registry: &Metrics, statistics: &ClientStatistics) {
+    pub(super) fn record_client_statistics(
+        &self,
+        registry: &Metrics,
+        statistics: &ClientStatistics,
+    ) {
         let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        with_local_recorder(&registry.recorder, || client.said(statistics));
+        with_local_recorder(&registry.recorder, || client.update(statistics));
     }
 
-    /// When the token expires that is used for `purpose`.
-    pub(super) fn token(
+    /// Records the expiry time of the token used for `purpose`.
+    pub(super) fn record_token_expiry(
         registry: &Metrics,
         connector: &str,
         purpose: &'static str,
@@ -258,45 +284,45 @@ impl ConnectorMetrics {
     }
 }
 
-/// What was seen so far, for those who ask in Debezium's terms.
+/// A snapshot of the values behind the Debezium-compatible metrics.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Seen {
+pub(super) struct DebeziumSample {
     pub(super) connected: bool,
-    /// From commit to reading, of the events acknowledged last.
-    pub(super) behind_source: Duration,
+    /// Time from commit to read for the most recently acknowledged events.
+    pub(super) source_lag: Duration,
     pub(super) since_last_event: Option<Duration>,
     pub(super) events: u64,
     pub(super) transactions: u64,
     pub(super) last_transaction: u64,
-    pub(super) erroneous: u64,
+    pub(super) erroneous_events: u64,
     pub(super) in_flight_events: usize,
     pub(super) in_flight_bytes: usize,
-    pub(super) snapshot_runs: bool,
+    pub(super) is_snapshot_running: bool,
 }
 
-/// How a connector stands at the moment.
-pub(super) struct Settled {
+/// A snapshot of a connector's health.
+pub(super) struct HealthSample {
     pub(super) streaming: bool,
     pub(super) ready: bool,
     pub(super) paused: bool,
     pub(super) standby: bool,
-    pub(super) interruptions: [(Kind, Total); 3],
-    pub(super) oldest: Option<Duration>,
+    pub(super) interruptions: [(InterruptionKind, InterruptionTotals); 3],
+    pub(super) oldest_age: Option<Duration>,
 }
 
-impl Topic {
+impl TopicCounter {
     fn add(&mut self, events: u64) {
         self.events += events;
         self.counter.increment(events);
     }
 }
 
-pub(super) const fn flag(on: bool) -> f64 {
+pub(super) const fn bool_to_f64(on: bool) -> f64 {
     if on { 1.0 } else { 0.0 }
 }
 
-/// Exact up to 2^53; a metric is a double.
-pub(super) const fn float(value: u64) -> f64 {
+/// Converts to a metric value, which is exact up to 2^53.
+pub(super) const fn u64_to_f64(value: u64) -> f64 {
     value as f64
 }
 

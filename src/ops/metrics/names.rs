@@ -1,16 +1,18 @@
-//! The only file with metric names. docs/metrics.md says the same for people; a test compares
-//! the two, the alert rules and the dashboard with what a running process shows.
+//! All metric names and descriptions.
+//!
+//! docs/metrics.md documents the same metrics. A test compares this file, that page, the alerting
+//! rules and the dashboard with the output of a running process.
 
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
     gauge, histogram,
 };
 
-/// Makes a field of each metric that has no label but the connector's, so that its line here and its
-/// use are all there is.
+/// Generates a field for each metric whose only label is the connector, so that adding a metric
+/// takes a single line.
 macro_rules! handles {
     ($($field:ident = $kind:ident($name:literal, $unit:expr, $help:literal);)*) => {
-        /// Metrics of one connector, registered once: using one costs an atomic or two.
+        /// Pre-registered metrics of one connector. An update costs one or two atomic operations.
         pub struct Handles {
             $(#[doc = $help] pub(crate) $field: handles!(@$kind),)*
         }
@@ -30,12 +32,12 @@ macro_rules! handles {
     (@histogram) => { Histogram };
 }
 
-/// Makes a constant of each name that has further labels, and one function that describes all metrics.
+/// Generates a name constant for each metric with additional labels, and a `describe` function.
 macro_rules! metrics {
     ($($constant:ident = $kind:ident($name:literal, $unit:expr, $help:literal);)*) => {
         $(pub(super) const $constant: &str = $name;)*
 
-        /// Says of each metric what it is.
+        /// Registers the unit and description of every metric.
         pub(super) fn describe() {
             Handles::describe();
             $(metrics!(@$kind $constant, $unit, $help);)*
@@ -53,102 +55,102 @@ macro_rules! metrics {
 }
 
 handles! {
-    // What was delivered, and what was not.
-    poison_events = counter("outboxd_poison_events_total", Unit::Count, "Events that can never be sent as they are");
-    dead_letters = counter("outboxd_dead_letters_total", Unit::Count, "Events that went to the dead-letter topic instead of their own");
-    skipped_events = counter("outboxd_skipped_events_total", Unit::Count, "Events that stopped the connector and were left out for good by outboxd skip");
-    skipped_duplicates = counter("outboxd_skipped_duplicates_total", Unit::Count, "Events that the server sent again and that were not delivered twice");
-    reconnects = counter("outboxd_reconnects_total", Unit::Count, "Replication streams started after one was lost");
-    request_units = counter("outboxd_request_units_total", Unit::Count, "Request units that Cosmos DB charged");
-    throttled_requests = counter("outboxd_throttled_requests_total", Unit::Count, "Requests that Cosmos DB refused because no request units were left; they are repeated");
-    snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows from before the slot that were handed over by a snapshot");
-    snapshot_running = gauge("outboxd_snapshot_running", Unit::Count, "1 while a snapshot is sent");
+    // Delivery outcomes.
+    poison_events = counter("outboxd_poison_events_total", Unit::Count, "Events that cannot be sent because of a permanent error");
+    dead_letters = counter("outboxd_dead_letters_total", Unit::Count, "Events sent to the dead-letter topic instead of their destination topic");
+    skipped_events = counter("outboxd_skipped_events_total", Unit::Count, "Poison events permanently skipped with outboxd skip");
+    skipped_duplicates = counter("outboxd_skipped_duplicates_total", Unit::Count, "Events resent by the server and skipped as duplicates");
+    reconnects = counter("outboxd_reconnects_total", Unit::Count, "Reconnections after the replication stream was lost");
+    request_units = counter("outboxd_request_units_total", Unit::Count, "Request units charged by Cosmos DB");
+    throttled_requests = counter("outboxd_throttled_requests_total", Unit::Count, "Requests throttled by Cosmos DB for lack of request units, and then retried");
+    snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows that predate the slot and were enqueued by a snapshot");
+    snapshot_running = gauge("outboxd_snapshot_running", Unit::Count, "1 while a snapshot is in progress");
 
-    // How it stands.
-    streaming = gauge("outboxd_streaming", Unit::Count, "1 while the slot is being read, whether or not the broker takes events");
-    ready = gauge("outboxd_ready", Unit::Count, "What /health/ready says");
-    paused = gauge("outboxd_paused", Unit::Count, "1 while it is paused over HTTP");
-    standby = gauge("outboxd_standby", Unit::Count, "1 while another outboxd reads the slot and this one waits to take over");
-    last_progress = gauge("outboxd_last_progress_timestamp_seconds", Unit::Seconds, "When events were last acknowledged or the slot's position last moved");
+    // Connector state.
+    streaming = gauge("outboxd_streaming", Unit::Count, "1 while the source is being read, even if the broker is not accepting events");
+    ready = gauge("outboxd_ready", Unit::Count, "1 while the connector is ready, as reported by /health/ready");
+    paused = gauge("outboxd_paused", Unit::Count, "1 while the connector is paused through the HTTP API");
+    standby = gauge("outboxd_standby", Unit::Count, "1 while another outboxd is reading the source and this instance is on standby");
+    last_progress = gauge("outboxd_last_progress_timestamp_seconds", Unit::Seconds, "Unix time at which events were last acknowledged or the confirmed position last advanced");
 
-    // What is on its way, and how long that takes.
-    in_flight_events = gauge("outboxd_in_flight_events", Unit::Count, "Events handed to the broker client and not acknowledged yet");
-    in_flight_bytes = gauge("outboxd_in_flight_bytes", Unit::Bytes, "Their size");
-    in_flight_events_limit = gauge("outboxd_in_flight_events_limit", Unit::Count, "How many there may be (max.queue.size)");
-    in_flight_bytes_limit = gauge("outboxd_in_flight_bytes_limit", Unit::Bytes, "How large they may be together (max.queue.size.in.bytes)");
-    oldest_unacknowledged = gauge("outboxd_oldest_unacknowledged_age_seconds", Unit::Seconds, "How long the oldest of them has been waiting; 0 when there is none");
+    // In-flight events and latency.
+    in_flight_events = gauge("outboxd_in_flight_events", Unit::Count, "Events passed to the broker client and not yet acknowledged");
+    in_flight_bytes = gauge("outboxd_in_flight_bytes", Unit::Bytes, "Total size of in-flight events");
+    in_flight_events_limit = gauge("outboxd_in_flight_events_limit", Unit::Count, "Maximum number of in-flight events (max.queue.size)");
+    in_flight_bytes_limit = gauge("outboxd_in_flight_bytes_limit", Unit::Bytes, "Maximum total size of in-flight events (max.queue.size.in.bytes)");
+    oldest_unacknowledged = gauge("outboxd_oldest_unacknowledged_age_seconds", Unit::Seconds, "Age of the oldest in-flight event; 0 if no events are in flight");
     commit_to_acknowledged = histogram("outboxd_commit_to_acknowledged_seconds", Unit::Seconds, "Time from a transaction's commit, by the database's clock, to the acknowledgement of its events");
-    commit_to_decoded = histogram("outboxd_commit_to_decoded_seconds", Unit::Seconds, "The first part of it: until the event was read from the stream");
-    decoded_to_enqueued = histogram("outboxd_decoded_to_enqueued_seconds", Unit::Seconds, "The second part: until there was room for it and it was handed to the broker client");
-    enqueued_to_acknowledged = histogram("outboxd_enqueued_to_acknowledged_seconds", Unit::Seconds, "The last part: until the broker acknowledged it");
+    commit_to_decoded = histogram("outboxd_commit_to_decoded_seconds", Unit::Seconds, "Time from commit until the event was read from the source");
+    decoded_to_enqueued = histogram("outboxd_decoded_to_enqueued_seconds", Unit::Seconds, "Time from reading an event until it was passed to the broker client, including waiting for capacity");
+    enqueued_to_acknowledged = histogram("outboxd_enqueued_to_acknowledged_seconds", Unit::Seconds, "Time between enqueuing an event in the broker client and receiving its acknowledgement");
 }
 
 metrics! {
-    EVENTS_DELIVERED = counter("outboxd_events_delivered_total", Unit::Count, "Events that the broker acknowledged, by topic");
+    EVENTS_DELIVERED = counter("outboxd_events_delivered_total", Unit::Count, "Events acknowledged by the broker, by topic");
     ERRORS = counter("outboxd_errors_total", Unit::Count, "Errors that interrupted delivery, by class: retry, rewind, poison, fatal");
 
-    INTERRUPTIONS = counter("outboxd_interruptions_total", Unit::Count, "Times of a second or more without delivery, by kind: waiting, failed, paused");
-    INTERRUPTED = counter("outboxd_interrupted_seconds_total", Unit::Seconds, "How long they lasted together, with one that lasts");
+    INTERRUPTIONS = counter("outboxd_interruptions_total", Unit::Count, "Delivery interruptions of at least one second, by kind: waiting, failed, paused");
+    INTERRUPTED_SECONDS = counter("outboxd_interrupted_seconds_total", Unit::Seconds, "Total duration of delivery interruptions, including an ongoing one");
 
-    // The slot, as an ordinary session sees it.
-    SLOT_RETAINED_WAL = gauge("outboxd_slot_retained_wal_bytes", Unit::Bytes, "Log that the server keeps for the slot (restart_lsn)");
-    SLOT_CONFIRMED_LAG = gauge("outboxd_slot_confirmed_lag_bytes", Unit::Bytes, "Log from the slot's confirmed position to the end");
-    SLOT_SAFE_WAL = gauge("outboxd_slot_safe_wal_size_bytes", Unit::Bytes, "Log that can be written before the slot is in danger; NaN without max_slot_wal_keep_size");
-    SLOT_WAL_LIMIT = gauge("outboxd_slot_wal_limit_bytes", Unit::Bytes, "Log that a slot may keep (max_slot_wal_keep_size); NaN without a limit");
-    SLOT_WAL_STATUS = gauge("outboxd_slot_wal_status", Unit::Count, "1 for the slot's wal_status, 0 for the others");
-    SLOT_ACTIVE = gauge("outboxd_slot_active", Unit::Count, "1 while a process reads the slot; NaN while the server does not say");
-    SLOT_INACTIVE = gauge("outboxd_slot_inactive_seconds", Unit::Seconds, "For how long nothing has read the slot; 0 while something does, NaN while the server does not say");
+    // The replication slot, queried over a regular connection.
+    SLOT_RETAINED_WAL = gauge("outboxd_slot_retained_wal_bytes", Unit::Bytes, "WAL that the server retains for the slot (restart_lsn)");
+    SLOT_CONFIRMED_LAG = gauge("outboxd_slot_confirmed_lag_bytes", Unit::Bytes, "WAL written after the slot's confirmed position");
+    SLOT_SAFE_WAL = gauge("outboxd_slot_safe_wal_size_bytes", Unit::Bytes, "WAL that can be written before the slot may be invalidated; NaN if max_slot_wal_keep_size is not set");
+    SLOT_WAL_LIMIT = gauge("outboxd_slot_wal_limit_bytes", Unit::Bytes, "Maximum WAL that a slot may retain (max_slot_wal_keep_size); NaN if unlimited");
+    SLOT_WAL_STATUS = gauge("outboxd_slot_wal_status", Unit::Count, "1 for the slot's current wal_status, 0 for the others");
+    SLOT_ACTIVE = gauge("outboxd_slot_active", Unit::Count, "1 while the slot has a consumer; NaN if the server is not responding");
+    SLOT_INACTIVE = gauge("outboxd_slot_inactive_seconds", Unit::Seconds, "Time since the slot last had a consumer; 0 while it is active, NaN if the server is not responding");
     SLOT_MISSING = gauge("outboxd_slot_missing", Unit::Count, "1 while the slot does not exist");
-    SLOT_INVALIDATED = gauge("outboxd_slot_invalidated", Unit::Count, "1 for the reason why the server gave the slot up, 0 for the others (PostgreSQL 17 and later)");
-    SLOT_CATALOG_XMIN_AGE = gauge("outboxd_slot_catalog_xmin_age", Unit::Count, "Transactions since the oldest one whose catalog rows the slot keeps vacuum from removing");
-    SLOT_OBSERVED = gauge("outboxd_slot_observed_timestamp_seconds", Unit::Seconds, "When the slot was last looked at; what is said of it is of then");
+    SLOT_INVALIDATED = gauge("outboxd_slot_invalidated", Unit::Count, "1 for the slot's invalidation reason, 0 for the others (PostgreSQL 17 and later)");
+    SLOT_CATALOG_XMIN_AGE = gauge("outboxd_slot_catalog_xmin_age", Unit::Count, "Age in transactions of the slot's catalog_xmin, which prevents vacuum from removing catalog rows");
+    SLOT_OBSERVED = gauge("outboxd_slot_observed_timestamp_seconds", Unit::Seconds, "Unix time at which the slot metrics were last refreshed");
 
     // Polled tables.
-    OUTBOX_LAG = gauge("outbox_lag_seconds", Unit::Seconds, "Age of the oldest row of a polled table that waits to be delivered; 0 without one");
-    PENDING_ROWS = gauge("outboxd_pending_rows", Unit::Count, "Rows of a polled table that wait to be delivered, counted up to 100,000");
-    DEAD_ROWS = gauge("outboxd_dead_rows", Unit::Count, "Rows of a polled table that were refused too often, counted up to 100,000");
-    ROWS_READ = histogram("outboxd_table_read_seconds", Unit::Seconds, "How long it takes to read the next rows of a polled table");
-    ROWS_MARKED = histogram("outboxd_table_mark_seconds", Unit::Seconds, "How long it takes to mark or delete delivered rows of a polled table");
-    ROWS_TAKEN_AWAY = counter("outboxd_rows_marked_elsewhere_total", Unit::Count, "Rows that were delivered here after somebody else had marked or deleted them");
-    DELETED_ROWS = counter("outboxd_deleted_rows_total", Unit::Count, "Delivered rows that were deleted because of their age (outboxd.poll.keep.days, outboxd.cleanup.after)");
-    CLEANED_UP = gauge("outboxd_last_cleanup_timestamp_seconds", Unit::Seconds, "When all delivered rows were deleted that were old enough");
+    OUTBOX_LAG = gauge("outbox_lag_seconds", Unit::Seconds, "Age of the oldest pending row in a polled table; 0 if no rows are pending");
+    PENDING_ROWS = gauge("outboxd_pending_rows", Unit::Count, "Pending rows in a polled table, capped at 100,000");
+    DEAD_ROWS = gauge("outboxd_dead_rows", Unit::Count, "Rows in a polled table that were rejected too many times, capped at 100,000");
+    ROWS_READ = histogram("outboxd_table_read_seconds", Unit::Seconds, "Time to read a batch of rows from a polled table");
+    ROWS_MARKED = histogram("outboxd_table_mark_seconds", Unit::Seconds, "Time to mark or delete delivered rows in a polled table");
+    ROWS_MARKED_ELSEWHERE = counter("outboxd_rows_marked_elsewhere_total", Unit::Count, "Delivered rows that another process changed, marked or deleted while they were in flight");
+    DELETED_ROWS = counter("outboxd_deleted_rows_total", Unit::Count, "Delivered rows deleted after their retention period (outboxd.poll.keep.days, outboxd.cleanup.after)");
+    LAST_CLEANUP = gauge("outboxd_last_cleanup_timestamp_seconds", Unit::Seconds, "Unix time of the last completed cleanup of expired rows");
 
-    // Tables whose log is read, with outboxd.cleanup.after.
-    TABLE_ROWS = gauge("outboxd_table_rows", Unit::Count, "Rows of an outbox table, when it was last cleaned");
-    OLDEST_ROW = gauge("outboxd_table_oldest_row_age_seconds", Unit::Seconds, "Age of the oldest of them; NaN where no column says it");
+    // Tables read through the WAL, with outboxd.cleanup.after.
+    TABLE_ROWS = gauge("outboxd_table_rows", Unit::Count, "Rows in an outbox table at the last cleanup");
+    OLDEST_ROW = gauge("outboxd_table_oldest_row_age_seconds", Unit::Seconds, "Age of the oldest row in an outbox table; NaN if the table has no timestamp column");
 
-    // Change tables of SQL Server.
-    CAPTURE_LATENCY = gauge("outboxd_capture_latency_seconds", Unit::Seconds, "How old the newest commit was when SQL Server's capture job had copied it");
-    CAPTURE_AGE = gauge("outboxd_capture_age_seconds", Unit::Seconds, "How old the newest commit is that the capture job has seen; up to a few minutes while nobody writes");
-    CHANGES_LAG = gauge("outboxd_changes_lag_seconds", Unit::Seconds, "Time from the oldest captured commit that is not delivered to the newest one");
-    CHANGES_RETENTION = gauge("outboxd_changes_retention_seconds", Unit::Seconds, "For how long the cleanup job keeps changes");
+    // SQL Server change tables.
+    CAPTURE_LATENCY = gauge("outboxd_capture_latency_seconds", Unit::Seconds, "Delay between the newest commit and its capture by SQL Server's capture job");
+    CAPTURE_AGE = gauge("outboxd_capture_age_seconds", Unit::Seconds, "Age of the newest commit seen by the capture job; up to a few minutes on an idle database");
+    CHANGES_LAG = gauge("outboxd_changes_lag_seconds", Unit::Seconds, "Time between the oldest undelivered commit and the newest captured commit");
+    CHANGES_RETENTION = gauge("outboxd_changes_retention_seconds", Unit::Seconds, "Retention period of the CDC cleanup job");
 
-    // The Kafka client, of itself.
-    CLIENT_QUEUED_RECORDS = gauge("outboxd_client_queued_records", Unit::Count, "Records in the Kafka client: to be sent, or to be acknowledged");
-    CLIENT_QUEUED_BYTES = gauge("outboxd_client_queued_bytes", Unit::Bytes, "Their size");
-    CLIENT_BATCH_RECORDS = gauge("outboxd_client_batch_records", Unit::Count, "Records in a batch, on average over the last seconds");
-    CLIENT_BATCH_BYTES = gauge("outboxd_client_batch_bytes", Unit::Bytes, "A batch's size, on average over the last seconds");
+    // Kafka client statistics.
+    CLIENT_QUEUED_RECORDS = gauge("outboxd_client_queued_records", Unit::Count, "Records in the Kafka client that are waiting to be sent or acknowledged");
+    CLIENT_QUEUED_BYTES = gauge("outboxd_client_queued_bytes", Unit::Bytes, "Total size of the records queued in the Kafka client");
+    CLIENT_BATCH_RECORDS = gauge("outboxd_client_batch_records", Unit::Count, "Average number of records per batch over the last few seconds");
+    CLIENT_BATCH_BYTES = gauge("outboxd_client_batch_bytes", Unit::Bytes, "Average batch size over the last few seconds");
     BROKER_UP = gauge("outboxd_broker_up", Unit::Count, "1 while the Kafka client is connected to this broker and ready to send");
-    BROKER_ROUND_TRIP = gauge("outboxd_broker_round_trip_seconds", Unit::Seconds, "How long the broker takes to answer, over the last seconds: quantile 0.5 and 0.99");
-    BROKER_WAITING = gauge("outboxd_broker_waiting_requests", Unit::Count, "Requests that wait to be sent to the broker");
-    BROKER_UNANSWERED = gauge("outboxd_broker_unanswered_requests", Unit::Count, "Requests that the broker has not answered yet");
-    BROKER_THROTTLE = gauge("outboxd_broker_throttle_seconds", Unit::Seconds, "For how long the broker held answers back to slow the client down, on average over the last seconds");
+    BROKER_ROUND_TRIP = gauge("outboxd_broker_round_trip_seconds", Unit::Seconds, "Broker round-trip time over the last few seconds, at quantiles 0.5 and 0.99");
+    BROKER_WAITING = gauge("outboxd_broker_waiting_requests", Unit::Count, "Requests waiting to be sent to the broker");
+    BROKER_UNANSWERED = gauge("outboxd_broker_unanswered_requests", Unit::Count, "Requests awaiting a response from the broker");
+    BROKER_THROTTLE = gauge("outboxd_broker_throttle_seconds", Unit::Seconds, "Average broker throttle time over the last few seconds");
 
     // The process.
-    TOKEN_EXPIRY = gauge("outboxd_token_expiry_timestamp_seconds", Unit::Seconds, "When the token in use expires, by what it is used for: kafka, database");
-    BUILD_INFO = gauge("outboxd_build_info", Unit::Count, "1, with what this process was built from");
+    TOKEN_EXPIRY = gauge("outboxd_token_expiry_timestamp_seconds", Unit::Seconds, "Unix time at which the current token expires, by purpose: kafka, database");
+    BUILD_INFO = gauge("outboxd_build_info", Unit::Count, "Always 1; the labels contain the version and build information");
 
-    // What Debezium's JMX exporter calls the same, for dashboards that are there already.
-    DEBEZIUM_CONNECTED = gauge("debezium_metrics_Connected", Unit::Count, "As outboxd_streaming");
-    DEBEZIUM_BEHIND_SOURCE = gauge("debezium_metrics_MilliSecondsBehindSource", Unit::Milliseconds, "From commit to reading, of the event acknowledged last");
-    DEBEZIUM_SINCE_LAST_EVENT = gauge("debezium_metrics_MilliSecondsSinceLastEvent", Unit::Milliseconds, "Since an event was last acknowledged; -1 before the first");
-    DEBEZIUM_EVENTS_SEEN = gauge("debezium_metrics_TotalNumberOfEventsSeen", Unit::Count, "Events handed to the broker client since the process started");
+    // Names used by Debezium's JMX exporter, for existing dashboards.
+    DEBEZIUM_CONNECTED = gauge("debezium_metrics_Connected", Unit::Count, "Same as outboxd_streaming");
+    DEBEZIUM_BEHIND_SOURCE = gauge("debezium_metrics_MilliSecondsBehindSource", Unit::Milliseconds, "Time from commit to read for the last acknowledged event");
+    DEBEZIUM_SINCE_LAST_EVENT = gauge("debezium_metrics_MilliSecondsSinceLastEvent", Unit::Milliseconds, "Time since the last acknowledged event; -1 before the first event");
+    DEBEZIUM_EVENTS_SEEN = gauge("debezium_metrics_TotalNumberOfEventsSeen", Unit::Count, "Events passed to the broker client since the process started");
     DEBEZIUM_TRANSACTIONS = gauge("debezium_metrics_NumberOfCommittedTransactions", Unit::Count, "Transactions read since the process started");
-    DEBEZIUM_LAST_TRANSACTION = gauge("debezium_metrics_LastTransactionId", Unit::Count, "The id of the transaction read last");
-    DEBEZIUM_ERRONEOUS = gauge("debezium_metrics_NumberOfErroneousEvents", Unit::Count, "Events that could not be sent as they are");
-    DEBEZIUM_QUEUE_TOTAL = gauge("debezium_metrics_QueueTotalCapacity", Unit::Count, "As outboxd_in_flight_events_limit");
-    DEBEZIUM_QUEUE_REMAINING = gauge("debezium_metrics_QueueRemainingCapacity", Unit::Count, "How many more events there may be in flight");
-    DEBEZIUM_QUEUE_BYTES = gauge("debezium_metrics_CurrentQueueSizeInBytes", Unit::Bytes, "As outboxd_in_flight_bytes");
-    DEBEZIUM_QUEUE_BYTES_TOTAL = gauge("debezium_metrics_MaxQueueSizeInBytes", Unit::Bytes, "As outboxd_in_flight_bytes_limit");
-    DEBEZIUM_SNAPSHOT_RUNNING = gauge("debezium_metrics_SnapshotRunning", Unit::Count, "As outboxd_snapshot_running");
+    DEBEZIUM_LAST_TRANSACTION = gauge("debezium_metrics_LastTransactionId", Unit::Count, "Id of the last transaction read");
+    DEBEZIUM_ERRONEOUS = gauge("debezium_metrics_NumberOfErroneousEvents", Unit::Count, "Events that could not be sent because of a permanent error");
+    DEBEZIUM_QUEUE_TOTAL = gauge("debezium_metrics_QueueTotalCapacity", Unit::Count, "Same as outboxd_in_flight_events_limit");
+    DEBEZIUM_QUEUE_REMAINING = gauge("debezium_metrics_QueueRemainingCapacity", Unit::Count, "Remaining capacity for in-flight events");
+    DEBEZIUM_QUEUE_BYTES = gauge("debezium_metrics_CurrentQueueSizeInBytes", Unit::Bytes, "Same as outboxd_in_flight_bytes");
+    DEBEZIUM_QUEUE_BYTES_TOTAL = gauge("debezium_metrics_MaxQueueSizeInBytes", Unit::Bytes, "Same as outboxd_in_flight_bytes_limit");
+    DEBEZIUM_SNAPSHOT_RUNNING = gauge("debezium_metrics_SnapshotRunning", Unit::Count, "Same as outboxd_snapshot_running");
 }

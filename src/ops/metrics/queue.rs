@@ -1,3 +1,5 @@
+//! Metrics for polled tables.
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -6,109 +8,110 @@ use serde::Serialize;
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram, with_local_recorder};
 
 use super::names::{
-    CLEANED_UP, DEAD_ROWS, DELETED_ROWS, OUTBOX_LAG, PENDING_ROWS, ROWS_MARKED, ROWS_READ,
-    ROWS_TAKEN_AWAY,
+    DEAD_ROWS, DELETED_ROWS, LAST_CLEANUP, OUTBOX_LAG, PENDING_ROWS, ROWS_MARKED,
+    ROWS_MARKED_ELSEWHERE, ROWS_READ,
 };
-use super::{Metrics, float, unix_seconds};
+use super::{Metrics, u64_to_f64, unix_seconds};
 
-/// What waits in a polled table.
+/// The backlog of a polled table.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
-pub(in crate::ops) struct Waiting {
+pub(in crate::ops) struct TableBacklog {
     pending_rows: u64,
     dead_rows: u64,
     oldest_pending_seconds: f64,
-    /// Whether this instance delivers any of it.
+    /// Whether this instance handles any part of the table.
     pub(in crate::ops) is_ours: bool,
-    /// When it was counted.
+    /// The time at which the rows were last counted.
     #[serde(skip)]
     pub(in crate::ops) seen: Option<Instant>,
 }
 
-/// What is measured of one polled table.
+/// Metrics for one polled table.
 pub struct QueueMetrics {
-    waiting: Arc<Mutex<Waiting>>,
+    backlog: Arc<Mutex<TableBacklog>>,
     lag: Gauge,
-    pending: Gauge,
-    dead: Gauge,
-    read: Histogram,
-    marked: Histogram,
-    taken_away: Counter,
-    deleted: Counter,
-    cleaned_up: Gauge,
+    pending_rows: Gauge,
+    dead_rows: Gauge,
+    read_duration: Histogram,
+    mark_duration: Histogram,
+    marked_elsewhere: Counter,
+    deleted_rows: Counter,
+    last_cleanup: Gauge,
 }
 
 impl QueueMetrics {
-    /// `waiting` is for whoever asks the process.
+    /// Registers the metrics. The backlog is also shared with the HTTP API.
     pub(in crate::ops) fn register(
         registry: &Metrics,
         connector: &str,
         table: &str,
-        waiting: Arc<Mutex<Waiting>>,
+        backlog: Arc<Mutex<TableBacklog>>,
     ) -> Self {
         let labels = [
             ("connector", connector.to_owned()),
             ("table", table.to_owned()),
         ];
         let metrics = with_local_recorder(&registry.recorder, || Self {
-            waiting,
+            backlog,
             lag: gauge!(OUTBOX_LAG, &labels),
-            pending: gauge!(PENDING_ROWS, &labels),
-            dead: gauge!(DEAD_ROWS, &labels),
-            read: histogram!(ROWS_READ, &labels),
-            marked: histogram!(ROWS_MARKED, &labels),
-            taken_away: counter!(ROWS_TAKEN_AWAY, &labels),
-            deleted: counter!(DELETED_ROWS, &labels),
-            cleaned_up: gauge!(CLEANED_UP, &labels),
+            pending_rows: gauge!(PENDING_ROWS, &labels),
+            dead_rows: gauge!(DEAD_ROWS, &labels),
+            read_duration: histogram!(ROWS_READ, &labels),
+            mark_duration: histogram!(ROWS_MARKED, &labels),
+            marked_elsewhere: counter!(ROWS_MARKED_ELSEWHERE, &labels),
+            deleted_rows: counter!(DELETED_ROWS, &labels),
+            last_cleanup: gauge!(LAST_CLEANUP, &labels),
         });
-        metrics.does_not_clean_up();
+        metrics.clear_last_cleanup();
         metrics
     }
 
-    /// So much waits, and the oldest of it for so many seconds. Some of it is this instance's to deliver, or
-    /// it stands by for others.
-    pub fn waits(&self, pending: u64, dead: u64, oldest: f64, is_ours: bool) {
-        self.pending.set(float(pending));
-        self.dead.set(float(dead));
+    /// Records the backlog. `oldest` is the oldest pending row's age in seconds, and `is_owned`
+    /// is false if this instance is on standby for the whole table.
+    pub fn set_backlog(&self, pending: u64, dead: u64, oldest: f64, is_owned: bool) {
+        self.pending_rows.set(u64_to_f64(pending));
+        self.dead_rows.set(u64_to_f64(dead));
         self.lag.set(oldest);
-        *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = Waiting {
+        *self.backlog.lock().unwrap_or_else(PoisonError::into_inner) = TableBacklog {
             pending_rows: pending,
             dead_rows: dead,
             oldest_pending_seconds: oldest,
-            is_ours,
+            is_ours: is_owned,
             seen: Some(Instant::now()),
         };
     }
 
-    /// Nobody counts what waits, as during a pause.
-    pub fn is_not_counted(&self) {
-        for gauge in [&self.pending, &self.dead, &self.lag] {
+    /// Marks the backlog as unknown, for example while the connector is paused.
+    pub fn clear_backlog(&self) {
+        for gauge in [&self.pending_rows, &self.dead_rows, &self.lag] {
             gauge.set(f64::NAN);
         }
     }
 
-    /// A look at the table took so long.
-    pub fn read(&self, took: Duration) {
-        self.read.record(took);
+    /// Records the duration of a read.
+    pub fn record_read(&self, duration: Duration) {
+        self.read_duration.record(duration);
     }
 
-    /// Delivered rows were marked or deleted, which took so long. Somebody else had done that with some.
-    pub fn marked(&self, took: Duration, by_others: u64) {
-        self.marked.record(took);
-        self.taken_away.increment(by_others);
+    /// Records the time taken to mark or delete delivered rows, and the number of rows that another
+    /// process had already changed.
+    pub fn record_marked(&self, duration: Duration, already_marked: u64) {
+        self.mark_duration.record(duration);
+        self.marked_elsewhere.increment(already_marked);
     }
 
-    /// Old rows were deleted, and perhaps there are more.
-    pub fn deleted(&self, rows: u64) {
-        self.deleted.increment(rows);
+    /// Records deleted rows. More expired rows may remain.
+    pub fn record_deleted(&self, rows: u64) {
+        self.deleted_rows.increment(rows);
     }
 
-    /// This instance deletes nothing.
-    pub fn does_not_clean_up(&self) {
-        self.cleaned_up.set(f64::NAN);
+    /// Records that this instance does not run cleanup.
+    pub fn clear_last_cleanup(&self) {
+        self.last_cleanup.set(f64::NAN);
     }
 
-    /// Nothing old is left, or it begins to look for it.
-    pub fn cleaned_up(&self, now: SystemTime) {
-        self.cleaned_up.set(unix_seconds(now));
+    /// Records that cleanup has completed, or has been enabled on this instance.
+    pub fn record_cleanup(&self, now: SystemTime) {
+        self.last_cleanup.set(unix_seconds(now));
     }
 }

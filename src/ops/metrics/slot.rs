@@ -1,3 +1,5 @@
+//! Metrics for the replication slot.
+
 use std::time::{Duration, SystemTime};
 
 use metrics::{Gauge, gauge};
@@ -6,19 +8,19 @@ use super::names::{
     SLOT_ACTIVE, SLOT_CATALOG_XMIN_AGE, SLOT_CONFIRMED_LAG, SLOT_INACTIVE, SLOT_INVALIDATED,
     SLOT_MISSING, SLOT_OBSERVED, SLOT_RETAINED_WAL, SLOT_SAFE_WAL, SLOT_WAL_LIMIT, SLOT_WAL_STATUS,
 };
-use super::{flag, float, unix_seconds};
+use super::{bool_to_f64, u64_to_f64, unix_seconds};
 use crate::model::{SlotView, WalStatus};
 
-/// Why a server gives a slot up (PostgreSQL documentation, "pg_replication_slots",
+/// Reasons for slot invalidation (PostgreSQL documentation, "pg_replication_slots",
 /// `invalidation_reason`).
-const REASONS: [&str; 4] = [
+const INVALIDATION_REASONS: [&str; 4] = [
     "wal_removed",
     "rows_removed",
     "wal_level_insufficient",
     "idle_timeout",
 ];
 
-/// What is known of the slot.
+/// Gauges for the state of a replication slot.
 pub(super) struct SlotMetrics {
     retained_wal: Gauge,
     confirmed_lag: Gauge,
@@ -26,78 +28,83 @@ pub(super) struct SlotMetrics {
     wal_limit: Gauge,
     wal_status: [(WalStatus, Gauge); 4],
     active: Gauge,
-    inactive: Gauge,
+    inactive_seconds: Gauge,
     missing: Gauge,
     invalidated: [(&'static str, Gauge); 4],
     catalog_xmin_age: Gauge,
-    observed: Gauge,
+    observed_at: Gauge,
 }
 
 impl SlotMetrics {
-    /// What is not known yet must not look like something: NaN is neither above nor below a
-    /// limit.
+    /// Registers the gauges. Unknown values start as NaN, which never crosses an alert threshold.
     pub(super) fn register(connector: &str) -> Self {
-        let unknown = |metric: &'static str| {
+        let nan_gauge = |metric: &'static str| {
             let gauge = gauge!(metric, "connector" => connector.to_owned());
             gauge.set(f64::NAN);
             gauge
         };
         Self {
-            retained_wal: unknown(SLOT_RETAINED_WAL),
-            confirmed_lag: unknown(SLOT_CONFIRMED_LAG),
-            safe_wal: unknown(SLOT_SAFE_WAL),
-            wal_limit: unknown(SLOT_WAL_LIMIT),
+            retained_wal: nan_gauge(SLOT_RETAINED_WAL),
+            confirmed_lag: nan_gauge(SLOT_CONFIRMED_LAG),
+            safe_wal: nan_gauge(SLOT_SAFE_WAL),
+            wal_limit: nan_gauge(SLOT_WAL_LIMIT),
             wal_status: WalStatus::ALL.map(|status| {
-                let word = status.as_str();
+                let label = status.as_str();
                 let gauge =
-                    gauge!(SLOT_WAL_STATUS, "connector" => connector.to_owned(), "status" => word);
+                    gauge!(SLOT_WAL_STATUS, "connector" => connector.to_owned(), "status" => label);
                 (status, gauge)
             }),
-            active: unknown(SLOT_ACTIVE),
-            inactive: unknown(SLOT_INACTIVE),
-            missing: unknown(SLOT_MISSING),
-            invalidated: REASONS.map(|reason| {
+            active: nan_gauge(SLOT_ACTIVE),
+            inactive_seconds: nan_gauge(SLOT_INACTIVE),
+            missing: nan_gauge(SLOT_MISSING),
+            invalidated: INVALIDATION_REASONS.map(|reason| {
                 let gauge = gauge!(SLOT_INVALIDATED, "connector" => connector.to_owned(), "reason" => reason);
                 (reason, gauge)
             }),
-            catalog_xmin_age: unknown(SLOT_CATALOG_XMIN_AGE),
-            observed: unknown(SLOT_OBSERVED),
+            catalog_xmin_age: nan_gauge(SLOT_CATALOG_XMIN_AGE),
+            observed_at: nan_gauge(SLOT_OBSERVED),
         }
     }
 
-    /// The server does not answer. What the slot keeps stays as it was last seen, but who reads it now is
-    /// not known.
-    pub(super) fn is_old(&self) {
+    /// Marks the slot's activity as unknown because the server is not responding. The other gauges
+    /// keep their last values.
+    pub(super) fn mark_stale(&self) {
         self.active.set(f64::NAN);
-        self.inactive.set(f64::NAN);
+        self.inactive_seconds.set(f64::NAN);
     }
 
-    /// The slot was looked at; `inactive` is for how long nothing has read it.
-    pub(super) fn observed(&self, view: Option<&SlotView>, inactive: Duration, now: SystemTime) {
-        self.observed.set(unix_seconds(now));
-        self.missing.set(flag(view.is_none()));
-        let known = |value: Option<u64>| value.map_or(f64::NAN, float);
+    /// Records the state of the slot and the time since it last had a consumer.
+    pub(super) fn record(
+        &self,
+        view: Option<&SlotView>,
+        inactive_duration: Duration,
+        now: SystemTime,
+    ) {
+        self.observed_at.set(unix_seconds(now));
+        self.missing.set(bool_to_f64(view.is_none()));
+        let or_nan = |value: Option<u64>| value.map_or(f64::NAN, u64_to_f64);
         self.retained_wal
-            .set(known(view.and_then(|view| view.retained_wal)));
+            .set(or_nan(view.and_then(|view| view.retained_wal)));
         self.confirmed_lag
-            .set(known(view.and_then(|view| view.confirmed_lag)));
-        let safe = view.and_then(|view| view.safe_wal_size);
-        self.safe_wal.set(safe.map_or(f64::NAN, |safe| {
-            float(safe.unsigned_abs()).copysign(if safe < 0 { -1.0 } else { 1.0 })
+            .set(or_nan(view.and_then(|view| view.confirmed_lag)));
+        let safe_bytes = view.and_then(|view| view.safe_wal_size);
+        self.safe_wal.set(safe_bytes.map_or(f64::NAN, |safe_bytes| {
+            u64_to_f64(safe_bytes.unsigned_abs()).copysign(if safe_bytes < 0 { -1.0 } else { 1.0 })
         }));
         self.wal_limit
-            .set(known(view.and_then(|view| view.wal_limit)));
-        self.active.set(flag(view.is_some_and(|view| view.active)));
-        self.inactive.set(inactive.as_secs_f64());
+            .set(or_nan(view.and_then(|view| view.wal_limit)));
+        self.active
+            .set(bool_to_f64(view.is_some_and(|view| view.active)));
+        self.inactive_seconds.set(inactive_duration.as_secs_f64());
         self.catalog_xmin_age
-            .set(known(view.and_then(|view| view.catalog_xmin_age)));
+            .set(or_nan(view.and_then(|view| view.catalog_xmin_age)));
         let status = view.and_then(|view| view.wal_status);
-        for (word, gauge) in &self.wal_status {
-            gauge.set(flag(status == Some(*word)));
+        for (label, gauge) in &self.wal_status {
+            gauge.set(bool_to_f64(status == Some(*label)));
         }
         let reason = view.and_then(|view| view.invalidation_reason.as_deref());
-        for (word, gauge) in &self.invalidated {
-            gauge.set(flag(reason == Some(*word)));
+        for (label, gauge) in &self.invalidated {
+            gauge.set(bool_to_f64(reason == Some(*label)));
         }
     }
 }

@@ -1,16 +1,18 @@
+//! Metrics for outbox table cleanup.
+
 use std::time::SystemTime;
 
 use metrics::{Counter, Gauge, counter, gauge, with_local_recorder};
 
-use super::names::{CLEANED_UP, DELETED_ROWS, OLDEST_ROW, TABLE_ROWS};
-use super::{Metrics, float, unix_seconds};
+use super::names::{DELETED_ROWS, LAST_CLEANUP, OLDEST_ROW, TABLE_ROWS};
+use super::{Metrics, u64_to_f64, unix_seconds};
 
-/// What is measured of an outbox table whose delivered rows are deleted.
+/// Metrics for an outbox table whose delivered rows are deleted.
 pub struct TableMetrics {
     rows: Gauge,
-    oldest: Gauge,
-    deleted: Counter,
-    cleaned_up: Gauge,
+    oldest_row_age: Gauge,
+    deleted_rows: Counter,
+    last_cleanup: Gauge,
 }
 
 impl TableMetrics {
@@ -21,27 +23,27 @@ impl TableMetrics {
         ];
         with_local_recorder(&registry.recorder, || Self {
             rows: gauge!(TABLE_ROWS, &labels),
-            oldest: gauge!(OLDEST_ROW, &labels),
-            deleted: counter!(DELETED_ROWS, &labels),
-            cleaned_up: gauge!(CLEANED_UP, &labels),
+            oldest_row_age: gauge!(OLDEST_ROW, &labels),
+            deleted_rows: counter!(DELETED_ROWS, &labels),
+            last_cleanup: gauge!(LAST_CLEANUP, &labels),
         })
     }
 
-    /// It has so many rows, and the oldest was written then, in seconds since 1970.
-    pub fn has(&self, rows: u64, oldest: Option<f64>) {
-        self.rows.set(float(rows));
+    /// Records the row count and the creation time of the oldest row, in Unix seconds.
+    pub fn set_size(&self, rows: u64, oldest: Option<f64>) {
+        self.rows.set(u64_to_f64(rows));
         let age = |oldest: f64| (unix_seconds(SystemTime::now()) - oldest).max(0.0);
-        let none = if rows == 0 { 0.0 } else { f64::NAN };
-        self.oldest.set(oldest.map_or(none, age));
+        let fallback = if rows == 0 { 0.0 } else { f64::NAN };
+        self.oldest_row_age.set(oldest.map_or(fallback, age));
     }
 
-    /// Old rows were deleted.
-    pub fn deleted(&self, rows: u64) {
-        self.deleted.increment(rows);
+    /// Records deleted rows.
+    pub fn record_deleted(&self, rows: u64) {
+        self.deleted_rows.increment(rows);
     }
 
-    /// What was old enough is deleted.
-    pub fn cleaned_up(&self, now: SystemTime) {
-        self.cleaned_up.set(unix_seconds(now));
+    /// Records that all expired rows have been deleted.
+    pub fn record_cleanup(&self, now: SystemTime) {
+        self.last_cleanup.set(unix_seconds(now));
     }
 }

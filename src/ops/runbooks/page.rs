@@ -1,3 +1,5 @@
+//! HTML rendering of the runbooks under `/runbooks`.
+
 use axum::Router;
 use axum::extract::{Path, Query, State as Shared};
 use axum::http::header;
@@ -6,47 +8,47 @@ use axum::routing::get;
 use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd, html};
 use serde::Deserialize;
 
-use super::{Names, Runbook};
+use super::{Runbook, RunbookVariables};
 use crate::ops::connect;
-use crate::ops::http::Endpoint;
+use crate::ops::http::AppState;
 
-/// The paths.
-pub(in crate::ops) fn routes() -> Router<Endpoint> {
+/// Returns the `/runbooks` routes.
+pub(in crate::ops) fn routes() -> Router<AppState> {
     Router::new()
-        .route("/runbooks", get(first))
-        .route("/runbooks/{name}", get(named))
+        .route("/runbooks", get(index))
+        .route("/runbooks/{name}", get(by_name))
 }
 
-/// Whose names are put in.
+/// Query parameters that select the connector whose values are substituted.
 #[derive(Deserialize)]
-struct Whose {
+struct RunbookParams {
     connector: Option<String>,
 }
 
-async fn first(endpoint: Shared<Endpoint>, whose: Query<Whose>) -> Response {
-    page(&endpoint, None, whose.0.connector.as_deref()).await
+async fn index(state: Shared<AppState>, params: Query<RunbookParams>) -> Response {
+    page(&state, None, params.0.connector.as_deref()).await
 }
 
-async fn named(
-    endpoint: Shared<Endpoint>,
+async fn by_name(
+    state: Shared<AppState>,
     Path(name): Path<String>,
-    whose: Query<Whose>,
+    params: Query<RunbookParams>,
 ) -> Response {
-    page(&endpoint, Some(&name), whose.0.connector.as_deref()).await
+    page(&state, Some(&name), params.0.connector.as_deref()).await
 }
 
-async fn page(endpoint: &Endpoint, name: Option<&str>, connector: Option<&str>) -> Response {
+async fn page(state: &AppState, name: Option<&str>, connector: Option<&str>) -> Response {
     let Some(runbook) = Runbook::find(name) else {
         return connect::unknown_path().await;
     };
-    let mut names = match connector {
-        Some(connector) => endpoint.connector(connector),
-        None => endpoint.first_connector(),
+    let mut variables = match connector {
+        Some(connector) => state.connector(connector),
+        None => state.first_connector(),
     }
-    .map(|connector| connector.about().names.clone())
+    .map(|connector| connector.info().names.clone())
     .unwrap_or_default();
-    names.insert("OUTBOXD", format!("http://{}", endpoint.address()));
-    names.insert("PID", std::process::id().to_string());
+    variables.insert("OUTBOXD", format!("http://{}", state.address()));
+    variables.insert("PID", std::process::id().to_string());
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (
@@ -55,24 +57,24 @@ async fn page(endpoint: &Endpoint, name: Option<&str>, connector: Option<&str>) 
         ),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    (headers, html(runbook, &names, connector)).into_response()
+    (headers, render_html(runbook, &variables, connector)).into_response()
 }
 
-const HEAD: &str = "<!doctype html><html lang=en><meta charset=utf-8>\
+const HTML_HEAD: &str = "<!doctype html><html lang=en><meta charset=utf-8>\
 <meta name=viewport content=\"width=device-width, initial-scale=1\"><title>outboxd runbook</title><style>\
 :root{color-scheme:light dark}body{font:16px/1.5 system-ui,sans-serif;max-width:52rem;margin:auto;padding:1rem}\
 pre{overflow:auto;padding:.7rem;border:1px solid #8886;border-radius:6px}code{font-size:.9em}\
 td,th{text-align:left;vertical-align:top;padding:.2rem .8rem .2rem 0}</style>\
 <p><a href=\"/\">Status</a> · <a href=\"/runbooks\">Runbooks</a></p>\n";
 
-/// A page as HTML. What is a name stays text.
-fn html(runbook: Runbook, names: &Names, connector: Option<&str>) -> String {
-    let whose = connector.map_or_else(String::new, |connector| {
+/// Renders a runbook as HTML. Substituted values are always escaped as text.
+fn render_html(runbook: Runbook, variables: &RunbookVariables, connector: Option<&str>) -> String {
+    let query_string = connector.map_or_else(String::new, |connector| {
         let mut query = form_urlencoded::Serializer::for_suffix("?".to_owned(), 1);
         query.append_pair("connector", connector).finish()
     });
     let mut events = Vec::new();
-    // The block that is being read, and its kind.
+    // The language and content of the current code block.
     let mut block: Option<(String, String)> = None;
     for event in Parser::new_ext(runbook.text, Options::ENABLE_TABLES) {
         match (event, &mut block) {
@@ -87,7 +89,7 @@ fn html(runbook: Runbook, names: &Names, connector: Option<&str>) -> String {
             }
             (end @ Event::End(TagEnd::CodeBlock), _) => {
                 let (kind, code) = block.take().unwrap_or_default();
-                let text = runbook.block(&kind, &code, names);
+                let text = runbook.render_block(&kind, &code, variables);
                 events.extend([Event::Text(text.into()), end]);
             }
             (
@@ -99,7 +101,7 @@ fn html(runbook: Runbook, names: &Names, connector: Option<&str>) -> String {
                 }),
                 _,
             ) => {
-                dest_url = target(&dest_url, &whose).into();
+                dest_url = rewrite_link(&dest_url, &query_string).into();
                 events.push(Event::Start(Tag::Link {
                     link_type,
                     dest_url,
@@ -109,7 +111,7 @@ fn html(runbook: Runbook, names: &Names, connector: Option<&str>) -> String {
             }
             (end @ Event::End(TagEnd::Heading(HeadingLevel::H1)), _) => {
                 events.push(end);
-                if let Some(code) = runbook.beginning(names) {
+                if let Some(code) = runbook.preamble(variables) {
                     let kind = CodeBlockKind::Fenced("text".into());
                     events.push(Event::Start(Tag::CodeBlock(kind)));
                     events.push(Event::Text(code.into()));
@@ -119,16 +121,16 @@ fn html(runbook: Runbook, names: &Names, connector: Option<&str>) -> String {
             (other, _) => events.push(other),
         }
     }
-    let mut page = HEAD.to_owned();
+    let mut page = HTML_HEAD.to_owned();
     html::push_html(&mut page, events.into_iter());
     page
 }
 
-/// Where a link of the documentation leads here.
-fn target(link: &str, whose: &str) -> String {
+/// Rewrites a documentation link to the corresponding URL on this server.
+fn rewrite_link(link: &str, query_string: &str) -> String {
     match link.strip_suffix(".md") {
-        Some(name) if !name.contains('/') => format!("/runbooks/{name}{whose}"),
-        // Other pages are not in the program.
+        Some(name) if !name.contains('/') => format!("/runbooks/{name}{query_string}"),
+        // Other documentation pages are not embedded in the binary.
         _ if link.starts_with("../") => "/runbooks".to_owned(),
         _ => link.to_owned(),
     }
@@ -139,11 +141,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stays_text_and_links_lead_on() {
+    fn values_are_escaped_and_links_keep_the_connector() {
         let runbook = Runbook::find(Some("slot-inactive")).unwrap();
         let name = "</code><script>alert(1)</script>\n```\n<b>";
-        let names = Names::from([("SLOT", name.to_owned())]);
-        let page = html(runbook, &names, Some("a&b"));
+        let variables = RunbookVariables::from([("SLOT", name.to_owned())]);
+        let page = render_html(runbook, &variables, Some("a&b"));
         assert!(
             !page.contains("<script>") && !page.contains("<b>"),
             "{page}"

@@ -3,14 +3,13 @@ use std::collections::BTreeMap;
 use super::{CLOCKS_MS, Counts};
 use crate::convert;
 use crate::model::{Lsn, OutgoingRecord, TableName, Value};
-use crate::relay::error::RelayError;
-use crate::relay::event::EventPlace;
+use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::event::scan::RowScan;
 use crate::relay::event::unsent;
-use crate::relay::ids::{IdPrint, IdSet};
-use crate::relay::log::stored::{StoredRows, TableReader};
-use crate::relay::replay::{ChosenRows, Replay, chosen};
-use crate::sink::{self, Placement, SinkOptions, TopicExtent};
-use crate::source::postgres::{RowCondition, StoredRow};
+use crate::relay::replay::{Replay, SelectedRows, table_selections};
+use crate::sink::{self, FixedPartition, SinkOptions, TopicExtent};
+use crate::source::table::{RowCondition, StoredRow};
 use crate::translate::{Event, Position};
 
 /// An event that nothing will deliver any more.
@@ -32,7 +31,7 @@ pub(super) async fn judge(
     counts: &mut Counts,
     tell: &mut dyn FnMut(MissingEvent),
 ) -> Result<(), RelayError> {
-    if absent.len() <= rows.reader.most_named() {
+    if absent.len() <= rows.reader.max_listed_ids() {
         ask_for(rows, &absent).await?;
     }
     let mut missing = Vec::new();
@@ -43,15 +42,15 @@ pub(super) async fn judge(
         tables,
         ..
     } = &mut *rows;
-    let mut found = StoredRows::new(reader, chosen(tables)).only(Some(&absent));
+    let mut found = RowScan::new(&**reader, table_selections(tables)).id_filter(Some(&absent));
     while let Some(row) = found.next(translator).await? {
         let event = row.event()?;
-        let (id, outbox) = translator.named(&event)?;
+        let (id, outbox) = translator.try_identify(&event)?;
         let crate::model::Outbox::Table(table) = outbox else {
             continue;
         };
         let written = written(tables, &table, &event);
-        let sent = match translator.record(&event, Position::of_row(Lsn::ZERO, 0)) {
+        let sent = match translator.translate(&event, Position::from_table_row(Lsn::ZERO, 0)) {
             Ok(None) => {
                 counts.left_out += 1;
                 continue;
@@ -68,14 +67,17 @@ pub(super) async fn judge(
         };
         let topic = match sent {
             Ok(topic) => Ok(topic),
-            Err(why) => match unsent::blame(translator, &event, EventPlace::Replay, why.into()) {
-                RelayError::Event(error) => Err(error.why.to_string()),
-                error => return Err(error),
-            },
+            Err(why) => {
+                match unsent::to_event_error(translator, &event, EventLocation::Replay, why.into())
+                {
+                    RelayError::Event(error) => Err(error.why.to_string()),
+                    error => return Err(error),
+                }
+            }
         };
         counts.missing += 1;
         counts.unsendable += u64::from(topic.is_err());
-        missing.push(IdPrint::of(id.as_bytes()));
+        missing.push(IdHash::new(id.as_bytes()));
         tell(MissingEvent {
             id,
             table,
@@ -83,9 +85,9 @@ pub(super) async fn judge(
             topic,
         });
     }
-    rows.reader.let_go().await?;
+    rows.reader.release_locks().await?;
     rows.total = missing.len() as u64;
-    rows.only = Some(IdSet::of(missing));
+    rows.id_filter = Some(IdSet::new(missing));
     Ok(())
 }
 
@@ -96,22 +98,22 @@ async fn ask_for(rows: &mut Replay, absent: &IdSet) -> Result<(), RelayError> {
         if absent.len() == 0 {
             break;
         }
-        let relation = table.outbox.relation();
+        let relation = &table.table.relation;
         let plan = rows.translator.plan(relation.id);
         let Some(id) = plan.and_then(|plan| relation.columns.get(plan.id_column())) else {
             continue;
         };
         let mut texts = Vec::new();
         let mut tell = |row: &StoredRow| {
-            let text = row.text(0)?.unwrap_or_default();
-            if absent.has(IdPrint::of(text.as_bytes())) {
+            let text = row.get(0)?.unwrap_or_default();
+            if absent.contains(IdHash::new(text.as_bytes())) {
                 texts.push(text.to_owned());
             }
             Ok(())
         };
         let ids = [id.name.as_str()];
         rows.reader
-            .each(&table.outbox, &ids, &table.selection, &mut tell)
+            .visit(&table.table, &ids, &table.selection, &mut tell)
             .await?;
         if !texts.is_empty() {
             let column = id.name.clone();
@@ -126,18 +128,16 @@ async fn ask_for(rows: &mut Replay, absent: &IdSet) -> Result<(), RelayError> {
 
 /// When an event's row was written.
 pub(super) fn written(
-    tables: &[ChosenRows],
+    tables: &[SelectedRows],
     name: &TableName,
     event: &Event<'_>,
 ) -> Option<String> {
     let Event::Row(row) = event else {
         return None;
     };
-    let table = tables
-        .iter()
-        .find(|table| table.outbox.table.name == *name)?;
-    let time = table.time.as_ref()?;
-    let columns = table.outbox.relation().columns;
+    let table = tables.iter().find(|table| table.table.name() == name)?;
+    let time = table.time_column.as_ref()?;
+    let columns = &table.table.relation.columns;
     match row
         .row
         .get(columns.iter().position(|column| column.name == *time)?)
@@ -182,8 +182,8 @@ fn partition(record: &OutgoingRecord<'_>, extent: &TopicExtent, sink: &SinkOptio
         return record.partition;
     }
     let key = match placement {
-        Some(Placement::Partition(partition)) => return Some(*partition),
-        Some(Placement::Key(key)) => key.as_bytes(),
+        Some(FixedPartition::Partition(partition)) => return Some(*partition),
+        Some(FixedPartition::Key(key)) => key.as_bytes(),
         None => record.key?,
     };
     let count = u32::try_from(extent.removed_until.len()).ok()?;

@@ -8,10 +8,10 @@ use super::{Counts, table, topics_of};
 use crate::config::{AnyConfig, Common, PoisonPolicy};
 use crate::model::{Outbox, TableName};
 use crate::relay::error::RelayError;
-use crate::relay::ids::{IdPrint, IdSet, plain};
-use crate::relay::log::stored::StoredRows;
-use crate::relay::replay::{Replay, Selection, chosen};
-use crate::sink::{SeenRecord, Window};
+use crate::relay::event::ids::{IdHash, IdSet, decode_id};
+use crate::relay::event::scan::RowScan;
+use crate::relay::replay::{Replay, Selection, table_selections};
+use crate::sink::{ConsumedRecord, TimeWindow};
 use crate::source::postgres::SourceError;
 
 /// More events than these are not followed at once.
@@ -83,7 +83,7 @@ impl Whereabouts {
     ) -> Result<Vec<Self>, RelayError> {
         let kafka = topics_of(config)?;
         let bookmark = Bookmark::of(config).await?;
-        let mut rows = Replay::of(config, wanted, None).await?;
+        let mut rows = Replay::new(config, wanted, None).await?;
         if rows.total > MOST_EVENTS as u64 {
             let what = format!(
                 "these are {} events; choose fewer, such as with --since",
@@ -92,10 +92,10 @@ impl Whereabouts {
             return Err(SourceError::Unusable(what).into());
         }
         let mut events = Vec::new();
-        let mut read_rows = StoredRows::new(&rows.reader, chosen(&rows.tables));
+        let mut read_rows = RowScan::new(&*rows.reader, table_selections(&rows.tables));
         while let Some(row) = read_rows.next(&mut rows.translator).await? {
             let event = row.event()?;
-            if let (id, Outbox::Table(table)) = rows.translator.named(&event)? {
+            if let (id, Outbox::Table(table)) = rows.translator.try_identify(&event)? {
                 events.push(Self {
                     row: Some(WrittenRow {
                         written: written(&rows.tables, &table, &event),
@@ -110,7 +110,11 @@ impl Whereabouts {
         let known = table::ids(&mut rows, 0, 1).await?;
         let dead = dead_among(config, &mut rows).await?;
         // Before the topics are read: what is marked by then is in them.
-        let marked = match rows.tables.iter().any(|table| table.delivered.is_some()) {
+        let marked = match rows
+            .tables
+            .iter()
+            .any(|table| table.delivered_condition.is_some())
+        {
             true => {
                 leave_out_unmarked(&mut rows).await?;
                 Some(table::ids(&mut rows, 0, 1).await?.ids)
@@ -120,7 +124,7 @@ impl Whereabouts {
         let mut topics: BTreeSet<String> = topics.iter().cloned().chain(known.topics).collect();
         if events.is_empty() {
             // Their rows are deleted, so any topic can have them.
-            let mut all = Replay::of(config, &Selection::default(), None).await?;
+            let mut all = Replay::new(config, &Selection::default(), None).await?;
             topics.extend(table::ids(&mut all, 0, 1).await?.topics);
         }
         if let PoisonPolicy::DeadLetter(topic) = &config.poison {
@@ -134,7 +138,7 @@ impl Whereabouts {
         let ids = events.iter().map(|event| &event.id).chain(&typed);
         let mut looking = Looking {
             topic: String::new(),
-            ids: IdSet::of(ids.map(|id| IdPrint::of(id.as_bytes())).collect()),
+            ids: IdSet::new(ids.map(|id| IdHash::new(id.as_bytes())).collect()),
             keys: wanted.aggregates.clone(),
             is_all: false,
             found: Vec::new(),
@@ -147,9 +151,9 @@ impl Whereabouts {
         for topic in topics {
             tracing::info!("Reading topic {topic}.");
             looking.topic.clone_from(&topic);
-            let window = Window {
+            let window = TimeWindow {
                 since,
-                ..Window::default()
+                ..TimeWindow::default()
             };
             let extent;
             (looking, extent) = read(kafka, &topic, window, looking, Looking::see).await?;
@@ -158,33 +162,34 @@ impl Whereabouts {
         sort_in(&mut events, looking.found);
 
         let absent = events.iter().filter(|event| event.places.is_empty());
-        let absent = absent.map(|event| IdPrint::of(event.id.as_bytes()));
-        let mut absent = IdSet::of(absent.collect());
+        let absent = absent.map(|event| IdHash::new(event.id.as_bytes()));
+        let mut absent = IdSet::new(absent.collect());
         if absent.len() == 0 {
             return Ok(events);
         }
         if let Some(bookmark) = bookmark {
             bookmark.find(&rows, &mut absent).await?;
         }
-        let is_marked = |print: &IdPrint| marked.as_ref().is_none_or(|marked| marked.has(*print));
-        let passed: Vec<IdPrint> = absent.unmet().filter(is_marked).collect();
+        let is_marked =
+            |print: &IdHash| marked.as_ref().is_none_or(|marked| marked.contains(*print));
+        let passed: Vec<IdHash> = absent.unseen().filter(is_marked).collect();
         let mut missing = BTreeSet::new();
         let mut tell = |event: MissingEvent| missing.extend([event.id]);
         judge(
             &mut rows,
-            IdSet::of(passed.clone()),
+            IdSet::new(passed.clone()),
             &extents,
             &mut Counts::default(),
             &mut tell,
         )
         .await?;
         for event in events.iter_mut().filter(|event| event.places.is_empty()) {
-            let print = IdPrint::of(event.id.as_bytes());
+            let print = IdHash::new(event.id.as_bytes());
             event.absence = Some(if missing.contains(&event.id) {
                 Absence::Missing
             } else if passed.contains(&print) {
                 Absence::NotKnown
-            } else if dead.has(print) {
+            } else if dead.contains(print) {
                 Absence::Dead
             } else {
                 Absence::Waiting
@@ -212,9 +217,9 @@ impl Whereabouts {
             is_all: true,
             found: Vec::new(),
         };
-        let window = Window {
+        let window = TimeWindow {
             last: i64::try_from(most).ok(),
-            ..Window::default()
+            ..TimeWindow::default()
         };
         for topic in topics {
             looking.topic.clone_from(topic);
@@ -230,13 +235,16 @@ impl Whereabouts {
 }
 
 impl Looking {
-    fn see(&mut self, record: &SeenRecord<'_>) -> ControlFlow<()> {
+    fn see(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
         let Some((id, is_dead_letter)) = event_of(record) else {
             return ControlFlow::Continue(());
         };
-        let key = record.key().map(plain);
+        let key = record.key().map(decode_id);
         let has_key = |key: &[u8]| self.keys.iter().any(|wanted| wanted.as_bytes() == key);
-        if self.is_all || self.ids.has(IdPrint::of(&id)) || key.is_some_and(|key| has_key(&key)) {
+        if self.is_all
+            || self.ids.contains(IdHash::new(&id))
+            || key.is_some_and(|key| has_key(&key))
+        {
             let place = Place {
                 topic: self.topic.clone(),
                 partition: record.partition(),

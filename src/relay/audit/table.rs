@@ -4,11 +4,11 @@ use super::{CLOCKS_MS, MOST_IDS, ZONES_MS};
 use crate::convert;
 use crate::model::{Relation, TypeOid};
 use crate::relay::error::RelayError;
-use crate::relay::ids::{IdPrint, IdSet};
-use crate::relay::log::stored::TableReader;
-use crate::relay::replay::{ChosenRows, Replay};
-use crate::source::postgres::{SourceError, StoredRow};
-use crate::translate::Translator;
+use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::replay::{Replay, SelectedRows};
+use crate::source::postgres::SourceError;
+use crate::source::table::{InvalidRow, StoredRow};
+use crate::translate::EventTranslator;
 
 /// The ids of chosen rows, and where their records can be.
 pub(super) struct TableIds {
@@ -24,7 +24,7 @@ pub(super) struct TableIds {
 /// What is read of a row besides its id.
 #[derive(Default)]
 struct Read {
-    ids: Vec<IdPrint>,
+    ids: Vec<IdHash>,
     routes: HashSet<String>,
     oldest: Option<i64>,
     has_untimed: bool,
@@ -52,9 +52,9 @@ pub(super) async fn ids(
     };
     let (mut topics, mut ahead) = (BTreeSet::new(), CLOCKS_MS);
     for table in tables.iter() {
-        let relation = table.outbox.relation();
-        translator.relation(&relation, &table.outbox.facts)?;
-        let (id, route) = columns(translator, &relation)?;
+        let relation = &table.table.relation;
+        translator.register_relation(relation, &table.table.facts)?;
+        let (id, route) = columns(translator, relation)?;
         let mut columns = vec![id, route];
         columns.extend(time_of_records(
             table,
@@ -63,7 +63,7 @@ pub(super) async fn ids(
         let time = relation
             .columns
             .iter()
-            .find(|it| table.time.as_ref() == Some(&it.name));
+            .find(|it| table.time_column.as_ref() == Some(&it.name));
         if time.is_some_and(|it| {
             ![TypeOid::TIMESTAMPTZ, TypeOid::DATETIMEOFFSET].contains(&it.type_oid)
         }) {
@@ -72,7 +72,7 @@ pub(super) async fn ids(
         let mut tell = |row: &StoredRow| read.row(row, columns.len() > 2, (share, shares));
         let selection = &table.selection;
         reader
-            .each(&table.outbox, &columns, selection, &mut tell)
+            .visit(&table.table, &columns, selection, &mut tell)
             .await?;
         for route in read.routes.drain() {
             for destination in translator.destinations(relation.id, &route) {
@@ -87,9 +87,9 @@ pub(super) async fn ids(
             }
         }
     }
-    reader.let_go().await?;
+    reader.release_locks().await?;
     let since = read.oldest.filter(|_| !read.has_untimed);
-    let (all, ids) = (read.ids.len(), IdSet::of(read.ids));
+    let (all, ids) = (read.ids.len(), IdSet::new(read.ids));
     Ok(TableIds {
         shared: (all - ids.len()) as u64,
         ids,
@@ -104,22 +104,22 @@ impl Read {
         row: &StoredRow,
         has_time: bool,
         (share, shares): (u64, u64),
-    ) -> Result<(), SourceError> {
-        if let Some(route) = row.text(1)?
+    ) -> Result<(), InvalidRow> {
+        if let Some(route) = row.get(1)?
             && !self.routes.contains(route)
         {
             self.routes.insert(route.to_owned());
         }
         let time = match has_time {
-            true => row.text(2)?.and_then(convert::unix_micros),
+            true => row.get(2)?.and_then(convert::unix_micros),
             false => None,
         };
         match time.map(|micros| micros / 1000) {
             Some(time) => self.oldest = Some(self.oldest.map_or(time, |oldest| oldest.min(time))),
             None => self.has_untimed = true,
         }
-        let print = IdPrint::of(row.text(0)?.unwrap_or_default().as_bytes());
-        if print.is_in(share, shares) {
+        let print = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+        if print.is_in_shard(share, shares) {
             self.ids.push(print);
         }
         Ok(())
@@ -127,8 +127,8 @@ impl Read {
 }
 
 /// The column that tells when a row was written, where no record is older than that.
-fn time_of_records<'t>(table: &'t ChosenRows, timestamp: Option<&str>) -> Option<&'t str> {
-    let time = table.time.as_deref()?;
+fn time_of_records<'t>(table: &'t SelectedRows, timestamp: Option<&str>) -> Option<&'t str> {
+    let time = table.time_column.as_deref()?;
     timestamp
         .is_none_or(|column| column == time)
         .then_some(time)
@@ -136,7 +136,7 @@ fn time_of_records<'t>(table: &'t ChosenRows, timestamp: Option<&str>) -> Option
 
 /// The columns with the id, whose text form a header has as well, and with what chooses the topic.
 pub(super) fn columns<'r>(
-    translator: &Translator,
+    translator: &EventTranslator,
     relation: &'r Relation,
 ) -> Result<(&'r str, &'r str), SourceError> {
     let plan = translator.plan(relation.id);

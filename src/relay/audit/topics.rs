@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::Counts;
 use crate::relay::delivery::DEAD_LETTER_ID;
 use crate::relay::error::RelayError;
-use crate::relay::ids::{IdPrint, IdSet, plain};
+use crate::relay::event::ids::{IdHash, IdSet, decode_id};
 use crate::router::ID_HEADER;
-use crate::sink::{self, KafkaOptions, SeenRecord, TopicExtent, Window};
+use crate::sink::{self, ConsumedRecord, KafkaOptions, Offsets, Span, TimeWindow, TopicExtent};
 use crate::source::postgres::SourceError;
 
 /// Brokers that bring nothing for so long are given up.
@@ -17,11 +17,23 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(in crate::relay) async fn read<S: Send + 'static>(
     kafka: &KafkaOptions,
     topic: &str,
-    window: Window,
+    window: TimeWindow,
     state: S,
-    see: fn(&mut S, &SeenRecord<'_>) -> ControlFlow<()>,
+    see: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
 ) -> Result<(S, Option<TopicExtent>), RelayError> {
-    let read = sink::read_topic(kafka, topic, window, PATIENCE, state, see).await;
+    let (state, found) = read_span(kafka, topic, Span::Time(window), state, see).await?;
+    Ok((state, found.map(|(extent, _)| extent)))
+}
+
+/// Reads a topic, as [`sink::read_span`].
+pub(in crate::relay) async fn read_span<S: Send + 'static>(
+    kafka: &KafkaOptions,
+    topic: &str,
+    span: Span,
+    state: S,
+    see: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
+) -> Result<(S, Option<(TopicExtent, Offsets)>), RelayError> {
+    let read = sink::read_span(kafka, topic, span, PATIENCE, state, see).await;
     read.map_err(|trouble| {
         let what = format!("topic {topic} cannot be read: {trouble}");
         SourceError::Unusable(what).into()
@@ -29,10 +41,12 @@ pub(in crate::relay) async fn read<S: Send + 'static>(
 }
 
 /// The event that a record is about, as its header has the id; and whether that is a dead letter.
-pub(in crate::relay) fn event_of<'r>(record: &'r SeenRecord<'_>) -> Option<(Cow<'r, [u8]>, bool)> {
+pub(in crate::relay) fn event_of<'r>(
+    record: &'r ConsumedRecord<'_>,
+) -> Option<(Cow<'r, [u8]>, bool)> {
     match record.header(DEAD_LETTER_ID) {
         Some(id) => Some((Cow::Borrowed(id), true)),
-        None => Some((plain(record.header(ID_HEADER)?), false)),
+        None => Some((decode_id(record.header(ID_HEADER)?), false)),
     }
 }
 
@@ -67,9 +81,9 @@ impl Seeing {
         since: Option<i64>,
     ) -> Result<(Self, Option<TopicExtent>), RelayError> {
         tracing::info!("Reading topic {topic}.");
-        let window = Window {
+        let window = TimeWindow {
             since,
-            ..Window::default()
+            ..TimeWindow::default()
         };
         read(kafka, topic, window, self, |seeing, record| {
             seeing.see(record);
@@ -78,14 +92,14 @@ impl Seeing {
         .await
     }
 
-    fn see(&mut self, record: &SeenRecord<'_>) {
+    fn see(&mut self, record: &ConsumedRecord<'_>) {
         let Some((id, is_dead)) = event_of(record) else {
             self.without_id += u64::from(self.share.0 == 0);
             return;
         };
-        let print = IdPrint::of(&id);
-        match self.ids.meet(print) {
-            None => self.unknown += u64::from(print.is_in(self.share.0, self.share.1)),
+        let print = IdHash::new(&id);
+        match self.ids.mark_seen(print) {
+            None => self.unknown += u64::from(print.is_in_shard(self.share.0, self.share.1)),
             Some(0) => self.dead_letters += u64::from(is_dead),
             Some(1) => self.repeated += 1,
             Some(_) => {}
@@ -93,7 +107,7 @@ impl Seeing {
     }
 
     pub(super) fn count(&self, counts: &mut Counts) {
-        let unmet = self.ids.unmet().count();
+        let unmet = self.ids.unseen().count();
         counts.delivered += (self.ids.len() - unmet) as u64 - self.dead_letters;
         counts.repeated += self.repeated;
         counts.dead_letters += self.dead_letters;

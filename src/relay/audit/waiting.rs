@@ -2,35 +2,31 @@ use std::ops::ControlFlow;
 use std::time::SystemTime;
 
 use super::table;
-use crate::config::{AnyConfig, Config, SqlServerConfig};
+use crate::config::{AnyConfig, Config, RelayMode, SqlServerConfig};
 use crate::convert;
-use crate::relay::changes::KeptPosition;
+use crate::relay::changes::PositionSnapshot;
 use crate::relay::error::RelayError;
-use crate::relay::ids::{IdPrint, IdSet};
-use crate::relay::log::Peeked;
-use crate::relay::log::peek::peek_copy;
-use crate::relay::log::stored::TableReader;
-use crate::relay::poll::{PolledConfig, PolledTables};
+use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::log::{PeekedEvent, peek_copy};
+use crate::relay::poll::PolledOutboxes;
 use crate::relay::replay::Replay;
-use crate::source::postgres::{Backlog, Database, DeadSelection, SlotCopy, StoredRow};
+use crate::source::poll::{Backlog, DeadSelection};
+use crate::source::postgres::{Database, SlotCopy};
+use crate::source::table::StoredRow;
 
 /// Where a connector stood in its log before anything else was looked at.
 pub(super) enum Bookmark<'c> {
     Slot(&'c Config, Box<(Database, SlotCopy)>),
-    ChangeTables(Box<KeptPosition>),
+    ChangeTables(Box<PositionSnapshot>),
 }
 
 impl<'c> Bookmark<'c> {
     /// `None` where no log delivers anything.
     pub(super) async fn of(config: &'c AnyConfig) -> Result<Option<Self>, RelayError> {
-        match config {
-            AnyConfig::Postgres(config) if config.polling.is_none() => {
-                Box::pin(Self::of_slot(config)).await
-            }
-            AnyConfig::SqlServer(config) if config.polling.is_none() => {
-                Box::pin(Self::of_changes(config)).await
-            }
-            _ => Ok(None),
+        match config.mode() {
+            RelayMode::Log(config) => Box::pin(Self::of_slot(config)).await,
+            RelayMode::Cdc(config) => Box::pin(Self::of_changes(config)).await,
+            RelayMode::Poll(_) => Ok(None),
         }
     }
 
@@ -45,12 +41,12 @@ impl<'c> Bookmark<'c> {
             );
             return Ok(None);
         }
-        let copy = SlotCopy::make(source, database.server()).await?;
+        let copy = SlotCopy::create(source, database.server()).await?;
         Ok(Some(Self::Slot(config, Box::new((database, copy)))))
     }
 
     async fn of_changes(config: &SqlServerConfig) -> Result<Option<Self>, RelayError> {
-        let kept = KeptPosition::read(config).await?;
+        let kept = PositionSnapshot::read(config).await?;
         if kept.is_none() {
             tracing::warn!(
                 "The outbox has no change table, so nothing waits there. Make one before missing events are sent (outboxd check prints the SQL), or what is written meanwhile will be missing, too."
@@ -76,8 +72,8 @@ async fn in_slot(
     tracing::info!("Reading what the slot has still to deliver.");
     let end = database.horizon(&config.source).await?.log_end;
     let mut left = absent.len();
-    let mut tell = |peeked: Peeked| {
-        if absent.meet(IdPrint::of(peeked.id.as_bytes())) == Some(0) {
+    let mut tell = |peeked: PeekedEvent| {
+        if absent.mark_seen(IdHash::new(peeked.id.as_bytes())) == Some(0) {
             left -= 1;
         }
         match left {
@@ -89,40 +85,42 @@ async fn in_slot(
 }
 
 async fn in_change_tables(
-    kept: &KeptPosition,
+    kept: &PositionSnapshot,
     rows: &Replay,
     absent: &mut IdSet,
 ) -> Result<(), RelayError> {
     tracing::info!("Reading what the change tables have still to deliver.");
     let mut passed = Vec::new();
     let sort = |id: &[u8], waits| {
-        let print = IdPrint::of(id);
+        let print = IdHash::new(id);
         if waits {
-            absent.meet(print);
-        } else if absent.has(print) {
+            absent.mark_seen(print);
+        } else if absent.contains(print) {
             passed.push(print);
         }
     };
     let captured_from = kept
-        .each(sort)
+        .for_each_event(sort)
         .await?
         .duration_since(SystemTime::UNIX_EPOCH);
     let captured_from = i64::try_from(captured_from.unwrap_or_default().as_micros()).ok();
-    let passed = IdSet::of(passed);
+    let passed = IdSet::new(passed);
     // The capture job has yet to come to the youngest rows.
     let mut tell = |row: &StoredRow| {
-        let print = IdPrint::of(row.text(0)?.unwrap_or_default().as_bytes());
-        if row.text(1)?.and_then(convert::unix_micros) > captured_from && !passed.has(print) {
-            absent.meet(print);
+        let print = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+        if row.get(1)?.and_then(convert::unix_micros) > captured_from && !passed.contains(print) {
+            absent.mark_seen(print);
         }
         Ok(())
     };
     for chosen in &rows.tables {
-        let Some(time) = &chosen.time else { continue };
-        let relation = chosen.outbox.relation();
-        let (id, _) = table::columns(&rows.translator, &relation)?;
+        let Some(time) = &chosen.time_column else {
+            continue;
+        };
+        let relation = &chosen.table.relation;
+        let (id, _) = table::columns(&rows.translator, relation)?;
         rows.reader
-            .each(&chosen.outbox, &[id, time], &chosen.selection, &mut tell)
+            .visit(&chosen.table, &[id, time], &chosen.selection, &mut tell)
             .await?;
     }
     Ok(())
@@ -132,12 +130,12 @@ async fn in_change_tables(
 pub(super) async fn leave_out_unmarked(rows: &mut Replay) -> Result<u64, RelayError> {
     let (mut all, mut marked) = (0, 0);
     for table in &mut rows.tables {
-        let Some(condition) = table.delivered.take() else {
+        let Some(condition) = table.delivered_condition.take() else {
             return Ok(0);
         };
-        all += rows.reader.count(&table.outbox, &table.selection).await?;
+        all += rows.reader.count(&table.table, &table.selection).await?;
         table.selection.conditions.push(condition);
-        marked += rows.reader.count(&table.outbox, &table.selection).await?;
+        marked += rows.reader.count(&table.table, &table.selection).await?;
     }
     rows.total = marked;
     Ok(all.saturating_sub(marked))
@@ -146,28 +144,22 @@ pub(super) async fn leave_out_unmarked(rows: &mut Replay) -> Result<u64, RelayEr
 /// Those of the chosen rows that were refused too often. They are not marked, and yet do not wait.
 pub(super) async fn dead_among(config: &AnyConfig, rows: &mut Replay) -> Result<IdSet, RelayError> {
     let mut dead = Vec::new();
-    if let Some(polled) = PolledConfig::of(config) {
+    if let RelayMode::Poll(polled) = config.mode() {
         // Another session must not wait behind somebody who waits for this one.
-        rows.reader.let_go().await?;
-        let (database, looked) = Box::pin(PolledTables::open(polled)).await?;
-        for table in &looked.tables {
-            let found = database.dead_rows(
-                &table.queue,
-                &table.id,
-                &DeadSelection::All,
-                Backlog::MOST as usize,
-            );
-            dead.extend(
-                found
-                    .await?
-                    .iter()
-                    .map(|row| IdPrint::of(row.id.as_bytes())),
-            );
+        rows.reader.release_locks().await?;
+        let PolledOutboxes {
+            session, tables, ..
+        } = Box::pin(PolledOutboxes::open(polled)).await?;
+        for table in &tables {
+            let found = session
+                .dead_rows(table, &DeadSelection::All, Backlog::MAX_COUNT as usize)
+                .await?;
+            dead.extend(found.iter().map(|row| IdHash::new(row.id.as_bytes())));
         }
     }
     if !dead.is_empty() {
         let chosen = table::ids(rows, 0, 1).await?.ids;
-        dead.retain(|print| chosen.has(*print));
+        dead.retain(|print| chosen.contains(*print));
     }
-    Ok(IdSet::of(dead))
+    Ok(IdSet::new(dead))
 }

@@ -1,48 +1,48 @@
-//! How a connector stands that Debezium ran until now, seen by whoever is to take its place.
+//! Inspection of a connector that outboxd is about to take over from Debezium.
 
 use serde_json::Value;
 
-use super::gaps::gaps;
-use super::look::Looked;
-use super::window::Window;
+use super::gaps::find_gaps;
+use super::preflight::CdcPreflight;
+use super::window::ChangeWindow;
 use crate::config::SqlServerConfig;
+use crate::model::{Finding, Severity};
 use crate::relay::error::RelayError;
-use crate::relay::log::findings::{Finding, Severity};
-use crate::relay::offsets::{self, FoundOffset};
+use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::sqlserver::{ChangeLog, LogPosition, StoredPosition, literal, quoted};
 
-/// What is known of both of them.
+/// The state of Debezium and outboxd before a takeover.
 pub struct ChangesAdoption {
     /// The database server.
     pub server: String,
-    /// The database, as the server spells it.
+    /// The canonical database name, as reported by the server.
     pub database: String,
-    /// How far Debezium is by its own account.
-    pub offset: FoundOffset<ChangeOffset>,
-    /// How far outboxd has delivered, where it ever has.
+    /// Debezium's stored offset.
+    pub offset: OffsetLookup<ChangeOffset>,
+    /// The position up to which outboxd has delivered events, if it has run before.
     pub stored: Option<LogPosition>,
-    /// What stands against running here.
+    /// The findings that prevent outboxd from running.
     pub obstacles: Vec<Finding>,
-    /// How many events come a second time at most: those of a transaction that Debezium has begun to deliver.
-    /// `None` where nothing can be told.
+    /// The maximum number of duplicates: the events of a transaction that Debezium has partly
+    /// delivered. `None` if unknown.
     pub repeats: Option<u64>,
-    /// The statements that let outboxd begin where Debezium stopped; `None` where it does so anyway.
+    /// The statements that make outboxd start where Debezium stopped; `None` if none are needed.
     pub taking_over: Option<String>,
 }
 
-/// How far Debezium is (`SqlServerOffsetContext`).
+/// A Debezium offset (`SqlServerOffsetContext`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChangeOffset {
-    /// The commit that it has reached.
+    /// The commit that Debezium has reached.
     pub commit: LogPosition,
-    /// The change of that transaction that it has delivered last; `None` where it has delivered all.
+    /// The last delivered change of that transaction; `None` if the transaction is fully delivered.
     pub change: Option<LogPosition>,
-    /// Whether it is in the middle of its snapshot.
+    /// Whether a snapshot is in progress.
     pub in_snapshot: bool,
 }
 
 impl ChangeOffset {
-    /// The last commit of which Debezium has delivered everything.
+    /// Returns the last commit that Debezium has fully delivered.
     pub fn delivered(&self) -> LogPosition {
         match self.change {
             None => self.commit,
@@ -52,79 +52,89 @@ impl ChangeOffset {
 
     fn parse(offset: &Value) -> Option<Self> {
         let position = |key: &str| offset.get(key)?.as_str()?.parse::<LogPosition>().ok();
-        let snapshot = offset.get("snapshot").is_some_and(|it| !it.is_null());
+        let has_snapshot = offset.get("snapshot").is_some_and(|value| !value.is_null());
         Some(Self {
             commit: position("commit_lsn")?,
-            // Where there is none it says "NULL".
+            // Debezium stores "NULL" if there is no change position.
             change: position("change_lsn"),
-            in_snapshot: snapshot && offset.get("snapshot_completed") != Some(&Value::Bool(true)),
+            in_snapshot: has_snapshot
+                && offset.get("snapshot_completed") != Some(&Value::Bool(true)),
         })
     }
 }
 
 impl ChangesAdoption {
-    /// Looks at the change tables, at what they were delivered for, and at Debezium's offset. Changes nothing.
+    /// Inspects the change tables, the stored positions and Debezium's offset, without changing
+    /// them.
     ///
     /// # Errors
-    /// When the database cannot be read.
-    pub async fn look(config: &SqlServerConfig) -> Result<Self, RelayError> {
+    /// Fails if the database cannot be read.
+    pub async fn inspect(config: &SqlServerConfig) -> Result<Self, RelayError> {
         let log = ChangeLog::connect(&config.source).await?;
-        let database = log.spelled_name().await?;
-        let looked = Looked::at(&log, config, "").await?;
-        let is_of_database = |partition: &Value| {
-            // Older versions do not say it.
-            let named = partition.get("database").and_then(Value::as_str);
-            named.is_none_or(|name| name.eq_ignore_ascii_case(&database))
+        let database = log.canonical_name().await?;
+        let preflight = CdcPreflight::run(&log, config, "").await?;
+        let matches_database = |partition: &Value| {
+            // Older versions do not store the database name.
+            let partition_database = partition.get("database").and_then(Value::as_str);
+            partition_database.is_none_or(|name| name.eq_ignore_ascii_case(&database))
         };
-        let offset = offsets::find(config, is_of_database, ChangeOffset::parse).await;
+        let offset = offsets::find(config, matches_database, ChangeOffset::parse).await;
         let mut adoption = Self {
             server: log.server().to_owned(),
             offset,
-            stored: looked.stored(),
+            stored: preflight.stored_position(),
             obstacles: Vec::new(),
             repeats: None,
             taking_over: None,
             database,
         };
-        let mut found = looked.findings;
-        if let FoundOffset::There(offset) = adoption.offset
-            && adoption.stored.is_none_or(|it| it < offset.delivered())
+        let mut findings = preflight.findings;
+        if let OffsetLookup::There(offset) = adoption.offset
+            && adoption
+                .stored
+                .is_none_or(|entry| entry < offset.delivered())
         {
             let position = offset.delivered();
-            let tables = looked.tables.by_table().filter_map(<[_]>::first);
-            let known = tables.map(|it| StoredPosition {
-                table: it.source,
+            let tables = preflight.tables.by_table().filter_map(<[_]>::first);
+            let takeover_positions = tables.map(|entry| StoredPosition {
+                table: entry.source,
                 position,
             });
-            let known: Vec<_> = known.collect();
-            // What is missing behind Debezium's position counts, and not what is behind an older one of ours.
-            let tables = &looked.tables;
+            let takeover_positions: Vec<_> = takeover_positions.collect();
+            // Only gaps after Debezium's position matter, not those after an older outboxd
+            // position.
+            let tables = &preflight.tables;
             if let Some(stored) = adoption.stored {
-                let older = gaps(&log, config, tables, &looked.positions, stored).await?;
-                found.retain(|finding| !older.iter().any(|gap| gap.what == finding.what));
+                let earlier_gaps =
+                    find_gaps(&log, config, tables, &preflight.positions, stored).await?;
+                findings.retain(|finding| !earlier_gaps.iter().any(|gap| gap.what == finding.what));
             }
-            found.extend(gaps(&log, config, tables, &known, position).await?);
-            adoption.taking_over = Some(statements(config, &known));
-            let mut window = Window::new(&log, &looked.tables, position, offset.commit);
-            let mut repeats = 0;
+            findings.extend(find_gaps(&log, config, tables, &takeover_positions, position).await?);
+            adoption.taking_over = Some(takeover_statements(config, &takeover_positions));
+            let mut window = ChangeWindow::new(&log, &preflight.tables, position, offset.commit);
+            let mut duplicates = 0;
             while let Some((_, change)) = window.next().await? {
-                repeats += u64::from(offset.change.is_some_and(|it| change.place.sequence <= it));
+                duplicates += u64::from(
+                    offset
+                        .change
+                        .is_some_and(|entry| change.place.sequence <= entry),
+                );
             }
-            adoption.repeats = Some(repeats);
+            adoption.repeats = Some(duplicates);
         }
-        found.retain(|finding| finding.severity == Severity::Error);
-        adoption.obstacles = found;
+        findings.retain(|finding| finding.severity == Severity::Error);
+        adoption.obstacles = findings;
         Ok(adoption)
     }
 }
 
-fn statements(config: &SqlServerConfig, positions: &[StoredPosition]) -> String {
-    let (kept_in, connector) = (quoted(&config.changes.kept_in), literal(&config.name));
+fn takeover_statements(config: &SqlServerConfig, positions: &[StoredPosition]) -> String {
+    let (position_table, connector) = (quoted(&config.changes.kept_in), literal(&config.name));
     let rows = positions.iter().map(|StoredPosition { table, position }| {
         format!("({connector}, {}, {})", table.0, position.literal())
     });
     format!(
-        "DELETE FROM {kept_in} WHERE connector = {connector};\nINSERT INTO {kept_in} (connector, table_id, commit_lsn) VALUES {};",
+        "DELETE FROM {position_table} WHERE connector = {connector};\nINSERT INTO {position_table} (connector, table_id, commit_lsn) VALUES {};",
         rows.collect::<Vec<_>>().join(", ")
     )
 }
@@ -133,10 +143,10 @@ fn statements(config: &SqlServerConfig, positions: &[StoredPosition]) -> String 
 mod tests {
     use super::*;
 
-    /// As Debezium's own classes write them.
+    /// The inputs are in the format that Debezium's own classes produce.
     #[test]
-    fn an_offset_tells_what_is_delivered_whole() {
-        let at = "00000027:00000758:0005";
+    fn offset_yields_last_fully_delivered_commit() {
+        let commit_lsn = "00000027:00000758:0005";
         for (text, delivered, in_snapshot) in [
             (
                 r#"{"event_serial_no":2,"commit_lsn":"00000027:00000758:0005","change_lsn":"00000027:00000758:0003"}"#,
@@ -145,12 +155,12 @@ mod tests {
             ),
             (
                 r#"{"event_serial_no":0,"commit_lsn":"00000027:00000758:0005","change_lsn":"NULL"}"#,
-                at,
+                commit_lsn,
                 false,
             ),
             (
                 r#"{"event_serial_no":1,"commit_lsn":"00000027:00000758:0005","change_lsn":"NULL","snapshot":"INITIAL","snapshot_completed":false}"#,
-                at,
+                commit_lsn,
                 true,
             ),
         ] {
@@ -158,7 +168,7 @@ mod tests {
             assert_eq!(offset.delivered().to_string(), delivered);
             assert_eq!(offset.in_snapshot, in_snapshot, "{text}");
         }
-        let of_postgres = serde_json::json!({"lsn": 5, "lsn_proc": 5});
-        assert_eq!(ChangeOffset::parse(&of_postgres), None);
+        let postgres_offset = serde_json::json!({"lsn": 5, "lsn_proc": 5});
+        assert_eq!(ChangeOffset::parse(&postgres_offset), None);
     }
 }

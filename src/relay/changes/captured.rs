@@ -1,114 +1,116 @@
+//! Tracking of the outboxes' change tables.
+
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use crate::model::{MatchError, Relation, RelationId, TableKind, TableName, TableSelection};
 use crate::relay::error::RelayError;
 use crate::source::sqlserver::{CaptureInstance, ChangeLog, LogPosition, SqlServerError};
-use crate::translate::Translator;
+use crate::translate::EventTranslator;
 
-/// The change tables of the outboxes, as they are now. A table can have two: then the older one counts up to where
-/// the newer one begins.
+/// The current change tables of the outboxes. A table can have two, in which case the older one is
+/// read up to the start of the newer one.
 #[derive(Default)]
 pub(super) struct CapturedTables {
-    /// Those of one table stand together, the newest last.
+    /// The capture instances, grouped by source table, with the newest last in each group.
     pub(super) instances: Vec<CaptureInstance>,
-    /// What is known of each, also of those that are no outbox's.
-    known: HashMap<RelationId, Option<Relation>>,
+    /// The relation of every capture instance; `None` if it does not belong to an outbox.
+    relations: HashMap<RelationId, Option<Relation>>,
 }
 
 impl CapturedTables {
-    /// Looks again, and describes new ones to the translator.
-    pub(super) async fn look(
+    /// Refreshes the list of change tables and registers new ones with the translator.
+    pub(super) async fn refresh(
         &mut self,
         log: &ChangeLog,
         selection: &TableSelection,
-        translator: &mut Translator,
+        translator: &mut EventTranslator,
     ) -> Result<(), RelayError> {
         let mut instances = log.instances().await?;
-        self.known
-            .retain(|id, _| instances.iter().any(|it| it.id == *id));
+        self.relations
+            .retain(|id, _| instances.iter().any(|candidate| candidate.id == *id));
         for instance in &instances {
-            if let Entry::Vacant(unknown) = self.known.entry(instance.id) {
-                unknown.insert(describe(log, instance, selection, translator).await?);
+            if let Entry::Vacant(entry) = self.relations.entry(instance.id) {
+                entry.insert(load_relation(log, instance, selection, translator).await?);
             }
         }
-        instances.retain(|it| self.relation(it).is_some());
+        instances.retain(|candidate| self.relation(candidate).is_some());
         self.instances = instances;
         Ok(())
     }
 
-    /// Whether the changes of this table can be read.
-    pub(super) fn has(&self, table: RelationId) -> bool {
+    /// Returns whether the changes of this table can be read.
+    pub(super) fn is_captured(&self, table: RelationId) -> bool {
         self.instances
             .iter()
-            .any(|it| it.source == table && !it.start.is_none())
+            .any(|instance| instance.source == table && !instance.start.is_none())
     }
 
     pub(super) fn relation(&self, instance: &CaptureInstance) -> Option<&Relation> {
-        self.known.get(&instance.id)?.as_ref()
+        self.relations.get(&instance.id)?.as_ref()
     }
 
-    /// What each has of the log behind one position and up to another.
-    pub(super) fn parts(&self, behind: LogPosition, until: LogPosition) -> Vec<LogPart<'_>> {
-        let mut parts = Vec::new();
+    /// Returns the part of the range `(after, until]` to read from each change table.
+    pub(super) fn ranges(&self, after: LogPosition, until: LogPosition) -> Vec<LogRange<'_>> {
+        let mut ranges = Vec::new();
         for instances in self.by_table() {
             for (index, instance) in instances.iter().enumerate() {
-                let (mut behind, mut until) = (behind, until);
-                // The older one has what comes before.
+                let (mut after, mut until) = (after, until);
+                // Earlier changes are read from the older instance.
                 if index > 0 {
-                    behind = behind.max(instance.start.previous());
+                    after = after.max(instance.start.previous());
                 }
-                if let Some(newer) = instances.get(index + 1) {
-                    until = until.min(newer.start.previous());
+                if let Some(newer_instance) = instances.get(index + 1) {
+                    until = until.min(newer_instance.start.previous());
                 }
-                parts.push(LogPart {
+                ranges.push(LogRange {
                     instance,
-                    behind,
+                    after,
                     until,
                 });
             }
         }
-        parts
+        ranges
     }
 
-    /// Those of one table after the other.
+    /// Returns the capture instances grouped by source table.
     pub(super) fn by_table(&self) -> impl Iterator<Item = &[CaptureInstance]> {
         self.instances.chunk_by(|a, b| a.source == b.source)
     }
 }
 
-/// A part of the log for which a change table is read.
-pub(super) struct LogPart<'t> {
+/// The range of the transaction log to read from one change table.
+pub(super) struct LogRange<'t> {
     pub(super) instance: &'t CaptureInstance,
-    pub(super) behind: LogPosition,
+    pub(super) after: LogPosition,
     pub(super) until: LogPosition,
 }
 
-/// The shape of a change table; `None` where it is no outbox's.
-async fn describe(
+/// Returns the relation of a change table, or `None` if it does not belong to an outbox.
+async fn load_relation(
     log: &ChangeLog,
     instance: &CaptureInstance,
     selection: &TableSelection,
-    translator: &mut Translator,
+    translator: &mut EventTranslator,
 ) -> Result<Option<Relation>, RelayError> {
     let Some(table) = &instance.table else {
         return Ok(None);
     };
     if selection
         .kind_by_name(table)
-        .map_err(|why| unmatchable(table, &why))?
+        .map_err(|error| match_error(table, &error))?
         == TableKind::Foreign
     {
         return Ok(None);
     }
     let outbox = log.columns(instance, table).await?;
     let relation = outbox.relation();
-    translator.relation(&relation, &outbox.facts)?;
+    translator.register_relation(&relation, &outbox.facts)?;
     Ok(translator.plan(relation.id).is_some().then_some(relation))
 }
 
-fn unmatchable(table: &TableName, why: &MatchError) -> SqlServerError {
+fn match_error(table: &TableName, error: &MatchError) -> SqlServerError {
     SqlServerError::Unusable(format!(
-        "table.include.list cannot be matched against {table}: {why}"
+        "could not match table.include.list against {table}: {error}"
     ))
 }

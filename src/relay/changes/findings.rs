@@ -1,24 +1,25 @@
-use crate::model::TableName;
-use crate::relay::log::findings::finding::advice;
-use crate::relay::log::findings::{Finding, Mend};
-use crate::source::sqlserver::{CaptureInstance, Captured, bracketed, literal, quoted};
+//! Findings about the prerequisites of change data capture.
 
-/// The capture job looks every 5 s, that of Azure SQL every 20 s; an idle database has an entry every few minutes.
-const LONGEST_SILENCE: i64 = 15 * 60;
+use crate::model::{Finding, Fix, TableName, advice};
+use crate::source::sqlserver::{CaptureInstance, CaptureProgress, bracketed, literal, quoted};
 
-/// Changes of the database are not captured.
-pub(super) fn of_database(name: &str) -> Finding {
+/// The age after which the capture job is considered stalled. The job polls every 5 s (20 s on
+/// Azure SQL), and records an entry every few minutes even if the database is idle.
+const MAX_CAPTURE_AGE_SECS: i64 = 15 * 60;
+
+/// Reports that change data capture is disabled in the database.
+pub(super) fn cdc_disabled(name: &str) -> Finding {
     Finding::error(
-        format!("Change data capture is off in database {name}."),
-        Mend::Sql("EXEC sys.sp_cdc_enable_db;".to_owned()),
+        format!("Change data capture is disabled in database {name}."),
+        Fix::Sql("EXEC sys.sp_cdc_enable_db;".to_owned()),
     )
 }
 
-/// Of a table that is named, and has no change table.
-pub(super) fn of_missing(table: &TableName) -> Finding {
+/// Reports a configured table that has no change table.
+pub(super) fn table_not_captured(table: &TableName) -> Finding {
     Finding::error(
-        format!("The changes of {table} are not captured."),
-        Mend::Sql(format!(
+        format!("Change data capture is not enabled for {table}."),
+        Fix::Sql(format!(
             "EXEC sys.sp_cdc_enable_table @source_schema = {}, @source_name = {}, @role_name = NULL, @supports_net_changes = 0;",
             literal(&table.schema),
             literal(&table.name)
@@ -26,27 +27,27 @@ pub(super) fn of_missing(table: &TableName) -> Finding {
     )
 }
 
-pub(super) fn of_no_table(database: &str) -> Finding {
+pub(super) fn no_outbox_captured(database: &str) -> Finding {
     Finding::error(
-        format!("No change table of database {database} is one of an outbox."),
-        advice("write the outbox table into table.include.list, such as dbo.OutboxMessages"),
+        format!("No change table in database {database} belongs to an outbox."),
+        advice("add the outbox table to table.include.list, for example dbo.OutboxMessages"),
     )
 }
 
-/// Change tables whose own table we may not see.
-pub(super) fn of_hidden(instances: &[CaptureInstance], user: &str) -> Option<Finding> {
-    let hidden: Vec<&str> = instances
+/// Reports change tables whose source table is not visible to the user.
+pub(super) fn check_visibility(instances: &[CaptureInstance], user: &str) -> Option<Finding> {
+    let hidden_instances: Vec<&str> = instances
         .iter()
         .filter(|instance| instance.table.is_none())
         .map(|instance| instance.name.as_str())
         .collect();
-    (!hidden.is_empty()).then(|| {
+    (!hidden_instances.is_empty()).then(|| {
         Finding::warning(
             format!(
-                "The tables of the capture instances {} cannot be seen, so they are not read.",
-                hidden.join(", ")
+                "Capture instances {} will not be read because their source tables are not visible to this user.",
+                hidden_instances.join(", ")
             ),
-            Mend::Sql(format!(
+            Fix::Sql(format!(
                 "GRANT VIEW DEFINITION ON SCHEMA::[dbo] TO {};",
                 bracketed(user)
             )),
@@ -54,62 +55,63 @@ pub(super) fn of_hidden(instances: &[CaptureInstance], user: &str) -> Option<Fin
     })
 }
 
-/// The server answers zeros for a position that it does not have, or does not tell: nothing could be compared with
-/// them.
-pub(super) fn of_no_beginning(instance: &CaptureInstance) -> Option<Finding> {
+/// Reports a change table with no start position. The server returns zeros if the position is
+/// missing or hidden from the user, and no comparison with that value is meaningful.
+pub(super) fn check_start_position(instance: &CaptureInstance) -> Option<Finding> {
     instance.start.is_none().then(|| {
         Finding::error(
             format!(
-                "SQL Server does not say where the change table of {} begins, so it is not known whether events are missing.",
+                "SQL Server reports no start position for capture instance {}, so missing events cannot \
+                 be detected.",
                 instance.name
             ),
-            advice("let the capture job run once, and the user read the schema cdc"),
+            advice("wait for the capture job to run once, and grant the user SELECT on schema cdc"),
         )
     })
 }
 
-/// The table that keeps the position is missing.
-pub(super) fn of_positions(kept_in: &TableName, user: &str) -> Finding {
-    let table = quoted(kept_in);
+/// Reports that the position table is missing.
+pub(super) fn position_table_missing(position_table: &TableName, user: &str) -> Finding {
+    let table = quoted(position_table);
     Finding::error(
-        format!(
-            "The table {kept_in}, which keeps how far everything is delivered, does not exist."
-        ),
-        Mend::Sql(format!(
+        format!("Position table {position_table}, which stores delivery progress, does not exist."),
+        Fix::Sql(format!(
             "CREATE TABLE {table} (connector nvarchar(200) NOT NULL, table_id int NOT NULL, commit_lsn binary(10) NOT NULL, stored_at datetime2 NOT NULL DEFAULT SYSUTCDATETIME(), committed_at datetime2 NULL, PRIMARY KEY (connector, table_id));\nGRANT SELECT, INSERT, UPDATE ON {table} TO {};",
             bracketed(user)
         )),
     )
 }
 
-/// The capture job has not begun, or does nothing.
-pub(super) fn of_capture(captured: Option<Captured>) -> Option<Finding> {
-    const REMEDY: &str = "start SQL Server's Agent, which runs the capture job; EXEC sys.sp_cdc_help_jobs shows the job";
-    match captured {
+/// Reports a capture job that has not started or appears to be stalled.
+pub(super) fn check_capture_job(progress: Option<CaptureProgress>) -> Option<Finding> {
+    const FIX: &str = "start SQL Server Agent, which runs the capture job; to inspect the job, run EXEC sys.sp_cdc_help_jobs";
+    match progress {
         None => Some(Finding::warning(
-            "The capture job has not seen any transaction yet, so nothing can be delivered.",
-            advice(REMEDY),
+            "The capture job has not processed any transactions yet, so no events can be delivered.",
+            advice(FIX),
         )),
-        Some(captured) if captured.age > LONGEST_SILENCE => Some(Finding::warning(
+        Some(progress) if progress.age > MAX_CAPTURE_AGE_SECS => Some(Finding::warning(
             format!(
-                "The capture job saw its last transaction {} minutes ago. If it stands still, nothing is delivered, and the server keeps its log.",
-                captured.age / 60
+                "The capture job last processed a transaction {} minutes ago. If the job has stalled, no events \
+                 will be delivered and the server cannot truncate its transaction log.",
+                progress.age / 60
             ),
-            advice(REMEDY),
+            advice(FIX),
         )),
         Some(_) => None,
     }
 }
 
-/// The application itself fails where it writes a long value.
-pub(super) fn of_limited(table: &TableName, columns: &[(String, u64)]) -> Option<Finding> {
-    let (_, most) = columns.first()?;
+/// Reports columns for which the application's own writes fail if a value is too long.
+pub(super) fn check_size_limit(table: &TableName, columns: &[(String, u64)]) -> Option<Finding> {
+    let (_, max_bytes) = columns.first()?;
     let names: Vec<&str> = columns.iter().map(|(name, _)| name.as_str()).collect();
     Some(Finding::warning(
         format!(
-            "Since the changes of {table} are captured, an INSERT fails that has more than {most} bytes for {} (max text repl size).",
+            "Because change data capture is enabled for {table}, an INSERT will fail if it writes more than \
+             {max_bytes} bytes to {} (max text repl size).",
             names.join(" or ")
         ),
-        Mend::Sql("EXEC sp_configure 'max text repl size', -1; RECONFIGURE;".to_owned()),
+        Fix::Sql("EXEC sp_configure 'max text repl size', -1; RECONFIGURE;".to_owned()),
     ))
 }

@@ -1,47 +1,52 @@
+//! Detection of events that are missing from the change tables.
+
 use super::captured::CapturedTables;
 use crate::config::SqlServerConfig;
-use crate::model::TableName;
-use crate::relay::log::findings::{Finding, Mend};
-use crate::relay::remedy;
+use crate::model::{Finding, Fix, TableName};
+use crate::relay::recovery_command;
 use crate::source::sqlserver::{
     CaptureInstance, ChangeLog, LogPosition, SqlServerError, StoredPosition, literal, quoted,
 };
 
-/// The oldest change tables of those outboxes that were read up to `position`, and whose changes begin later.
-pub(super) fn beginning_late<'t>(
+/// Returns the oldest capture instance of each outbox that has a gap: the outbox was read up to
+/// `position`, but its available changes start later.
+pub(super) fn instances_with_gap<'t>(
     tables: &'t CapturedTables,
-    known: &'t [StoredPosition],
+    stored_positions: &'t [StoredPosition],
     position: LogPosition,
 ) -> impl Iterator<Item = &'t CaptureInstance> {
-    // A table that was made anew has another id, so any can be the one that is gone.
-    let one_is_gone = known.iter().any(|it| !tables.has(it.table));
-    let was_read = move |table| one_is_gone || known.iter().any(|it| it.table == table);
+    // A recreated table has a new ID, so any table could be the one that was dropped.
+    let is_any_dropped = stored_positions
+        .iter()
+        .any(|entry| !tables.is_captured(entry.table));
+    let was_read =
+        move |table| is_any_dropped || stored_positions.iter().any(|entry| entry.table == table);
     let oldest = tables.by_table().filter_map(<[_]>::first);
-    oldest.filter(move |it| it.start > position.next() && was_read(it.source))
+    oldest.filter(move |entry| entry.start > position.next() && was_read(entry.source))
 }
 
-/// Events that no change table has any more, and that were not read.
-pub(super) async fn gaps(
+/// Reports events that were never read and are no longer in any change table.
+pub(super) async fn find_gaps(
     log: &ChangeLog,
     config: &SqlServerConfig,
     tables: &CapturedTables,
-    known: &[StoredPosition],
+    stored_positions: &[StoredPosition],
     position: LogPosition,
 ) -> Result<Vec<Finding>, SqlServerError> {
-    let mut found = Vec::new();
-    for oldest in beginning_late(tables, known, position) {
+    let mut findings = Vec::new();
+    for oldest in instances_with_gap(tables, stored_positions, position) {
         if let Some(table) = &oldest.table {
-            let kept_in = &config.changes.kept_in;
+            let position_table = &config.changes.kept_in;
             let times = log
-                .times_of_gap(kept_in, &config.name, oldest.start)
+                .gap_time_range(position_table, &config.name, oldest.start)
                 .await?;
-            found.push(finding(config, table, oldest, position, times));
+            findings.push(gap_finding(config, table, oldest, position, times));
         }
     }
-    Ok(found)
+    Ok(findings)
 }
 
-fn finding(
+fn gap_finding(
     config: &SqlServerConfig,
     table: &TableName,
     oldest: &CaptureInstance,
@@ -51,44 +56,47 @@ fn finding(
     let [since, until] = times.map(|time| time.unwrap_or_else(|| "TIME".to_owned()));
     Finding::error(
         format!(
-            "Events of {table} between {position} and {} were removed from its change tables by cleanup before outboxd read them, or were written while it had none. Their rows may still be in {table}.",
+            "Events from {table} between {position} and {} were either removed from the change tables by \
+             the cleanup job before outboxd read them, or written while the table was not being captured. \
+             The rows may still exist in {table}.",
             oldest.start
         ),
-        Mend::Sql(format!(
-            "-- First send them from the table; the times have an hour to spare at both ends:\n-- {}\n-- Then let outboxd go on behind them:\n{}",
-            remedy::for_events_between(config, &since, &until),
-            going_on_at(config, oldest.start),
+        Fix::Sql(format!(
+            "-- First, send the missing events from the table; the time range includes a one-hour margin at each end:\n-- {}\n-- Then resume delivery after the gap:\n{}",
+            recovery_command::time_range_command(config, &since, &until),
+            resume_statement(config, oldest.start),
         )),
     )
 }
 
-/// A position that this database's log has not reached came with a copy of the data. All changes below it would be
-/// taken for delivered.
-pub(super) fn of_another_log(
+/// Reports a stored position beyond the end of this database's transaction log. Such a position was
+/// copied along with the data, and all changes before it would be treated as delivered.
+pub(super) fn check_foreign_position(
     config: &SqlServerConfig,
     tables: &CapturedTables,
     captured: LogPosition,
     position: LogPosition,
 ) -> Option<Finding> {
-    let starts = || tables.instances.iter().map(|it| it.start);
+    let starts = || tables.instances.iter().map(|instance| instance.start);
     let (first, end) = (starts().min()?, starts().max()?.max(captured));
     (position > end).then(|| {
         Finding::error(
             format!(
-                "The position in {} is {position}, and this database's changes end at {end}: it is that of another database, from which the data were copied.",
+                "The position stored in {} is {position}, but this database's changes end at {end}. The \
+                 position was copied from another database along with the data.",
                 config.changes.kept_in
             ),
-            Mend::Sql(format!(
-                "-- Let outboxd begin with the oldest change. Events from before that can be missing:\n-- {}\n{}",
-                remedy::for_missing_events(config, None),
-                going_on_at(config, first),
+            Fix::Sql(format!(
+                "-- Resume delivery from the oldest change. Earlier events may be missing:\n-- {}\n{}",
+                recovery_command::missing_events_command(config, None),
+                resume_statement(config, first),
             )),
         )
     })
 }
 
-/// The statement that lets the connector go on with this commit.
-fn going_on_at(config: &SqlServerConfig, commit: LogPosition) -> String {
+/// Returns the statement that makes the connector resume at this commit.
+fn resume_statement(config: &SqlServerConfig, commit: LogPosition) -> String {
     format!(
         "UPDATE {} SET commit_lsn = {}, stored_at = SYSUTCDATETIME() WHERE connector = {};",
         quoted(&config.changes.kept_in),

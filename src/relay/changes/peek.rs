@@ -1,47 +1,46 @@
+//! Preview of the pending changes in the change tables.
+
 use std::ops::ControlFlow;
 
-use super::look::Looked;
-use super::window::Window;
+use super::preflight::CdcPreflight;
+use super::window::ChangeWindow;
 use crate::config::SqlServerConfig;
 use crate::model::Lsn;
-use crate::relay::error::RelayError;
-use crate::relay::event::EventPlace;
-use crate::relay::log::PeekedRecord;
-use crate::relay::log::events;
-use crate::relay::log::findings::Unfit;
+use crate::relay::error::{EventLocation, PreflightError, RelayError};
+use crate::relay::event::{PeekedRecord, event_from_row};
 use crate::source::sqlserver::{ChangeLog, LogPosition};
 use crate::translate::Position;
 
-/// Tells of the changes that are to be delivered, each as its record or with what stands against that, and of its
-/// commit, until `tell` has enough. It stores no position.
+/// Invokes the callback for each pending change, with its record (or the reason it cannot be sent)
+/// and its commit position, until the callback returns `Break`. Does not store a position.
 ///
 /// # Errors
-/// When the change tables cannot be read.
+/// Fails if the change tables cannot be read.
 pub async fn peek_changes(
     config: &SqlServerConfig,
-    tell: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
+    visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
     let log = ChangeLog::connect(&config.source).await?;
-    let mut looked = Looked::at(&log, config, "").await?;
-    if let Some(unfit) = Unfit::of(&looked.findings) {
-        return Err(unfit.into());
+    let mut preflight = CdcPreflight::run(&log, config, "").await?;
+    if let Some(error) = PreflightError::from_findings(&preflight.findings) {
+        return Err(error.into());
     }
-    let Some(captured) = log.captured().await? else {
+    let Some(capture_progress) = log.capture_progress().await? else {
         return Ok(());
     };
-    let behind = looked.begins_behind(config, Some(captured.position));
-    let mut window = Window::new(
+    let after = preflight.start_position(config, Some(capture_progress.position));
+    let mut window = ChangeWindow::new(
         &log,
-        &looked.tables,
-        behind.unwrap_or_default(),
-        captured.position,
+        &preflight.tables,
+        after.unwrap_or_default(),
+        capture_progress.position,
     );
     while let Some((relation, change)) = window.next().await? {
-        let event = events::of_stored(relation, &change.row)?;
-        let position = Position::of_row(Lsn::ZERO, 0);
-        let (translator, at) = (&mut looked.translator, EventPlace::ChangeTable);
-        if let Some(record) = PeekedRecord::would_be(translator, &event, position, at)?
-            && tell(record, change.place.commit).is_break()
+        let event = event_from_row(relation, &change.row)?;
+        let position = Position::from_table_row(Lsn::ZERO, 0);
+        let (translator, location) = (&mut preflight.translator, EventLocation::ChangeTable);
+        if let Some(record) = PeekedRecord::from_event(translator, &event, position, location)?
+            && visit(record, change.place.commit).is_break()
         {
             break;
         }

@@ -1,27 +1,29 @@
+//! Tracking of the read, delivered and stored positions.
+
 use std::collections::VecDeque;
 
 use crate::model::Lsn;
 use crate::source::sqlserver::LogPosition;
 
-/// How far the log is read, delivered and stored. The ack window knows transactions by their numbers, which are
-/// the same when they are read again.
+/// The read, delivered and stored positions in the transaction log. The ack window identifies
+/// transactions by number, and a transaction keeps its number when it is read again.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
-    /// Everything up to here was handed to the producer.
+pub(super) struct CdcProgress {
+    /// The position up to which everything has been passed to the producer.
     read: LogPosition,
     /// The number of the last transaction with events.
-    number: u64,
-    /// Transactions that are not acknowledged, and how far the log is read with each.
-    open: VecDeque<(u64, LogPosition)>,
-    /// Everything up to here is acknowledged.
+    last_number: u64,
+    /// Unacknowledged transactions, each with the read position that it covers.
+    in_flight: VecDeque<(u64, LogPosition)>,
+    /// The position up to which everything is acknowledged.
     delivered: LogPosition,
-    /// The position that the database has.
+    /// The position stored in the database.
     stored: LogPosition,
 }
 
-impl Progress {
-    /// Goes on behind this position, which the database has.
-    pub(super) fn begin_at(&mut self, stored: LogPosition) {
+impl CdcProgress {
+    /// Resumes after the position stored in the database.
+    pub(super) fn start_at(&mut self, stored: LogPosition) {
         *self = Self {
             read: stored,
             delivered: stored,
@@ -38,55 +40,55 @@ impl Progress {
         self.stored
     }
 
-    /// The number of the transaction that comes next.
+    /// Returns the number of the next transaction.
     pub(super) fn next_number(&self) -> Lsn {
-        Lsn::new(self.number + 1)
+        Lsn::new(self.last_number + 1)
     }
 
-    /// That transaction was handed over.
-    pub(super) fn sent(&mut self, commit: LogPosition) {
-        self.number += 1;
+    /// Records that the next transaction has been passed to the producer.
+    pub(super) fn on_sent(&mut self, commit: LogPosition) {
+        self.last_number += 1;
         self.read = commit;
-        self.open.push_back((self.number, commit));
+        self.in_flight.push_back((self.last_number, commit));
     }
 
-    /// There is nothing more up to here.
-    pub(super) fn passed(&mut self, position: LogPosition) {
+    /// Records that there are no more events up to `position`.
+    pub(super) fn advance_to(&mut self, position: LogPosition) {
         if position <= self.read {
             return;
         }
         self.read = position;
-        match self.open.back_mut() {
-            Some((_, reached)) => *reached = position,
+        match self.in_flight.back_mut() {
+            Some((_, covered_position)) => *covered_position = position,
             None => self.delivered = position,
         }
     }
 
-    /// Transactions up to this number are acknowledged.
-    pub(super) fn acknowledged(&mut self, number: Lsn) {
-        while let Some((open, reached)) = self.open.front().copied()
-            && open <= number.offset()
+    /// Records that the transactions up to `number` are acknowledged.
+    pub(super) fn on_acknowledged(&mut self, number: Lsn) {
+        while let Some((oldest, covered_position)) = self.in_flight.front().copied()
+            && oldest <= number.offset()
         {
-            self.delivered = reached;
-            self.open.pop_front();
+            self.delivered = covered_position;
+            self.in_flight.pop_front();
         }
     }
 
-    /// What is to be stored, if anything.
-    pub(super) fn to_store(&self) -> Option<LogPosition> {
+    /// Returns the position to store, if it has advanced.
+    pub(super) fn position_to_store(&self) -> Option<LogPosition> {
         (self.delivered > self.stored).then_some(self.delivered)
     }
 
-    pub(super) fn was_stored(&mut self, position: LogPosition) {
+    pub(super) fn on_stored(&mut self, position: LogPosition) {
         self.stored = position;
     }
 
-    /// The producer is given up: what it has not delivered is read again.
+    /// Rewinds after the producer is discarded, so that undelivered events are read again.
     pub(super) fn rewind(&mut self) {
-        if let Some((first, _)) = self.open.front() {
-            self.number = first - 1;
+        if let Some((first, _)) = self.in_flight.front() {
+            self.last_number = first - 1;
         }
-        self.open.clear();
+        self.in_flight.clear();
         self.read = self.delivered;
     }
 }
@@ -95,42 +97,46 @@ impl Progress {
 mod tests {
     use super::*;
 
-    fn at(slot: u8) -> LogPosition {
+    fn position(slot: u8) -> LogPosition {
         format!("00000027:00000758:{slot:04x}").parse().unwrap()
     }
 
     #[test]
-    fn only_what_is_acknowledged_without_a_gap_is_stored() {
-        let mut progress = Progress::default();
-        progress.begin_at(at(1));
-        assert_eq!(progress.to_store(), None);
-        progress.passed(at(2));
-        assert_eq!(progress.to_store(), Some(at(2)), "nothing was in flight");
-        progress.was_stored(at(2));
+    fn only_contiguously_acknowledged_positions_are_stored() {
+        let mut progress = CdcProgress::default();
+        progress.start_at(position(1));
+        assert_eq!(progress.position_to_store(), None);
+        progress.advance_to(position(2));
+        assert_eq!(
+            progress.position_to_store(),
+            Some(position(2)),
+            "nothing was in flight"
+        );
+        progress.on_stored(position(2));
         assert_eq!(progress.next_number(), Lsn::new(1));
-        progress.sent(at(3));
-        progress.sent(at(4));
-        progress.passed(at(6));
-        assert_eq!(progress.to_store(), None);
-        progress.acknowledged(Lsn::new(1));
-        assert_eq!(progress.to_store(), Some(at(3)));
-        progress.acknowledged(Lsn::new(2));
-        assert_eq!(progress.to_store(), Some(at(6)));
+        progress.on_sent(position(3));
+        progress.on_sent(position(4));
+        progress.advance_to(position(6));
+        assert_eq!(progress.position_to_store(), None);
+        progress.on_acknowledged(Lsn::new(1));
+        assert_eq!(progress.position_to_store(), Some(position(3)));
+        progress.on_acknowledged(Lsn::new(2));
+        assert_eq!(progress.position_to_store(), Some(position(6)));
     }
 
     #[test]
-    fn what_was_lost_is_read_again_under_the_same_number() {
-        let mut progress = Progress::default();
-        progress.begin_at(at(1));
-        progress.sent(at(2));
-        progress.sent(at(3));
-        progress.acknowledged(Lsn::new(1));
+    fn rewound_transaction_keeps_its_number() {
+        let mut progress = CdcProgress::default();
+        progress.start_at(position(1));
+        progress.on_sent(position(2));
+        progress.on_sent(position(3));
+        progress.on_acknowledged(Lsn::new(1));
         progress.rewind();
         assert_eq!(
             (progress.read(), progress.next_number()),
-            (at(2), Lsn::new(2))
+            (position(2), Lsn::new(2))
         );
         progress.rewind();
-        assert_eq!(progress.next_number(), Lsn::new(2), "nothing is open");
+        assert_eq!(progress.next_number(), Lsn::new(2), "nothing is in flight");
     }
 }

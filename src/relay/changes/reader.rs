@@ -1,35 +1,35 @@
+//! The lifecycle of a connector that reads change tables.
+
 use std::time::Instant;
 
 use super::captured::CapturedTables;
-use super::look::Looked;
-use super::progress::Progress;
-use super::reading::{Reading, know_tables};
-use super::watch::Watch;
+use super::preflight::CdcPreflight;
+use super::progress::CdcProgress;
+use super::read_loop::{ChangeReadLoop, register_tables};
+use super::watch::CaptureMonitor;
 use crate::config::SqlServerConfig;
-use crate::relay::delivery::claimed::{ClaimedDelivery, Left};
 use crate::relay::delivery::poison::Suspects;
-use crate::relay::delivery_health::DeliveryHealth;
-use crate::relay::error::RelayError;
-use crate::relay::log::findings::{Shapes, Unfit};
+use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
+use crate::relay::error::{PreflightError, RelayError};
 use crate::relay::stop::Stop;
-use crate::relay::supervise::{Relay, RunContext};
+use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::sqlserver::{ChangeLog, SqlServerError};
 
-/// A connector that reads the change tables of SQL Server: what outlives an attempt, and what an attempt is.
+/// A connector that reads SQL Server change tables, with the state that outlives an attempt.
 pub(in crate::relay) struct ChangeReader<'c> {
     config: &'c SqlServerConfig,
     context: RunContext<'c>,
-    /// Names this process life in the context headers, as Debezium's task does.
+    /// The run ID sent in the context headers, analogous to a Debezium task ID.
     run_id: String,
-    /// The session has the lock of the connector.
-    delivery: ClaimedDelivery,
-    /// What the next producer is to be handed one by one.
+    /// The producer, used only while the session holds the connector's lock.
+    producer: Producer,
+    /// The records that the next producer must send one at a time.
     suspects: Option<Suspects>,
-    progress: Progress,
-    /// Whether a position was stored since that was last asked.
+    progress: CdcProgress,
+    /// Whether a position has been stored since the supervisor last checked.
     has_progressed: bool,
     has_started: bool,
-    _watch: Watch,
+    _watch: CaptureMonitor,
 }
 
 impl<'c> ChangeReader<'c> {
@@ -38,63 +38,71 @@ impl<'c> ChangeReader<'c> {
             config,
             context,
             run_id: uuid::Uuid::now_v7().to_string(),
-            delivery: ClaimedDelivery::new(&config.sink),
+            producer: Producer::new(&config.sink),
             suspects: None,
-            progress: Progress::default(),
+            progress: CdcProgress::default(),
             has_progressed: false,
             has_started: false,
-            _watch: Watch::start(config, context.status),
+            _watch: CaptureMonitor::start(config, context.status),
         }
     }
 
-    async fn open(&mut self) -> Result<(ChangeLog, Looked), RelayError> {
+    async fn open(&mut self) -> Result<(ChangeLog, CdcPreflight), RelayError> {
         let config = self.config;
         let log = ChangeLog::connect(&config.source).await?;
         if !log.claim(&config.name).await? {
             return Err(SqlServerError::NotYet(format!(
-                "another instance delivers for the connector {}; this one takes over when it is gone",
+                "connector {} is running on another instance; this instance will take over when that one stops",
                 config.name
             ))
             .into());
         }
-        let mut looked = Looked::at(&log, config, &self.run_id).await?;
-        if let Some(unfit) = Unfit::of(&looked.findings) {
-            return Err(unfit.into());
+        let mut preflight = CdcPreflight::run(&log, config, &self.run_id).await?;
+        if let Some(error) = PreflightError::from_findings(&preflight.findings) {
+            return Err(error.into());
         }
-        let newest = log.captured().await?.map(|it| it.position);
-        let position = looked.begins_behind(config, newest).ok_or_else(|| {
-            let what = "the capture job of SQL Server has not begun: nothing is known of the log";
-            SqlServerError::NotYet(what.to_owned())
+        let newest = log
+            .capture_progress()
+            .await?
+            .map(|captured| captured.position);
+        let position = preflight.start_position(config, newest).ok_or_else(|| {
+            let message =
+                "the SQL Server capture job has not started, so no log position is available";
+            SqlServerError::NotYet(message.to_owned())
         })?;
-        if looked.positions.is_empty() {
+        if preflight.positions.is_empty() {
             tracing::info!(
-                "Nothing was delivered yet for this connector. It begins behind {position}."
+                "This connector has not delivered any events yet. Starting after {position}."
             );
         }
-        let Looked {
+        let CdcPreflight {
             tables, positions, ..
-        } = &mut looked;
-        know_tables(&log, config, tables, positions, position).await?;
+        } = &mut preflight;
+        register_tables(&log, config, tables, positions, position).await?;
         if self.progress.stored() != position {
-            // Nothing of ours, or somebody else has delivered since.
-            self.delivery.close().await;
+            // This is the first attempt, or another instance has advanced the position since.
+            self.producer.close().await;
             self.suspects = None;
-            self.progress.begin_at(position);
+            self.progress.start_at(position);
         }
-        Ok((log, looked))
+        Ok((log, preflight))
     }
 
-    /// What was not delivered.
-    fn read_again(&mut self, left: &Left) {
-        self.progress.acknowledged(left.confirmed.lsn());
+    /// Rewinds so that undelivered events are read again.
+    fn rewind(&mut self, outcome: &DeliveryOutcome) {
+        self.progress.on_acknowledged(outcome.confirmed.lsn());
         self.progress.rewind();
     }
 
-    fn say_what_goes_where(&self, log: &ChangeLog, tables: &CapturedTables) {
-        let names: Vec<&str> = tables.instances.iter().map(|it| it.name.as_str()).collect();
+    fn log_startup(&self, log: &ChangeLog, tables: &CapturedTables) {
+        let names: Vec<&str> = tables
+            .instances
+            .iter()
+            .map(|instance| instance.name.as_str())
+            .collect();
         tracing::info!(
             connector = %self.config.name,
-            "Reading the change tables of {} in database {} at {} for {}, behind {}.",
+            "Reading the change tables of {} in database {} at {} and sending to {}, starting after {}.",
             names.join(", "),
             log.name(),
             log.server(),
@@ -105,42 +113,38 @@ impl<'c> ChangeReader<'c> {
 }
 
 impl<'c> Relay<'c> for ChangeReader<'c> {
-    const GOES_ON: &'static str = "behind the position that the database keeps";
+    const RESUME_POINT: &'static str = "after the position stored in the database";
 
     fn context(&self) -> RunContext<'c> {
         self.context
     }
 
-    fn while_paused(&self) -> &'static str {
-        "Changes wait in their change tables until cleanup removes them"
+    fn describe_pause(&self) -> &'static str {
+        "Changes remain in their change tables until the cleanup job removes them"
     }
 
-    /// Ends well only when a stop was asked for.
+    /// Runs one attempt. Returns `Ok` only if a stop was requested.
     async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
         let status = self.context.status;
-        let opening = Box::pin(self.open());
-        let (log, looked) = tokio::select! {
-            opened = status.alive_during(opening) => opened?,
+        let open_future = Box::pin(self.open());
+        let (log, preflight) = tokio::select! {
+            result = status.alive_during(open_future) => result?,
             () = stop.requested() => return Ok(()),
         };
+        self.log_startup(&log, &preflight.tables);
         let (limits, suspects) = (&self.config.delivery, self.suspects.take());
-        self.delivery.open(limits, status, suspects).await?;
+        let delivery = self.producer.open(limits, status, suspects).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
-        self.say_what_goes_where(&log, &looked.tables);
-        let Some(delivery) = self.delivery.opened() else {
-            return Ok(());
-        };
-        let shapes = Shapes::default();
-        let health = DeliveryHealth::of_stream(status, &shapes, delivery.trouble());
-        let Looked {
+        let health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
+        let CdcPreflight {
             tables,
             translator,
             positions,
             ..
-        } = looked;
-        let reading = Reading {
+        } = preflight;
+        let read_loop = ChangeReadLoop {
             config: self.config,
             log: &log,
             tables,
@@ -152,10 +156,10 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             stop,
             status,
             has_stored: &mut self.has_progressed,
-            look_again: Instant::now(),
-            store_again: Instant::now(),
+            next_poll: Instant::now(),
+            next_store: Instant::now(),
         };
-        reading.run().await
+        read_loop.run().await
     }
 
     fn has_started(&self) -> bool {
@@ -166,23 +170,23 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
         std::mem::take(&mut self.has_progressed)
     }
 
-    async fn failed(&mut self, error: &RelayError) {
-        if let Some(left) = self.delivery.session_ended(error).await {
-            self.read_again(&left);
-            self.suspects = left.suspects;
+    async fn on_error(&mut self, error: &RelayError) {
+        if let Some(outcome) = self.producer.on_claim_lost(error).await {
+            self.rewind(&outcome);
+            self.suspects = outcome.suspects;
         }
     }
 
-    async fn begin_anew(&mut self) {
-        if let Some(left) = self.delivery.close().await {
-            self.read_again(&left);
+    async fn reset(&mut self) {
+        if let Some(outcome) = self.producer.close().await {
+            self.rewind(&outcome);
         }
-        self.context.status.starting();
+        self.context.status.set_starting();
     }
 
-    async fn end(&mut self) {
-        self.delivery
-            .end("events are sent again at the next start")
+    async fn shutdown(&mut self) {
+        self.producer
+            .shut_down("events will be resent after a restart")
             .await;
     }
 }

@@ -1,65 +1,81 @@
+//! Identification of the events in the change tables that are not yet delivered.
+
 use std::time::{Duration, SystemTime};
 
-use super::gaps::beginning_late;
-use super::look::Looked;
-use super::window::Window;
+use super::gaps::instances_with_gap;
+use super::preflight::CdcPreflight;
+use super::window::ChangeWindow;
 use crate::config::SqlServerConfig;
 use crate::relay::error::RelayError;
-use crate::relay::log::events;
+use crate::relay::event::event_from_row;
 use crate::source::sqlserver::{ChangeLog, LogPosition};
 
-/// How far a connector had delivered at one moment, to tell later what it still had before it.
-pub(in crate::relay) struct KeptPosition {
+/// A snapshot of a connector's position, used later to determine which events were still pending.
+pub(in crate::relay) struct PositionSnapshot {
     log: ChangeLog,
-    looked: Looked,
+    preflight: CdcPreflight,
     position: LogPosition,
 }
 
-impl KeptPosition {
-    /// `None` where there is no change table.
+impl PositionSnapshot {
+    /// Reads the current position. Returns `None` if there are no change tables.
     pub(in crate::relay) async fn read(
         config: &SqlServerConfig,
     ) -> Result<Option<Self>, RelayError> {
         let log = ChangeLog::connect(&config.source).await?;
-        let looked = Looked::at(&log, config, "").await?;
-        if looked.tables.instances.is_empty() {
+        let preflight = CdcPreflight::run(&log, config, "").await?;
+        if preflight.tables.instances.is_empty() {
             return Ok(None);
         }
-        let newest = log.captured().await?.map(|it| it.position);
-        let position = looked.begins_behind(config, newest).unwrap_or_default();
-        // The way out of a gap leads behind it, for all tables.
-        let late = beginning_late(&looked.tables, &looked.positions, position);
+        let newest = log.capture_progress().await?.map(|entry| entry.position);
+        let position = preflight.start_position(config, newest).unwrap_or_default();
+        // Recovery from a gap resumes after the gap, for all tables.
+        let gapped_instances =
+            instances_with_gap(&preflight.tables, &preflight.positions, position);
         Ok(Some(Self {
-            position: late.map(|it| it.start.previous()).max().unwrap_or(position),
+            position: gapped_instances
+                .map(|entry| entry.start.previous())
+                .max()
+                .unwrap_or(position),
             log,
-            looked,
+            preflight,
         }))
     }
 
-    /// Tells the id of each event in the change tables, and whether it was still to be delivered.
+    /// Invokes the callback with the ID of each event in the change tables and whether it was
+    /// pending.
     ///
-    /// Any other row is older than the change tables, or is not captured yet. The answer is a time between these two
-    /// kinds: the middle of what the change tables have, so that a wrong clock or a long transaction does not matter.
-    pub(in crate::relay) async fn each(
+    /// Any other row is either older than the change tables or not yet captured. Returns a time
+    /// that separates these two groups: the midpoint of the period that the change tables cover, so
+    /// that clock skew and long transactions do not affect the result.
+    pub(in crate::relay) async fn for_each_event(
         &self,
-        mut tell: impl FnMut(&[u8], bool),
+        mut visit: impl FnMut(&[u8], bool),
     ) -> Result<SystemTime, RelayError> {
-        let Self { log, looked, .. } = self;
-        let Some(captured) = log.captured().await? else {
+        let Self { log, preflight, .. } = self;
+        let Some(capture_progress) = log.capture_progress().await? else {
             return Ok(SystemTime::UNIX_EPOCH);
         };
         let now = SystemTime::now();
-        let oldest = looked.tables.by_table().filter_map(<[_]>::first);
-        let start = oldest.map(|it| it.start).max().unwrap_or_default();
+        let oldest = preflight.tables.by_table().filter_map(<[_]>::first);
+        let start = oldest
+            .map(|instance| instance.start)
+            .max()
+            .unwrap_or_default();
         let span = log.lag(start.previous()).await?;
-        let mut window = Window::new(log, &looked.tables, LogPosition::NONE, captured.position);
+        let mut window = ChangeWindow::new(
+            log,
+            &preflight.tables,
+            LogPosition::NONE,
+            capture_progress.position,
+        );
         while let Some((relation, change)) = window.next().await? {
-            let event = events::of_stored(relation, &change.row)?;
-            if let Some(id) = looked.translator.row_id(&event) {
-                tell(id, change.place.commit > self.position);
+            let event = event_from_row(relation, &change.row)?;
+            if let Some(id) = preflight.translator.row_id(&event) {
+                visit(id, change.place.commit > self.position);
             }
         }
-        let age = Duration::from_secs(captured.age.max(0).unsigned_abs() + span / 2);
+        let age = Duration::from_secs(capture_progress.age.max(0).unsigned_abs() + span / 2);
         Ok(now.checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH))
     }
 }

@@ -1,84 +1,89 @@
+//! Background measurement of capture latency and connector lag.
+
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::config::SqlServerConfig;
-use crate::model::{CaptureView, hurried};
+use crate::model::{CaptureView, scale_interval};
 use crate::ops::{CaptureMetrics, ConnectorStatus};
 use crate::source::sqlserver::{ChangeLog, LogPosition, SqlServerError};
 
-/// The capture job brings something new every few seconds.
-const LOOK: Duration = Duration::from_secs(5);
-/// A look that takes longer is given up, and its session with it.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The poll interval. The capture job makes progress every few seconds.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The timeout for one poll. The session is discarded when it expires.
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Measures from a session of its own how far the capture job is, and the connector behind it: also while the broker
-/// is away, the connector has failed, or another instance delivers. Ends when dropped.
-pub(super) struct Watch {
-    _watching: JoinSet<()>,
+/// A task that measures the capture job's progress and the connector's lag in a separate session.
+/// It keeps running while the broker is unavailable, the connector has failed, or another instance
+/// is delivering. Dropping it stops the task.
+pub(super) struct CaptureMonitor {
+    _task: JoinSet<()>,
 }
 
-impl Watch {
+impl CaptureMonitor {
     pub(super) fn start(config: &SqlServerConfig, status: &ConnectorStatus) -> Self {
-        let watcher = Watcher {
+        let watcher = CaptureMonitorer {
             config: config.clone(),
-            metrics: status.capture(),
+            metrics: status.capture_metrics(),
             session: None,
             newest: None,
             latency: None,
         };
-        let mut watching = JoinSet::new();
-        watching.spawn(watcher.run());
-        Self {
-            _watching: watching,
-        }
+        let mut task = JoinSet::new();
+        task.spawn(watcher.run());
+        Self { _task: task }
     }
 }
 
-struct Watcher {
+struct CaptureMonitorer {
     config: SqlServerConfig,
     metrics: CaptureMetrics,
     session: Option<ChangeLog>,
-    /// The newest commit at the last look.
+    /// The newest commit at the previous poll.
     newest: Option<LogPosition>,
     latency: Option<u64>,
 }
 
-impl Watcher {
+impl CaptureMonitorer {
     async fn run(mut self) {
         loop {
-            let seen = match timeout(PATIENCE, self.look()).await {
-                Ok(Ok(seen)) => seen,
-                // The relay says it, too.
+            let view = match timeout(POLL_TIMEOUT, self.poll()).await {
+                Ok(Ok(view)) => view,
+                // The relay reports the same error.
                 Ok(Err(_)) | Err(_) => {
                     self.session = None;
                     self.newest = None;
                     None
                 }
             };
-            self.metrics.observed(seen);
-            sleep(hurried(LOOK)).await;
+            self.metrics.record(view);
+            sleep(scale_interval(POLL_INTERVAL)).await;
         }
     }
 
-    async fn look(&mut self) -> Result<Option<CaptureView>, SqlServerError> {
+    async fn poll(&mut self) -> Result<Option<CaptureView>, SqlServerError> {
         let log = match self.session.take() {
             Some(log) => log,
             None => ChangeLog::connect(&self.config.source).await?,
         };
         let log = self.session.insert(log);
-        let Some(captured) = log.captured().await? else {
+        let Some(capture_progress) = log.capture_progress().await? else {
             return Ok(None);
         };
-        let age = u64::try_from(captured.age).unwrap_or_default();
-        let before = self.newest.replace(captured.position);
-        if before.is_some_and(|before| before != captured.position) {
+        let age = u64::try_from(capture_progress.age).unwrap_or_default();
+        let previous = self.newest.replace(capture_progress.position);
+        if previous.is_some_and(|previous| previous != capture_progress.position) {
             self.latency = Some(age);
         }
-        let (kept_in, connector) = (&self.config.changes.kept_in, &self.config.name);
-        let positions = log.positions(kept_in, connector).await?;
-        let position = positions.into_iter().flatten().map(|it| it.position).max();
+        let (position_table, connector) = (&self.config.changes.kept_in, &self.config.name);
+        let positions = log.positions(position_table, connector).await?;
+        let position = positions
+            .into_iter()
+            .flatten()
+            .map(|stored| stored.position)
+            .max();
         let lag = match position {
             Some(position) => log.lag(position).await?,
             None => 0,

@@ -1,104 +1,123 @@
+//! Merged reading of several change tables in transaction log order.
+
 use std::collections::VecDeque;
 
 use super::captured::CapturedTables;
 use crate::model::{Relation, RelationId};
-use crate::source::postgres::FetchSize;
 use crate::source::sqlserver::{
-    CaptureInstance, Change, ChangeLog, ChangePlace, LogPosition, SqlServerError,
+    CaptureInstance, CapturedInsert, ChangeLog, ChangePosition, LogPosition, SqlServerError,
 };
+use crate::source::table::FetchSize;
 
-/// The changes behind one position and up to another, of all change tables in the order of the log. Few of them are
-/// in memory at a time.
-pub(super) struct Window<'w> {
+/// A reader that merges the changes in a range of positions from all change tables, in transaction
+/// log order. Only a few changes are in memory at a time.
+pub(super) struct ChangeWindow<'w> {
     log: &'w ChangeLog,
-    parts: Vec<Part<'w>>,
+    cursors: Vec<TableCursor<'w>>,
 }
 
-/// What one change table has of it.
-struct Part<'w> {
+/// A cursor over one change table's part of the window.
+struct TableCursor<'w> {
     instance: &'w CaptureInstance,
     relation: &'w Relation,
-    /// Everything up to here was fetched.
-    fetched: ChangePlace,
+    /// The position up to which changes have been fetched.
+    fetched_position: ChangePosition,
     until: LogPosition,
-    /// Fetched, and not taken yet.
-    changes: VecDeque<Change>,
+    /// Changes that have been fetched but not yet consumed.
+    changes: VecDeque<CapturedInsert>,
     fetch_size: FetchSize,
     /// Whether there is nothing more to fetch.
     is_done: bool,
 }
 
-impl<'w> Window<'w> {
+impl<'w> ChangeWindow<'w> {
     pub(super) fn new(
         log: &'w ChangeLog,
         tables: &'w CapturedTables,
-        behind: LogPosition,
+        after: LogPosition,
         until: LogPosition,
     ) -> Self {
-        let parts = tables.parts(behind, until).into_iter().filter_map(|part| {
-            Some(Part {
-                instance: part.instance,
-                relation: tables.relation(part.instance)?,
-                fetched: ChangePlace::behind(part.behind),
-                until: part.until,
+        let cursors = tables.ranges(after, until).into_iter().filter_map(|range| {
+            Some(TableCursor {
+                instance: range.instance,
+                relation: tables.relation(range.instance)?,
+                fetched_position: ChangePosition::after(range.after),
+                until: range.until,
                 changes: VecDeque::new(),
                 fetch_size: FetchSize::default(),
-                is_done: part.until <= part.behind,
+                is_done: range.until <= range.after,
             })
         });
-        let parts = parts.collect();
-        Self { log, parts }
+        let cursors = cursors.collect();
+        Self { log, cursors }
     }
 
-    /// Whether the server has to be asked for the next change.
-    pub(super) fn has_to_ask(&self) -> bool {
-        self.parts.iter().any(Part::has_to_ask)
+    /// Returns whether the next change requires a query to the server.
+    pub(super) fn needs_fetch(&self) -> bool {
+        self.cursors.iter().any(TableCursor::needs_fetch)
     }
 
-    /// The next change, and the change table that has it.
-    pub(super) async fn next(&mut self) -> Result<Option<(RelationId, Change)>, SqlServerError> {
-        for part in self.parts.iter_mut().filter(|part| part.has_to_ask()) {
-            Box::pin(part.fetch(self.log)).await?;
-        }
-        let place = |part: &Part<'_>| part.changes.front().map(|change| change.place);
-        let parts = self
-            .parts
+    /// Returns the next change and the ID of its change table.
+    pub(super) async fn next(
+        &mut self,
+    ) -> Result<Option<(RelationId, CapturedInsert)>, SqlServerError> {
+        for cursor in self
+            .cursors
             .iter_mut()
-            .filter(|part| !part.changes.is_empty());
-        let first = parts.min_by_key(|part| place(part));
-        Ok(first.and_then(|part| Some((part.relation.id, part.changes.pop_front()?))))
+            .filter(|cursor| cursor.needs_fetch())
+        {
+            Box::pin(cursor.fetch(self.log)).await?;
+        }
+        let front_position =
+            |cursor: &TableCursor<'_>| cursor.changes.front().map(|change| change.place);
+        let cursors = self
+            .cursors
+            .iter_mut()
+            .filter(|cursor| !cursor.changes.is_empty());
+        let first = cursors.min_by_key(|cursor| front_position(cursor));
+        Ok(first.and_then(|cursor| Some((cursor.relation.id, cursor.changes.pop_front()?))))
     }
 }
 
-impl Part<'_> {
-    fn has_to_ask(&self) -> bool {
+impl TableCursor<'_> {
+    fn needs_fetch(&self) -> bool {
         !self.is_done && self.changes.is_empty()
     }
 
-    /// A window can take days while the broker is away. Cleanup moves a change table's beginning before it deletes, so
-    /// whoever asks for that after reading knows whether the rows were complete.
-    async fn was_not_overtaken(&self, log: &ChangeLog) -> Result<(), SqlServerError> {
-        let needed = self.instance.start.max(self.fetched.commit);
-        let is_whole = |now: &CaptureInstance| now.id == self.instance.id && now.start <= needed;
-        match log.instances().await?.iter().any(is_whole) {
+    /// Checks that cleanup has not removed any of the rows just read.
+    ///
+    /// A window can stay open for days while the broker is unavailable. Cleanup advances a change
+    /// table's start position before it deletes rows, so checking it after the read is sufficient.
+    async fn check_not_cleaned_up(&self, log: &ChangeLog) -> Result<(), SqlServerError> {
+        let required_position = self.instance.start.max(self.fetched_position.commit);
+        let is_intact = |current: &CaptureInstance| {
+            current.id == self.instance.id && current.start <= required_position
+        };
+        match log.instances().await?.iter().any(is_intact) {
             true => Ok(()),
             false => Err(SqlServerError::NotYet(format!(
-                "the change table of {} was cleaned up or dropped while it was read, and has to be read again",
+                "the change table of capture instance {} was cleaned up or dropped while it was being read; the read will be retried",
                 self.instance.name
             ))),
         }
     }
 
     async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
-        let most = self.fetch_size.rows();
-        let fetching = log.inserted(self.instance, self.relation, self.fetched, self.until, most);
-        let changes = fetching.await?;
-        self.was_not_overtaken(log).await?;
-        self.is_done = changes.len() < most;
+        let max_rows = self.fetch_size.rows();
+        let fetch_future = log.read_inserts(
+            self.instance,
+            self.relation,
+            self.fetched_position,
+            self.until,
+            max_rows,
+        );
+        let changes = fetch_future.await?;
+        self.check_not_cleaned_up(log).await?;
+        self.is_done = changes.len() < max_rows;
         self.fetch_size
             .learn(changes.iter().map(|change| &change.row));
         if let Some(last) = changes.last() {
-            self.fetched = last.place;
+            self.fetched_position = last.place;
         }
         self.changes = changes.into();
         Ok(())

@@ -1,36 +1,37 @@
+//! Per-topic and latency accounting for in-flight events.
+
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::model::Sequence;
+use crate::model::{Sequence, Timestamp};
 use crate::ops::{ConnectorStatus, Stages};
-use crate::source::postgres::pgoutput::Timestamp;
 
-/// Of which topic and of when the events in flight are, for those who watch.
+/// The topics and timestamps of in-flight events, for monitoring.
 ///
-/// Events that are alike in all of it follow one another, so they are kept as batches: an event
-/// costs a comparison, and clocks are read once a turn.
+/// Consecutive events usually share these values, so they are grouped into batches. Each event then
+/// costs one comparison, and the clock is read once per loop iteration.
 #[derive(Debug)]
 pub(crate) struct Batches {
-    waiting: VecDeque<Batch>,
-    /// When the current transaction committed.
-    committed: Timestamp,
-    /// When what is handed over now was read.
-    read: Instant,
+    in_flight: VecDeque<InFlightBatch>,
+    /// The commit time of the current transaction.
+    commit_time: Timestamp,
+    /// The time at which the events now being enqueued were read.
+    read_at: Instant,
     now: Instant,
-    /// The topics named lately, so that a batch needs no allocation.
+    /// Recently used topic names, interned so that a batch needs no allocation.
     topics: HashSet<Arc<str>>,
 }
 
-/// Consecutive events of one transaction for one topic, handed over in one turn.
+/// Consecutive events of one transaction for one topic, enqueued in the same loop iteration.
 #[derive(Debug)]
-struct Batch {
+struct InFlightBatch {
     last: Sequence,
     events: u64,
     topic: Arc<str>,
-    committed: Timestamp,
-    read: Instant,
-    enqueued: Instant,
+    commit_time: Timestamp,
+    read_at: Instant,
+    enqueued_at: Instant,
 }
 
 impl Batches {
@@ -38,99 +39,100 @@ impl Batches {
 
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            waiting: VecDeque::new(),
-            committed: Timestamp(0),
-            read: now,
+            in_flight: VecDeque::new(),
+            commit_time: Timestamp(0),
+            read_at: now,
             now,
             topics: HashSet::new(),
         }
     }
 
-    /// An empty one that goes on in the same transaction.
+    /// Returns an empty tracker that continues the same transaction.
     pub(crate) fn successor(&self) -> Self {
         Self {
-            committed: self.committed,
+            commit_time: self.commit_time,
             ..Self::new(self.now)
         }
     }
 
-    /// Another turn of the relay's loop: what comes now was read just now.
-    pub(crate) fn turned(&mut self, now: Instant) {
-        self.read = now;
+    /// Starts a loop iteration. Subsequent events are treated as read at `now`.
+    pub(crate) fn tick(&mut self, now: Instant) {
+        self.read_at = now;
         self.now = now;
     }
 
-    /// Time has passed within a turn.
-    pub(crate) fn waited(&mut self, now: Instant) {
+    /// Updates the current time within a loop iteration.
+    pub(crate) fn set_time(&mut self, now: Instant) {
         self.now = now;
     }
 
-    /// The events that follow belong to a transaction that committed at `committed`.
-    pub(crate) fn begin(&mut self, committed: Timestamp) {
-        self.committed = committed;
+    /// Sets the commit time for subsequent events.
+    pub(crate) fn begin(&mut self, commit_time: Timestamp) {
+        self.commit_time = commit_time;
     }
 
-    /// An event was handed to the sink.
-    pub(crate) fn enqueued(&mut self, sequence: Sequence, topic: &str) {
-        if let Some(batch) = self.waiting.back_mut()
-            && batch.enqueued == self.now
-            && batch.read == self.read
-            && batch.committed == self.committed
+    /// Records that an event was passed to the sink.
+    pub(crate) fn on_enqueued(&mut self, sequence: Sequence, topic: &str) {
+        if let Some(batch) = self.in_flight.back_mut()
+            && batch.enqueued_at == self.now
+            && batch.read_at == self.read_at
+            && batch.commit_time == self.commit_time
             && &*batch.topic == topic
         {
             batch.last = sequence;
             batch.events += 1;
             return;
         }
-        let topic = self.interned(topic);
-        self.waiting.push_back(Batch {
+        let topic = self.intern(topic);
+        self.in_flight.push_back(InFlightBatch {
             last: sequence,
             events: 1,
             topic,
-            committed: self.committed,
-            read: self.read,
-            enqueued: self.now,
+            commit_time: self.commit_time,
+            read_at: self.read_at,
+            enqueued_at: self.now,
         });
     }
 
-    /// Tells of the batches before `oldest`, the first event that is not acknowledged. Whether
-    /// there were any.
-    pub(crate) fn acknowledged(
+    /// Reports and removes the batches before `oldest`, the first unacknowledged event. Returns
+    /// whether there were any.
+    pub(crate) fn on_acknowledged(
         &mut self,
         oldest: Option<Sequence>,
         now: Timestamp,
         status: &ConnectorStatus,
     ) -> bool {
-        let mut any = false;
+        let mut has_acknowledged = false;
         let mut last = None;
-        while let Some(batch) = self.waiting.front()
+        while let Some(batch) = self.in_flight.front()
             && oldest.is_none_or(|oldest| batch.last.0 < oldest.0)
         {
-            any = true;
-            status.delivered(&batch.topic, batch.events);
-            // Two machines' clocks: the difference can be below nothing.
-            let micros = now.0.saturating_sub(batch.committed.0);
+            has_acknowledged = true;
+            status.record_delivered(&batch.topic, batch.events);
+            // The timestamps come from different hosts, so the difference can be negative.
+            let micros = now.0.saturating_sub(batch.commit_time.0);
             let latency = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
-            status.acknowledged(latency);
-            // Once for all that went the same way, of which the first is the oldest.
-            let way = (batch.read, batch.enqueued);
-            if last.replace(way) != Some(way) {
-                status.went_through(&batch.stages(latency, self.now));
+            status.record_acknowledged(latency);
+            // Record stage latencies once for each group of batches with the same timings, using
+            // the group's oldest batch.
+            let timings = (batch.read_at, batch.enqueued_at);
+            if last.replace(timings) != Some(timings) {
+                status.record_stages(&batch.stages(latency, self.now));
             }
-            self.waiting.pop_front();
+            self.in_flight.pop_front();
         }
-        any
+        has_acknowledged
     }
 
-    /// The topic of the oldest event in flight, and when it was handed over.
+    /// Returns the topic and enqueue time of the oldest event in flight.
     pub(crate) fn oldest(&self) -> Option<(&Arc<str>, Instant)> {
-        let batch = self.waiting.front()?;
-        Some((&batch.topic, batch.enqueued))
+        let batch = self.in_flight.front()?;
+        Some((&batch.topic, batch.enqueued_at))
     }
 
-    fn interned(&mut self, topic: &str) -> Arc<str> {
-        if let Some(known) = self.topics.get(topic) {
-            return Arc::clone(known);
+    fn intern(&mut self, topic: &str) -> Arc<str> {
+        if let Some(interned) = self.topics.get(topic) {
+            return Arc::clone(interned);
         }
         if self.topics.len() >= Self::MAX_TOPICS {
             self.topics.clear();
@@ -141,11 +143,11 @@ impl Batches {
     }
 }
 
-impl Batch {
-    /// How long each part of the way took that took `latency` altogether and ends `now`.
+impl InFlightBatch {
+    /// Splits `latency`, which ends at `now`, into its stages.
     fn stages(&self, latency: Duration, now: Instant) -> Stages {
-        let enqueued_to_acknowledged = now.saturating_duration_since(self.enqueued);
-        let decoded_to_enqueued = self.enqueued.saturating_duration_since(self.read);
+        let enqueued_to_acknowledged = now.saturating_duration_since(self.enqueued_at);
+        let decoded_to_enqueued = self.enqueued_at.saturating_duration_since(self.read_at);
         Stages {
             commit_to_decoded: latency
                 .saturating_sub(decoded_to_enqueued)
@@ -159,35 +161,35 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ops::{About, Monitor};
+    use crate::ops::{ConnectorInfo, Monitor};
 
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn alike_events_are_one_batch_and_told_when_all_of_it_is_acknowledged() {
+    fn similar_events_are_batched_and_reported_when_fully_acknowledged() {
         let start = Instant::now();
         let monitor = Monitor::new("2");
-        let status = monitor.connector(About::named("c"));
+        let status = monitor.connector(ConnectorInfo::named("c"));
         let mut batches = Batches::new(start);
         batches.begin(Timestamp(1_000_000));
-        batches.enqueued(Sequence(0), "a");
-        batches.enqueued(Sequence(1), "a");
-        batches.enqueued(Sequence(2), "b");
-        batches.turned(start + SECOND);
-        batches.enqueued(Sequence(3), "b");
-        batches.waited(start + SECOND + SECOND / 2);
+        batches.on_enqueued(Sequence(0), "a");
+        batches.on_enqueued(Sequence(1), "a");
+        batches.on_enqueued(Sequence(2), "b");
+        batches.tick(start + SECOND);
+        batches.on_enqueued(Sequence(3), "b");
+        batches.set_time(start + SECOND + SECOND / 2);
         batches.begin(Timestamp(2_000_000));
-        batches.enqueued(Sequence(4), "b");
-        assert_eq!(batches.waiting.len(), 4);
+        batches.on_enqueued(Sequence(4), "b");
+        assert_eq!(batches.in_flight.len(), 4);
         assert_eq!(batches.oldest(), Some((&"a".into(), start)));
 
-        batches.waited(start + 2 * SECOND);
+        batches.set_time(start + 2 * SECOND);
         let now = Timestamp(3_500_000);
         // In the middle of a batch.
-        assert!(!batches.acknowledged(Some(Sequence(1)), now, &status));
-        assert!(batches.acknowledged(Some(Sequence(3)), now, &status));
+        assert!(!batches.on_acknowledged(Some(Sequence(1)), now, &status));
+        assert!(batches.on_acknowledged(Some(Sequence(3)), now, &status));
         assert_eq!(batches.oldest(), Some((&"b".into(), start + SECOND)));
-        assert!(batches.acknowledged(None, now, &status));
+        assert!(batches.on_acknowledged(None, now, &status));
         assert_eq!(batches.oldest(), None);
 
         let text = monitor.metrics();
@@ -196,33 +198,33 @@ mod tests {
             r#"outboxd_events_delivered_total{connector="c",topic="b"} 3"#,
             r#"outboxd_commit_to_acknowledged_seconds_count{connector="c"} 4"#,
             r#"outboxd_commit_to_acknowledged_seconds_sum{connector="c"} 9"#,
-            // 0 to 2 "a" and "b" were read together; the last had to wait for its room.
+            // Events 0 to 2 ("a" and "b") were read together; the last event waited for capacity.
             r#"outboxd_commit_to_decoded_seconds_count{connector="c"} 3"#,
             r#"outboxd_commit_to_decoded_seconds_sum{connector="c"} 2.5"#,
             r#"outboxd_decoded_to_enqueued_seconds_sum{connector="c"} 0.5"#,
             r#"outboxd_enqueued_to_acknowledged_seconds_sum{connector="c"} 3.5"#,
         ] {
-            assert!(text.contains(line), "{line} is not in {text}");
+            assert!(text.contains(line), "{line} not found in {text}");
         }
     }
 
     #[test]
-    fn a_clock_that_is_behind_the_database_shows_as_no_time() {
+    fn negative_latency_is_reported_as_zero() {
         let monitor = Monitor::new("2");
-        let status = monitor.connector(About::named("c"));
+        let status = monitor.connector(ConnectorInfo::named("c"));
         let mut batches = Batches::new(Instant::now());
         batches.begin(Timestamp(i64::MAX));
-        batches.enqueued(Sequence(0), "a");
-        assert!(batches.acknowledged(None, Timestamp(i64::MIN), &status));
+        batches.on_enqueued(Sequence(0), "a");
+        assert!(batches.on_acknowledged(None, Timestamp(i64::MIN), &status));
         let text = monitor.metrics();
         assert!(text.contains(r#"seconds_sum{connector="c"} 0"#), "{text}");
     }
 
     #[test]
-    fn topics_without_end_are_not_all_kept() {
+    fn topic_cache_is_bounded() {
         let mut batches = Batches::new(Instant::now());
         for number in 0..5000 {
-            batches.enqueued(Sequence(number), &number.to_string());
+            batches.on_enqueued(Sequence(number), &number.to_string());
         }
         assert!(batches.topics.len() <= Batches::MAX_TOPICS);
     }

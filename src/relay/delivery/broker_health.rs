@@ -1,137 +1,146 @@
+//! The most recently observed reason for stalled delivery.
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-/// What stands between the producer and the brokers, as last seen.
+/// The most recently observed problem between the producer and the brokers.
 ///
-/// Where an event is on its way only an acknowledgement ends it: brokers answer questions also
-/// while they refuse to take anything.
+/// While an event is in flight, only an acknowledgement clears the problem, because brokers can
+/// respond to probes while rejecting every record.
 #[derive(Debug, Clone)]
-pub(crate) struct BrokerHealth(Arc<Shared>);
+pub(crate) struct BrokerHealth(Arc<SharedHealth>);
 
 #[derive(Debug)]
-struct Shared {
-    in_time: Duration,
-    state: Mutex<State>,
+struct SharedHealth {
+    ack_timeout: Duration,
+    state: Mutex<BrokerState>,
     changed: Notify,
 }
 
 #[derive(Debug)]
-struct State {
-    now: Option<String>,
-    oldest: Option<OnItsWay>,
-    /// Until then an answer says nothing against what the producer before this one failed by.
-    doubted_until: Option<Instant>,
+struct BrokerState {
+    reason: Option<String>,
+    oldest: Option<OldestEvent>,
+    /// The deadline before which a successful probe does not clear the previous producer's error.
+    inherited_until: Option<Instant>,
 }
 
-/// The oldest event that is not acknowledged.
+/// The oldest unacknowledged event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OnItsWay {
+pub(crate) struct OldestEvent {
     pub(crate) topic: Arc<str>,
-    /// When it was handed over.
+    /// The time at which the event was enqueued.
     pub(crate) since: Instant,
 }
 
 impl BrokerHealth {
-    /// With nothing to deliver nothing can be shown.
-    const DOUBT_LASTS: Duration = Duration::from_secs(10);
+    /// The lifetime of an inherited error. It must expire because an idle producer receives no
+    /// acknowledgement that would clear it.
+    const INHERITED_ERROR_TTL: Duration = Duration::from_secs(10);
 
-    /// An event is to be acknowledged `in_time`. The producer before this one may have failed;
-    /// this one has to show that it is better.
-    pub(crate) fn new(in_time: Duration, predecessor_failed: Option<String>) -> Self {
-        let doubted_until = predecessor_failed
+    /// Creates the state with the given acknowledgement timeout. If the previous producer failed,
+    /// its error is reported until this producer proves to be healthy.
+    pub(crate) fn new(ack_timeout: Duration, previous_error: Option<String>) -> Self {
+        let inherited_until = previous_error
             .is_some()
-            .then(|| Instant::now() + Self::DOUBT_LASTS);
-        Self(Arc::new(Shared {
-            in_time,
-            state: Mutex::new(State {
-                now: predecessor_failed,
+            .then(|| Instant::now() + Self::INHERITED_ERROR_TTL);
+        Self(Arc::new(SharedHealth {
+            ack_timeout,
+            state: Mutex::new(BrokerState {
+                reason: previous_error,
                 oldest: None,
-                doubted_until,
+                inherited_until,
             }),
             changed: Notify::new(),
         }))
     }
 
-    /// Why nothing is delivered, as far as it is known.
-    pub(crate) fn now(&self) -> Option<String> {
-        self.state().now.clone()
+    /// Returns the reason delivery is stalled, if known.
+    pub(crate) fn reason(&self) -> Option<String> {
+        self.state().reason.clone()
     }
 
-    /// Waits until there is something new. Cancel-safe.
+    /// Waits until the reason changes. Cancel-safe.
     pub(crate) async fn changed(&self) {
         self.0.changed.notified().await;
     }
 
-    /// What an event is to be acknowledged within.
-    pub(crate) fn in_time(&self) -> Duration {
-        self.0.in_time
+    /// Returns the time within which an event should be acknowledged.
+    pub(crate) fn ack_timeout(&self) -> Duration {
+        self.0.ack_timeout
     }
 
-    /// The oldest event on its way is this one, and whether another was acknowledged before it.
-    pub(crate) fn on_its_way(&self, oldest: Option<(&Arc<str>, Instant)>, acknowledged: bool) {
+    /// Updates the oldest event in flight. `acknowledged` is true if any event was just
+    /// acknowledged.
+    pub(crate) fn update_oldest(
+        &self,
+        oldest: Option<(&Arc<str>, Instant)>,
+        has_received_ack: bool,
+    ) {
         let mut state = self.state();
-        let known = state.oldest.as_ref();
-        if known.map(|known| (&known.topic, known.since)) != oldest {
-            state.oldest = oldest.map(|(topic, since)| OnItsWay {
+        let current = state.oldest.as_ref();
+        if current.map(|current| (&current.topic, current.since)) != oldest {
+            state.oldest = oldest.map(|(topic, since)| OldestEvent {
                 topic: Arc::clone(topic),
                 since,
             });
         }
-        // What waits for longer is what the trouble is about.
-        let is_young = |event: &OnItsWay| event.since.elapsed() < self.0.in_time;
-        if acknowledged && state.oldest.as_ref().is_none_or(is_young) {
-            state.now = None;
-            state.doubted_until = None;
+        // Keep the reason while an overdue event remains, because it refers to that event.
+        let is_recent = |event: &OldestEvent| event.since.elapsed() < self.0.ack_timeout;
+        if has_received_ack && state.oldest.as_ref().is_none_or(is_recent) {
+            state.reason = None;
+            state.inherited_until = None;
         }
     }
 
-    /// The event that is not acknowledged in time, if there is one.
-    pub(crate) fn overdue(&self) -> Option<OnItsWay> {
+    /// Returns the oldest event if its acknowledgement is overdue.
+    pub(crate) fn overdue(&self) -> Option<OldestEvent> {
         let oldest = self.state().oldest.clone();
-        oldest.filter(|event| event.since.elapsed() >= self.0.in_time)
+        oldest.filter(|event| event.since.elapsed() >= self.0.ack_timeout)
     }
 
-    /// Nothing is delivered for this reason, such as brokers that do not answer.
-    pub(crate) fn set_reason(&self, why: String) {
-        self.set(&mut self.state(), Some(why));
+    /// Sets the reason delivery is stalled, such as unresponsive brokers.
+    pub(crate) fn set_reason(&self, reason: String) {
+        self.set(&mut self.state(), Some(reason));
     }
 
-    /// The brokers answer.
-    pub(crate) fn reachable(&self) {
+    /// Records that the brokers responded to a probe.
+    pub(crate) fn on_reachable(&self) {
         let mut state = self.state();
-        let is_doubted = |until: Instant| until > Instant::now();
-        if state.oldest.is_none() && !state.doubted_until.is_some_and(is_doubted) {
+        let is_unexpired = |until: Instant| until > Instant::now();
+        if state.oldest.is_none() && !state.inherited_until.is_some_and(is_unexpired) {
             self.set(&mut state, None);
         }
     }
 
-    /// The brokers answer, and do not take this event. Where it is not known why, what was known
-    /// before stands.
-    pub(crate) fn holds_up(&self, event: &OnItsWay, why: Option<String>) {
+    /// Records that the brokers are responding but have not accepted `event`. If no reason is
+    /// given, the previous reason is kept.
+    pub(crate) fn on_stalled(&self, event: &OldestEvent, reason: Option<String>) {
         let mut state = self.state();
         if state.oldest.as_ref() != Some(event) {
             return;
         }
-        let why = why.or_else(|| state.now.clone()).unwrap_or_else(|| {
+        let reason = reason.or_else(|| state.reason.clone()).unwrap_or_else(|| {
             format!(
-                "an event for topic {} is not acknowledged within {} ms (outboxd.ready.max.unacknowledged.ms), and the brokers do not say why",
+                "an event for topic {} was not acknowledged within {} ms \
+                 (outboxd.ready.max.unacknowledged.ms), and the brokers have not reported an error",
                 event.topic,
-                self.0.in_time.as_millis()
+                self.0.ack_timeout.as_millis()
             )
         });
-        self.set(&mut state, Some(why));
+        self.set(&mut state, Some(reason));
     }
 
-    fn set(&self, state: &mut State, trouble: Option<String>) {
-        if state.now != trouble {
-            state.now = trouble;
+    fn set(&self, state: &mut BrokerState, reason: Option<String>) {
+        if state.reason != reason {
+            state.reason = reason;
             self.0.changed.notify_one();
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, BrokerState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -140,60 +149,64 @@ impl BrokerHealth {
 mod tests {
     use super::*;
 
-    const IN_TIME: Duration = Duration::from_secs(10);
+    const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
-    fn trouble(predecessor_failed: Option<&str>) -> BrokerHealth {
-        BrokerHealth::new(IN_TIME, predecessor_failed.map(str::to_owned))
+    fn health(previous_error: Option<&str>) -> BrokerHealth {
+        BrokerHealth::new(ACK_TIMEOUT, previous_error.map(str::to_owned))
     }
 
-    /// Handed over so long ago.
-    fn ago(time: Duration) -> Instant {
-        Instant::now().checked_sub(time).unwrap()
+    /// Returns the current time minus the given duration.
+    fn instant_ago(duration: Duration) -> Instant {
+        Instant::now().checked_sub(duration).unwrap()
     }
 
     #[test]
-    fn with_an_event_on_its_way_only_an_acknowledgement_ends_it() {
+    fn only_acknowledgement_clears_reason_while_event_is_in_flight() {
         let topic: Arc<str> = "t".into();
-        let trouble = trouble(None);
-        trouble.set_reason("away".to_owned());
-        let old = ago(2 * IN_TIME);
-        trouble.on_its_way(Some((&topic, old)), false);
-        trouble.reachable();
-        assert_eq!(trouble.now().as_deref(), Some("away"));
-        let event = trouble.overdue().unwrap();
-        trouble.holds_up(&event, Some("no leader".to_owned()));
-        trouble.holds_up(&event, None);
-        trouble.reachable();
-        assert_eq!(trouble.now().as_deref(), Some("no leader"));
+        let health = health(None);
+        health.set_reason("away".to_owned());
+        let old = instant_ago(2 * ACK_TIMEOUT);
+        health.update_oldest(Some((&topic, old)), false);
+        health.on_reachable();
+        assert_eq!(health.reason().as_deref(), Some("away"));
+        let event = health.overdue().unwrap();
+        health.on_stalled(&event, Some("no leader".to_owned()));
+        health.on_stalled(&event, None);
+        health.on_reachable();
+        assert_eq!(health.reason().as_deref(), Some("no leader"));
 
-        // One of another topic, while this one goes on waiting.
-        trouble.on_its_way(Some((&topic, old)), true);
-        assert_eq!(trouble.now().as_deref(), Some("no leader"));
-        trouble.on_its_way(Some((&topic, Instant::now())), true);
-        assert_eq!(trouble.now(), None);
-        trouble.holds_up(&event, None);
-        assert_eq!(trouble.now(), None, "it is acknowledged meanwhile");
+        // An event for another topic is acknowledged while this one is still pending.
+        health.update_oldest(Some((&topic, old)), true);
+        assert_eq!(health.reason().as_deref(), Some("no leader"));
+        health.update_oldest(Some((&topic, Instant::now())), true);
+        assert_eq!(health.reason(), None);
+        health.on_stalled(&event, None);
+        assert_eq!(
+            health.reason(),
+            None,
+            "the event has since been acknowledged"
+        );
     }
 
     #[test]
-    fn with_nothing_on_its_way_an_answer_ends_it() {
-        let trouble = trouble(None);
-        trouble.set_reason("away".to_owned());
-        trouble.reachable();
-        assert_eq!(trouble.now(), None);
-        assert_eq!(trouble.overdue(), None);
+    fn successful_probe_clears_reason_when_idle() {
+        let health = health(None);
+        health.set_reason("away".to_owned());
+        health.on_reachable();
+        assert_eq!(health.reason(), None);
+        assert_eq!(health.overdue(), None);
     }
 
     #[test]
-    fn an_answer_does_not_make_up_for_a_producer_that_failed() {
+    fn successful_probe_does_not_clear_previous_producer_error() {
         let topic: Arc<str> = "t".into();
-        let trouble = trouble(Some("refused"));
-        trouble.reachable();
-        assert_eq!(trouble.now().as_deref(), Some("refused"));
-        trouble.on_its_way(Some((&topic, Instant::now())), false);
-        trouble.reachable();
-        assert_eq!(trouble.now().as_deref(), Some("refused"));
-        trouble.on_its_way(None, true);
-        assert_eq!(trouble.now(), None);
+        let health = health(Some("refused"));
+        health.on_reachable();
+        assert_eq!(health.reason().as_deref(), Some("refused"));
+        health.update_oldest(Some((&topic, Instant::now())), false);
+        health.on_reachable();
+        assert_eq!(health.reason().as_deref(), Some("refused"));
+        health.update_oldest(None, true);
+        assert_eq!(health.reason(), None);
     }
 }

@@ -1,60 +1,67 @@
+//! Periodic probing of the brokers.
+
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
 use super::broker_health::BrokerHealth;
-use crate::model::hurried;
+use crate::model::scale_interval;
 use crate::sink::Probe;
 
-/// How often it is looked whether the brokers are there.
+/// The interval between broker probes.
 const INTERVAL: Duration = Duration::from_secs(4);
-/// However soon an event has to be acknowledged, the brokers are not asked more often.
-const LEAST_INTERVAL: Duration = Duration::from_millis(250);
-/// The same after the first look; then twice as long each time.
+/// The minimum probe interval, however short the acknowledgement timeout is.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval after the first probe. It doubles after each probe.
 ///
-/// The client asks for its producer id when it is told which brokers there are, and again half
-/// a second later where it is not connected to one of them yet, as is usual: it knew the address
-/// only, and starts again with each broker's name (librdkafka 2.11 and later). It also asks when it
-/// is told again, so the first event need not wait for that.
+/// The client requests its producer ID when it receives the broker list. If it is not yet connected
+/// to one of those brokers, it retries half a second later. This is the usual case, because the
+/// client starts with only the bootstrap address and reconnects using each broker's name
+/// (librdkafka 2.11 and later). Receiving the list again also triggers the request, so early probes
+/// keep that delay from affecting the first event.
 const FIRST_INTERVAL: Duration = Duration::from_millis(30);
-/// The same where asking is costly: as seldom as a broker's silence may stay unnoticed.
+/// The interval if probes are expensive: the longest time that an outage may go undetected.
 const COSTLY_INTERVAL: Duration = Duration::from_secs(10);
-/// How long they may take to answer.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// A producer that does not find the brokers is given up when a new client has found them for
-/// this long: three times the client's longest pause between two attempts.
-const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// The timeout for a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which a producer is abandoned if it cannot reach brokers that a new client can
+/// reach: three times the client's maximum reconnect backoff.
+const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Looks every few seconds whether the brokers answer, since without records to send nobody
-/// would notice that they do not, and why they hold an event up (rule R10). Runs until dropped.
+/// Probes the brokers every few seconds, so that an outage is detected even with no records to
+/// send, and determines why an event is stalled (rule R10). Runs until dropped.
 ///
-/// A client can lose them for ever: told by a broker just restarted or shut out for a moment that
-/// there are no brokers, it forgets all it knew (librdkafka 2.10 to 2.13, issue 5301).
-pub(crate) async fn watch_brokers(probe: Probe, trouble: BrokerHealth) {
-    let mut schedule = ProbeSchedule::new(trouble.in_time());
+/// A client can lose its brokers permanently: if a broker that has just restarted or was briefly
+/// fenced returns an empty broker list, the client discards all known brokers (librdkafka 2.10 to
+/// 2.13, issue 5301).
+pub(crate) async fn watch_brokers(probe: Probe, health: BrokerHealth) {
+    let mut schedule = ProbeSchedule::new(health.ack_timeout());
     loop {
-        let begun = Instant::now();
-        let asked = probe.clone();
-        // The client's questions block.
-        let answer = tokio::task::spawn_blocking(move || {
-            let why = asked.reachable(PATIENCE).err()?;
-            Some((why, asked.reachable_anew(PATIENCE)))
+        let started = Instant::now();
+        let task_probe = probe.clone();
+        // The client's requests are blocking.
+        let result = tokio::task::spawn_blocking(move || {
+            let reason = task_probe.check_reachable(PROBE_TIMEOUT).err()?;
+            Some((
+                reason,
+                task_probe.is_reachable_with_new_client(PROBE_TIMEOUT),
+            ))
         })
         .await;
-        let (why, is_lost) = match answer {
+        let (reason, is_lost) = match result {
             Ok(None) => (None, false),
-            Ok(Some((why, is_there))) => (Some(why), is_there),
-            Err(_) => (Some("asking the brokers failed".to_owned()), false),
+            Ok(Some((reason, is_reachable))) => (Some(reason), is_reachable),
+            Err(_) => (Some("the broker probe failed".to_owned()), false),
         };
-        match why {
-            Some(why) => trouble.set_reason(why),
-            None => ask_why_it_is_held_up(&probe, &trouble).await,
+        match reason {
+            Some(reason) => health.set_reason(reason),
+            None => diagnose_stall(&probe, &health).await,
         }
         if schedule.is_stuck(is_lost) {
-            probe.give_up();
+            probe.abandon_producer();
             return;
         }
-        schedule.wait(begun, probe.is_costly()).await;
+        schedule.wait(started, probe.is_costly()).await;
     }
 }
 
@@ -66,43 +73,46 @@ struct ProbeSchedule {
 }
 
 impl ProbeSchedule {
-    /// An event is overdue after `in_time`, and should not wait much longer for a probe to explain why.
-    fn new(in_time: Duration) -> Self {
+    /// Creates a schedule that diagnoses an overdue event soon after the acknowledgement timeout.
+    fn new(ack_timeout: Duration) -> Self {
         Self {
             interval: FIRST_INTERVAL,
-            max_interval: in_time.min(hurried(INTERVAL)).max(LEAST_INTERVAL),
+            max_interval: ack_timeout.min(scale_interval(INTERVAL)).max(MIN_INTERVAL),
             lost_since: None,
         }
     }
 
-    /// Records whether only a new client finds the brokers. True once that has lasted too long.
+    /// Records whether only a new client can reach the brokers. Returns true once this has lasted
+    /// too long.
     fn is_stuck(&mut self, is_lost: bool) -> bool {
         if !is_lost {
             self.lost_since = None;
             return false;
         }
-        self.lost_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_AFTER
+        self.lost_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_TIMEOUT
     }
 
     /// Waits until the next probe is due, counted from the start of the last one.
     async fn wait(&mut self, last_started: Instant, is_costly: bool) {
-        let pause = match is_costly {
-            true => hurried(COSTLY_INTERVAL),
+        let delay = match is_costly {
+            true => scale_interval(COSTLY_INTERVAL),
             false => self.interval,
         };
         self.interval = self.max_interval.min(self.interval * 2);
-        sleep_until(last_started + pause).await;
+        sleep_until(last_started + delay).await;
     }
 }
 
-/// The brokers answer; that they also take events is another matter.
-async fn ask_why_it_is_held_up(probe: &Probe, trouble: &BrokerHealth) {
-    let Some(event) = trouble.overdue() else {
-        trouble.reachable();
+/// Determines why an overdue event is stalled although the brokers respond.
+async fn diagnose_stall(probe: &Probe, health: &BrokerHealth) {
+    let Some(event) = health.overdue() else {
+        health.on_reachable();
         return;
     };
-    let why = probe.held_up(&event.topic, event.since, PATIENCE).await;
-    trouble.holds_up(&event, why);
+    let reason = probe
+        .diagnose_delay(&event.topic, event.since, PROBE_TIMEOUT)
+        .await;
+    health.on_stalled(&event, reason);
 }
 
 #[cfg(test)]
@@ -111,37 +121,37 @@ mod tests {
 
     use super::*;
 
-    /// The first ten pauses between probes, in milliseconds.
-    async fn pauses(in_time_ms: u64, is_costly: bool) -> Vec<u128> {
-        let mut schedule = ProbeSchedule::new(Duration::from_millis(in_time_ms));
-        let mut pauses = Vec::new();
+    /// Returns the first ten delays between probes, in milliseconds.
+    async fn probe_delays(ack_timeout_ms: u64, is_costly: bool) -> Vec<u128> {
+        let mut schedule = ProbeSchedule::new(Duration::from_millis(ack_timeout_ms));
+        let mut probe_delays = Vec::new();
         for _ in 0..10 {
             let started = Instant::now();
             schedule.wait(started, is_costly).await;
-            pauses.push(started.elapsed().as_millis());
+            probe_delays.push(started.elapsed().as_millis());
         }
-        pauses
+        probe_delays
     }
 
     #[tokio::test(start_paused = true)]
     async fn probe_interval_doubles_up_to_four_seconds() {
         let expected = [30, 60, 120, 240, 480, 960, 1920, 3840, 4000, 4000];
-        assert_eq!(pauses(30_000, false).await, expected);
+        assert_eq!(probe_delays(30_000, false).await, expected);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn probe_interval_follows_a_short_acknowledgement_limit_down_to_250_ms() {
-        assert_eq!(pauses(1000, false).await.last(), Some(&1000));
-        assert_eq!(pauses(1, false).await.last(), Some(&250));
+    async fn short_ack_timeout_reduces_probe_interval_to_minimum() {
+        assert_eq!(probe_delays(1000, false).await.last(), Some(&1000));
+        assert_eq!(probe_delays(1, false).await.last(), Some(&250));
     }
 
     #[tokio::test(start_paused = true)]
     async fn costly_probes_are_ten_seconds_apart() {
-        assert_eq!(pauses(1000, true).await, [10_000; 10]);
+        assert_eq!(probe_delays(1000, true).await, [10_000; 10]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn producer_is_stuck_after_thirty_uninterrupted_seconds_without_brokers() {
+    async fn producer_is_stuck_after_thirty_seconds_without_brokers() {
         let mut schedule = ProbeSchedule::new(INTERVAL);
         assert!(!schedule.is_stuck(true));
         advance(Duration::from_secs(20)).await;

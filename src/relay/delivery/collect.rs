@@ -1,3 +1,5 @@
+//! Collection of delivery reports from the sink.
+
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::task::yield_now;
@@ -5,104 +7,108 @@ use tokio::time::{sleep, sleep_until};
 
 use super::Delivery;
 use crate::relay::error::RelayError;
-use crate::relay::failpoint::{self, Death};
+use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::SinkError;
 
-/// What the sink reports of the records in flight.
 impl Delivery {
-    /// How soon after an event its delivery is looked for, where no other event comes meanwhile.
-    const LOOK: Duration = Duration::from_millis(5);
-    /// How soon it is noticed what the client has to say by itself.
-    const LOOK_WHILE_IDLE: Duration = Duration::from_millis(250);
-    /// How long deliveries are waited for that are needed, at first.
+    /// The interval between polls for delivery reports if no further event arrives.
+    const POLL_INTERVAL: Duration = Duration::from_millis(5);
+    /// The interval between polls for client events while nothing is in flight.
+    const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+    /// The initial wait when progress depends on a delivery report.
     const SHORT_WAIT: Duration = Duration::from_micros(200);
-    const SHORT_WAITS: u32 = 100;
-    /// The same where they take long: a broker is away or does not keep up.
+    const MAX_SHORT_WAITS: u32 = 100;
+    /// The wait when reports are slow because a broker is unavailable or overloaded.
     const LONG_WAIT: Duration = Duration::from_millis(20);
 
     /// Waits until there may be something to [`collect`](Self::collect). Cancel-safe.
     ///
-    /// Deliveries are nothing to be woken for, at every event of a stream that brings few: what
-    /// they allow is a report to the server, which is made every few milliseconds at most.
-    pub(crate) async fn reported(&self) {
-        let pause = match self.in_flight() {
-            0 => Self::LOOK_WHILE_IDLE,
-            _ => Self::LOOK,
+    /// On a low-volume stream, waking up for every delivery is not worthwhile: a delivery report
+    /// only triggers a status update to the server, which is sent at most every few milliseconds.
+    pub(crate) async fn wait_for_report(&self) {
+        let delay = match self.in_flight() {
+            0 => Self::IDLE_POLL_INTERVAL,
+            _ => Self::POLL_INTERVAL,
         };
-        self.reported_within(sleep_until((self.served + pause).into()))
+        self.wait_for_report_or(sleep_until((self.last_polled + delay).into()))
             .await;
     }
 
-    /// The same where nothing goes on until something is reported.
-    pub(crate) async fn needed(&mut self) {
-        self.waited_in_vain = self.waited_in_vain.saturating_add(1);
-        if self.waited_in_vain > Self::SHORT_WAITS {
-            self.reported_within(sleep(Self::LONG_WAIT)).await;
+    /// Waits for a report when no progress is possible without one.
+    pub(crate) async fn wait_for_report_eagerly(&mut self) {
+        self.empty_waits = self.empty_waits.saturating_add(1);
+        if self.empty_waits > Self::MAX_SHORT_WAITS {
+            self.wait_for_report_or(sleep(Self::LONG_WAIT)).await;
             return;
         }
-        // Timers are too coarse for this. Others of this thread come in between.
+        // Timers are too coarse for this wait. Yield first so that other tasks on this thread can
+        // run.
         yield_now().await;
         std::thread::sleep(Self::SHORT_WAIT);
     }
 
-    /// Waits until there is something to be looked at at once, or for `pause`.
-    async fn reported_within(&self, pause: impl Future<Output = ()>) {
+    /// Waits until the sink signals a report, the stall reason changes, or the delay elapses.
+    async fn wait_for_report_or(&self, delay: impl Future<Output = ()>) {
         tokio::select! {
-            () = self.reports.arrived() => {}
-            () = self.trouble.changed() => {}
-            () = pause => {}
+            () = self.reports.notified() => {}
+            () = self.stall_reason.changed() => {}
+            () = delay => {}
         }
     }
 
-    /// Enters all reports there are into the window.
+    /// Applies all available delivery reports to the window.
     ///
     /// # Errors
-    /// Why the sink is finished: a record failed for good, or the client gave up.
+    /// Fails if the sink is unusable: a record failed permanently, or the client had a fatal error.
     pub(crate) fn collect(&mut self) -> Result<(), RelayError> {
-        self.served = Instant::now();
-        self.batches.waited(self.served);
-        self.sink.serve();
-        self.reports.take(&mut self.handling);
-        if !self.handling.is_empty() {
-            self.waited_in_vain = 0;
+        self.last_polled = Instant::now();
+        self.batches.set_time(self.last_polled);
+        self.sink.poll();
+        self.reports.take(&mut self.report_buffer);
+        if !self.report_buffer.is_empty() {
+            self.empty_waits = 0;
         }
-        for report in self.handling.drain(..) {
+        for report in self.report_buffer.drain(..) {
             match report.outcome {
                 Ok(()) if failpoint::acknowledges_on_enqueue() => {}
                 Ok(()) => {
                     self.window.acknowledge(report.sequence)?;
-                    failpoint::may_die(Death::AfterAcknowledgement);
+                    failpoint::maybe_crash(CrashPoint::AfterAcknowledgement);
                 }
                 Err(_) => self.window.fail(report.sequence),
             }
         }
-        self.tell();
-        match self.sink.verdict() {
+        self.publish_status();
+        match self.sink.terminal_failure() {
             Some(failure) => Err(SinkError::Refused(failure).into()),
             None => Ok(()),
         }
     }
 
-    /// Tells those who watch what is acknowledged and what is not.
-    fn tell(&mut self) {
+    /// Updates the metrics and the broker health status from the acknowledgement state.
+    fn publish_status(&mut self) {
         let oldest = self.window.oldest_unacknowledged();
         let now = SystemTime::now();
-        let any = self.batches.acknowledged(oldest, now.into(), &self.status);
-        let numbered = self.numbered.as_ref();
-        let waiting = || numbered.map(|record| (&record.topic, record.since));
-        let on_its_way = self.batches.oldest().or_else(waiting);
-        self.trouble.on_its_way(on_its_way, any);
-        if any || self.confirmed() != self.noted {
-            self.noted = self.confirmed();
-            self.status.progressed(now, any, self.noted);
+        let has_acknowledged = self
+            .batches
+            .on_acknowledged(oldest, now.into(), &self.status);
+        let pending = self.pending.as_ref();
+        let pending_event = || pending.map(|record| (&record.topic, record.since));
+        let oldest_in_flight = self.batches.oldest().or_else(pending_event);
+        self.stall_reason
+            .update_oldest(oldest_in_flight, has_acknowledged);
+        if has_acknowledged || self.confirmed() != self.last_reported {
+            self.last_reported = self.confirmed();
+            self.status
+                .record_progress(now, has_acknowledged, self.last_reported);
         }
-        self.status.in_flight(
+        self.status.set_in_flight(
             self.window.in_flight(),
             self.window.in_flight_bytes(),
-            on_its_way.map(|(_, since)| since),
+            oldest_in_flight.map(|(_, since)| since),
         );
         if let Some(statistics) = self.reports.take_statistics() {
-            self.status.client(statistics);
+            self.status.record_client_statistics(statistics);
         }
     }
 }

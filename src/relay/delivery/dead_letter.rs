@@ -1,63 +1,65 @@
-use crate::model::{Header, Lsn, Outbox, OutgoingRecord, TopicName};
-use crate::relay::event::EventError;
+//! Records for the dead-letter topic.
 
-/// What goes to the dead-letter topic instead of an event: its record as it would have been, or,
-/// where none can be made, key and payload as the database has them; with what stands against it.
+use crate::model::{Header, Lsn, Outbox, OutgoingRecord, TopicName};
+use crate::relay::error::EventError;
+
+/// The record sent to the dead-letter topic in place of an event. It contains the event's record,
+/// or the raw key and payload if no record can be built, plus headers that describe the error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DeadLetter {
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
-    /// Those of the record.
-    headers: Vec<OwnHeader>,
-    /// Those that explain it.
-    explanation: Vec<OwnHeader>,
-    /// The parts that it goes without.
-    dropped: Vec<&'static str>,
+    /// The headers of the original record.
+    headers: Vec<OwnedHeader>,
+    /// The headers that describe the error.
+    error_headers: Vec<OwnedHeader>,
+    /// The parts that were dropped to reduce the size.
+    dropped_parts: Vec<&'static str>,
 }
 
-/// The header of a dead letter that names its event.
+/// The dead-letter header that contains the event ID.
 pub(in crate::relay) const DEAD_LETTER_ID: &str = "__outboxd.error.event.id";
 
-type OwnHeader = (String, Option<Vec<u8>>);
+type OwnedHeader = (String, Option<Vec<u8>>);
 
 impl DeadLetter {
-    /// Texts of the explanation that are cut where nothing else is left to be left out.
-    const SHORT: usize = 200;
+    /// The length to which error headers are truncated when nothing else is left to drop.
+    const TRUNCATED_LEN: usize = 200;
 
-    pub(crate) fn of_record(record: &OutgoingRecord<'_>) -> Self {
-        let mut letter = Self::as_it_is(record.key, record.value);
-        letter.headers = record
+    pub(crate) fn from_record(record: &OutgoingRecord<'_>) -> Self {
+        let mut dead_letter = Self::from_raw(record.key, record.value);
+        dead_letter.headers = record
             .headers
             .iter()
-            .map(|header| (header.name.to_owned(), owned(header.value)))
+            .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
             .collect();
-        letter.put("topic", record.topic);
-        letter
+        dead_letter.add_error_header("topic", record.topic);
+        dead_letter
     }
 
-    pub(crate) fn as_it_is(key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
+    pub(crate) fn from_raw(key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
         Self {
-            key: owned(key),
-            value: owned(value),
+            key: to_owned_bytes(key),
+            value: to_owned_bytes(value),
             headers: Vec::new(),
-            explanation: Vec::new(),
-            dropped: Vec::new(),
+            error_headers: Vec::new(),
+            dropped_parts: Vec::new(),
         }
     }
 
-    /// Adds headers with the event's origin, and why it is here.
-    pub(crate) fn explain(&mut self, lsn: Lsn, error: &EventError) {
-        self.put("reason", &error.why.to_string());
+    /// Adds headers with the event's origin and the reason for the failure.
+    pub(crate) fn add_error_details(&mut self, lsn: Lsn, error: &EventError) {
+        self.add_error_header("reason", &error.why.to_string());
         match &error.outbox {
-            Outbox::Table(table) => self.put("table", &table.to_string()),
-            Outbox::Messages { prefix } => self.put("message.prefix", prefix),
+            Outbox::Table(table) => self.add_error_header("table", &table.to_string()),
+            Outbox::Messages { prefix } => self.add_error_header("message.prefix", prefix),
         }
-        self.put("lsn", &lsn.to_string());
-        self.put("event.id", &error.event);
+        self.add_error_header("lsn", &lsn.to_string());
+        self.add_error_header("event.id", &error.event);
     }
 
-    /// Leaves out the largest part of the event, whose size a header says from then on. Whether
-    /// anything was left to be left out.
+    /// Drops the largest part of the event and records its size in a header. Returns false if the
+    /// record cannot be made any smaller.
     pub(crate) fn drop_largest(&mut self) -> bool {
         let length = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
         let headers = self.headers.iter();
@@ -73,61 +75,65 @@ impl DeadLetter {
         ];
         let largest = parts.into_iter().max_by_key(|(_, size)| *size);
         let Some((part, size)) = largest.filter(|(_, size)| *size > 0) else {
-            return self.shorten();
+            return self.truncate_error_headers();
         };
         match part {
             "headers" => self.headers.clear(),
             "key" => self.key = None,
             _ => self.value = None,
         }
-        self.put(&format!("{part}.size"), &size.to_string());
-        self.dropped.push(part);
+        self.add_error_header(&format!("{part}.size"), &size.to_string());
+        self.dropped_parts.push(part);
         true
     }
 
-    /// Cuts what is long of the explanation. Whether anything was.
-    fn shorten(&mut self) -> bool {
-        let mut any = false;
-        for (_, text) in &mut self.explanation {
+    /// Truncates long error headers. Returns whether any were truncated.
+    fn truncate_error_headers(&mut self) -> bool {
+        let mut has_truncated = false;
+        for (_, text) in &mut self.error_headers {
             if let Some(text) = text
-                && text.len() > Self::SHORT
+                && text.len() > Self::TRUNCATED_LEN
             {
-                let mut short = String::from_utf8_lossy(text).into_owned();
-                while short.len() > Self::SHORT {
-                    short.pop();
+                let mut truncated = String::from_utf8_lossy(text).into_owned();
+                while truncated.len() > Self::TRUNCATED_LEN {
+                    truncated.pop();
                 }
-                *text = short.into_bytes();
-                any = true;
+                *text = truncated.into_bytes();
+                has_truncated = true;
             }
         }
-        any
+        has_truncated
     }
 
-    /// What it goes without, in words that follow its topic.
-    pub(crate) fn without(&self) -> String {
-        match self.dropped.as_slice() {
+    /// Describes the dropped parts, as a phrase to follow the topic name in a message.
+    pub(crate) fn describe_dropped(&self) -> String {
+        match self.dropped_parts.as_slice() {
             [] => String::new(),
-            dropped => format!(" without its {}, too large for it", dropped.join(" and ")),
+            dropped => format!(
+                " without its {} (too large for the topic)",
+                dropped.join(" and ")
+            ),
         }
     }
 
-    fn put(&mut self, name: &str, value: &str) {
+    fn add_error_header(&mut self, name: &str, value: &str) {
         let value = Some(value.as_bytes().to_vec());
-        self.explanation
+        self.error_headers
             .push((format!("__outboxd.error.{name}"), value));
     }
 
-    /// The headers as a record borrows them.
+    /// Returns the headers in the borrowed form that a record requires.
     pub(crate) fn headers(&self) -> Vec<Header<'_>> {
-        let all = self.headers.iter().chain(&self.explanation);
-        all.map(|(name, value)| Header {
-            name,
-            value: value.as_deref(),
-        })
-        .collect()
+        let headers = self.headers.iter().chain(&self.error_headers);
+        headers
+            .map(|(name, value)| Header {
+                name,
+                value: value.as_deref(),
+            })
+            .collect()
     }
 
-    /// The record for this topic.
+    /// Returns the record to send to `topic`.
     pub(crate) fn record<'a>(
         &'a self,
         topic: &'a TopicName,
@@ -144,7 +150,7 @@ impl DeadLetter {
     }
 }
 
-fn owned(bytes: Option<&[u8]>) -> Option<Vec<u8>> {
+fn to_owned_bytes(bytes: Option<&[u8]>) -> Option<Vec<u8>> {
     bytes.map(<[u8]>::to_vec)
 }
 
@@ -152,15 +158,15 @@ fn owned(bytes: Option<&[u8]>) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn size(letter: &DeadLetter, part: &str) -> Option<String> {
+    fn size(dead_letter: &DeadLetter, part: &str) -> Option<String> {
         let name = format!("__outboxd.error.{part}.size");
-        let headers = letter.headers();
+        let headers = dead_letter.headers();
         let header = headers.iter().find(|header| header.name == name)?;
         Some(String::from_utf8(header.value?.to_vec()).unwrap())
     }
 
     #[test]
-    fn the_largest_goes_first_and_in_the_end_long_texts_are_cut() {
+    fn drops_largest_part_first_then_truncates_error_headers() {
         let record = OutgoingRecord {
             topic: "t",
             partition: None,
@@ -172,23 +178,23 @@ mod tests {
                 value: Some(&[b'h'; 20]),
             }],
         };
-        let mut letter = DeadLetter::of_record(&record);
-        letter.put("reason", &"\u{e9}".repeat(150));
-        assert_eq!(letter.without(), "");
+        let mut dead_letter = DeadLetter::from_record(&record);
+        dead_letter.add_error_header("reason", &"\u{e9}".repeat(150));
+        assert_eq!(dead_letter.describe_dropped(), "");
         for (part, bytes) in [("value", "40"), ("key", "30"), ("headers", "21")] {
-            assert_eq!(size(&letter, part), None);
-            assert!(letter.drop_largest());
-            assert_eq!(size(&letter, part).as_deref(), Some(bytes));
+            assert_eq!(size(&dead_letter, part), None);
+            assert!(dead_letter.drop_largest());
+            assert_eq!(size(&dead_letter, part).as_deref(), Some(bytes));
         }
-        assert_eq!((&letter.key, &letter.value), (&None, &None));
-        assert!(letter.drop_largest());
+        assert_eq!((&dead_letter.key, &dead_letter.value), (&None, &None));
+        assert!(dead_letter.drop_largest());
         assert!(
-            letter
-                .explanation
+            dead_letter
+                .error_headers
                 .iter()
                 .flat_map(|(_, text)| text)
                 .all(|text| text.len() <= 200)
         );
-        assert!(!letter.drop_largest(), "there is nothing left");
+        assert!(!dead_letter.drop_largest(), "nothing is left to drop");
     }
 }

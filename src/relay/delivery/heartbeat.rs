@@ -1,85 +1,85 @@
+//! Heartbeat records and statements.
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::config::{self, Config};
+use crate::config::{self, Common};
 use crate::convert::{self, ConvertError, Converter, Schema};
-use crate::model::Repeats;
-use crate::model::{Header, OutgoingRecord, Sequence, TopicName};
+use crate::model::{ErrorChain, Header, OutgoingRecord, RepeatLimiter, Sequence, TopicName};
 use crate::relay::delivery;
-use crate::relay::error::{ErrorChain, HeartbeatError, RelayError};
-use crate::router::{self, ChainError, HeaderSource, Passing, Reached, RouteError};
+use crate::relay::error::{HeartbeatError, RelayError};
+use crate::router::{self, ChainError, HeaderSource, PreRouteOutcome, RouteError, TransformRecord};
 use crate::sink::{Reports, Sink, SinkError, SinkOptions};
-use crate::source::postgres::{Database, Server, SourceOptions};
+use crate::source::HeartbeatTarget;
 
-/// Signs of life while the slot is read: a record in a topic of its own, and a statement in the
-/// database (`heartbeat.interval.ms`, Debezium's `HeartbeatImpl`). Ends when dropped.
+/// A task that emits heartbeats while a source is read: a record on a dedicated topic and a
+/// statement in the database (`heartbeat.interval.ms`, Debezium's `HeartbeatImpl`). Dropping it
+/// stops the task.
 ///
-/// No event depends on them: they have a producer and a session of their own, and what goes wrong
-/// is said, and tried again with the next.
+/// Events never depend on heartbeats, which use a separate producer and session. A failure is
+/// logged and retried at the next interval.
 pub(crate) struct Heartbeats {
-    _going: DropGuard,
+    _guard: DropGuard,
 }
 
 impl Heartbeats {
-    /// Begins, on the server that is read.
+    /// Starts sending heartbeats for the current source server.
     ///
     /// # Errors
-    /// When a transform cannot take such a record.
+    /// Fails if a transform cannot process the heartbeat record.
     pub(crate) fn start(
         heartbeat: &config::Heartbeat,
-        config: &Config,
+        config: &Common,
         sink: &SinkOptions,
-        server: &Server,
+        database: Box<dyn HeartbeatTarget>,
     ) -> Result<Self, RelayError> {
-        let record = Record::new(heartbeat, config)?;
-        let beating = Beating {
+        let record = HeartbeatRecord::new(heartbeat, config)?;
+        let task = HeartbeatTask {
             record,
             action: heartbeat.action.clone(),
-            source: config.source.clone(),
-            server: server.clone(),
+            database,
             sink: sink.clone(),
             producer: None,
         };
-        let going = CancellationToken::new();
-        tokio::spawn(beating.go_on(heartbeat.every, going.clone()));
+        let cancel = CancellationToken::new();
+        tokio::spawn(task.run(heartbeat.every, cancel.clone()));
         Ok(Self {
-            _going: going.drop_guard(),
+            _guard: cancel.drop_guard(),
         })
     }
 }
 
-/// How long brokers may take for a heartbeat.
-const LONGEST_DELIVERY: Duration = Duration::from_secs(60);
+/// The delivery timeout for a heartbeat record.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Beating {
-    /// None where the transforms leave it out.
-    record: Option<Record>,
+struct HeartbeatTask {
+    /// `None` if the transforms drop the record.
+    record: Option<HeartbeatRecord>,
     action: Option<String>,
-    source: SourceOptions,
-    server: Server,
+    database: Box<dyn HeartbeatTarget>,
     sink: SinkOptions,
-    producer: Option<Producer>,
+    producer: Option<HeartbeatProducer>,
 }
 
-impl Beating {
-    async fn go_on(mut self, every: Duration, ended: CancellationToken) {
-        let mut ticks = interval_at(Instant::now() + every, every);
+impl HeartbeatTask {
+    async fn run(mut self, interval: Duration, cancel: CancellationToken) {
+        let mut ticks = interval_at(Instant::now() + interval, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut complaints = Repeats::default();
-        let beats = async {
+        let mut log_limit = RepeatLimiter::default();
+        let heartbeat_loop = async {
             loop {
                 ticks.tick().await;
-                match self.beat().await {
-                    Ok(()) => complaints.forget(),
+                match self.emit().await {
+                    Ok(()) => log_limit.reset(),
                     Err(error) => {
-                        let said = ErrorChain(&error).to_string();
-                        if complaints.is_due(&said, Instant::now().into_std()) {
+                        let message = ErrorChain(&error).to_string();
+                        if log_limit.is_due(&message, Instant::now().into_std()) {
                             tracing::warn!(
-                                error = said,
-                                "A heartbeat failed; events are not touched by it. It is tried again with the next."
+                                error = message,
+                                "A heartbeat failed and will be retried at the next interval. Events are not affected."
                             );
                         }
                     }
@@ -87,71 +87,70 @@ impl Beating {
             }
         };
         tokio::select! {
-            () = ended.cancelled() => {}
-            () = beats => {}
+            () = cancel.cancelled() => {}
+            () = heartbeat_loop => {}
         }
         if let Some(producer) = self.producer {
             delivery::close(producer.sink).await;
         }
     }
 
-    /// The statement first, as in `DatabaseHeartbeatImpl`; the record goes in any case.
-    async fn beat(&mut self) -> Result<(), RelayError> {
-        let acted = self.act().await;
-        let sent = self.send().await;
-        if sent.is_err()
+    /// Runs the statement first, like `DatabaseHeartbeatImpl`, then sends the record even if the
+    /// statement failed.
+    async fn emit(&mut self) -> Result<(), RelayError> {
+        let action_result = self.execute_action().await;
+        let send_result = self.send().await;
+        if send_result.is_err()
             && let Some(producer) = self.producer.take()
         {
             delivery::close(producer.sink).await;
         }
-        acted.and(sent)
+        action_result.and(send_result)
     }
 
-    /// In a session of its own each time: one that idles keeps the server from a smart shutdown.
-    async fn act(&self) -> Result<(), RelayError> {
+    async fn execute_action(&self) -> Result<(), RelayError> {
         let Some(action) = &self.action else {
             return Ok(());
         };
-        let session = Database::connect_to(&self.source, &self.server).await?;
-        Ok(session.heartbeat(action).await?)
+        Ok(self.database.execute(action).await?)
     }
 
     async fn send(&mut self) -> Result<(), RelayError> {
-        let Some(beat) = &self.record else {
+        let Some(heartbeat) = &self.record else {
             return Ok(());
         };
         let producer = match &mut self.producer {
             Some(producer) => producer,
             None => {
                 self.sink.ready().await?;
-                self.producer.insert(Producer::open(&self.sink)?)
+                self.producer.insert(HeartbeatProducer::open(&self.sink)?)
             }
         };
-        let value = beat.value_now().map_err(HeartbeatError::Part)?;
-        let headers: Vec<Header<'_>> = beat.headers().collect();
+        let value = heartbeat.current_value().map_err(HeartbeatError::Part)?;
+        let headers: Vec<Header<'_>> = heartbeat.headers().collect();
         let record = OutgoingRecord {
-            topic: beat.topic.as_str(),
-            partition: beat.partition,
+            topic: heartbeat.topic.as_str(),
+            partition: heartbeat.partition,
             timestamp: None,
-            key: beat.key.as_deref(),
+            key: heartbeat.key.as_deref(),
             value: value.as_deref(),
             headers: &headers,
         };
-        // A topic that nobody has made must not keep the next statement back.
-        let delivered = timeout(LONGEST_DELIVERY, producer.deliver(&record)).await;
-        Ok(delivered.unwrap_or(Err(SinkError::Unanswered(LONGEST_DELIVERY)))?)
+        // A missing topic must not delay the next statement indefinitely.
+        let delivery_result = timeout(DELIVERY_TIMEOUT, producer.deliver(&record)).await;
+        Ok(delivery_result.unwrap_or(Err(SinkError::Unanswered(DELIVERY_TIMEOUT)))?)
     }
 }
 
-/// A sink for one record at a time.
-struct Producer {
+/// A sink that sends one record at a time.
+struct HeartbeatProducer {
     sink: Sink,
     reports: Arc<Reports>,
 }
 
-impl Producer {
-    /// How often the client is asked what became of the record.
-    const LOOK: Duration = Duration::from_millis(20);
+impl HeartbeatProducer {
+    /// The interval between polls for the delivery report.
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
     fn open(options: &SinkOptions) -> Result<Self, SinkError> {
         let reports = Arc::new(Reports::default());
@@ -161,32 +160,32 @@ impl Producer {
         })
     }
 
-    /// Returns when the brokers have the record.
+    /// Sends the record and waits until it is acknowledged.
     async fn deliver(&mut self, record: &OutgoingRecord<'_>) -> Result<(), SinkError> {
         let mut is_sent = false;
-        let mut reported = Vec::new();
+        let mut reports = Vec::new();
         loop {
             if !is_sent {
                 match self.sink.enqueue(Sequence(0), record) {
                     Ok(()) => is_sent = true,
-                    // It is looked what there is to know of the topic.
+                    // The sink is still looking up the topic's metadata.
                     Err(SinkError::Full) => {}
                     Err(error) => return Err(error),
                 }
             }
-            self.sink.serve();
-            self.reports.take(&mut reported);
-            match (reported.pop(), self.sink.verdict()) {
+            self.sink.poll();
+            self.reports.take(&mut reports);
+            match (reports.pop(), self.sink.terminal_failure()) {
                 (Some(report), _) => return Ok(report.outcome?),
                 (None, Some(failure)) => return Err(failure.into()),
-                (None, None) => sleep(Self::LOOK).await,
+                (None, None) => sleep(Self::POLL_INTERVAL).await,
             }
         }
     }
 }
 
-/// All of the record but the time.
-struct Record {
+/// The parts of a heartbeat record other than its timestamp.
+struct HeartbeatRecord {
     topic: TopicName,
     partition: Option<i32>,
     key: Option<Vec<u8>>,
@@ -195,22 +194,24 @@ struct Record {
     schema: Schema,
 }
 
-impl Record {
-    /// It goes through the transforms like any record; the router leaves it as it is.
-    fn new(heartbeat: &config::Heartbeat, config: &Config) -> Result<Option<Self>, HeartbeatError> {
+impl HeartbeatRecord {
+    /// Builds the record. The transforms apply as usual, but the router leaves it unchanged.
+    fn new(heartbeat: &config::Heartbeat, config: &Common) -> Result<Option<Self>, HeartbeatError> {
         let chain = &config.transforms;
-        let mut passing = Passing::bare(heartbeat.topic.as_str().to_owned());
-        let is_sent = match chain.reach_router(&mut passing) {
-            Ok(Reached::Dropped) => Ok(false),
-            Ok(Reached::Router | Reached::PassedOver) => chain.leave_router(&mut passing),
+        let mut record = TransformRecord::bare(heartbeat.topic.as_str().to_owned());
+        let is_sent = match chain.apply_before_router(&mut record) {
+            Ok(PreRouteOutcome::Dropped) => Ok(false),
+            Ok(PreRouteOutcome::Router | PreRouteOutcome::PassedOver) => {
+                chain.apply_after_router(&mut record)
+            }
             Err(error) => Err(error),
         };
         match is_sent {
             Ok(true) => {}
             Ok(false) => return Ok(None),
-            Err(ChainError::Unknown(which)) => {
+            Err(ChainError::Unknown(transform)) => {
                 tracing::warn!(
-                    "Heartbeats are not sent to {}: {which} is not supported, and its predicate lets it come to them.",
+                    "Heartbeats will not be sent to {}: they match the predicate of {transform}, which is not supported.",
                     heartbeat.topic
                 );
                 return Ok(None);
@@ -219,7 +220,7 @@ impl Record {
         }
         let converters = &config.convert;
         let mut headers = Vec::new();
-        for header in passing.headers {
+        for header in record.headers {
             if let HeaderSource::Literal(literal) = header.source {
                 let (schema, data) = convert::literal(literal);
                 let value = converters.header.bytes(&schema, &data)?;
@@ -228,7 +229,7 @@ impl Record {
         }
         let key = convert::heartbeat::key_of(&config.topic_prefix);
         Ok(Some(Self {
-            topic: router::valid_topic(passing.topic)?,
+            topic: router::valid_topic(record.topic)?,
             partition: heartbeat.partition,
             key: converters.key.bytes(&convert::heartbeat::key(), &key)?,
             headers,
@@ -244,7 +245,7 @@ impl Record {
         })
     }
 
-    fn value_now(&self) -> Result<Option<Vec<u8>>, ConvertError> {
+    fn current_value(&self) -> Result<Option<Vec<u8>>, ConvertError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let millis = now.unwrap_or_default().as_millis();
         let value = convert::heartbeat::value_at(i64::try_from(millis).unwrap_or_default());

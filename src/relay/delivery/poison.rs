@@ -1,38 +1,41 @@
-use crate::source::postgres::pgoutput::Begin;
+//! Isolation of a poison event among the records that were in flight.
 
-/// A row message's place in the log: it has no other name that holds across connections.
+use crate::model::Begin;
+
+/// The position of a row message in the WAL, its only identity that is stable across connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct RowPlace {
-    /// Its transaction.
+pub(crate) struct RowPosition {
+    /// The row's transaction.
     pub(crate) begin: Begin,
-    /// How many row messages of the transaction come before it.
+    /// The number of earlier row messages in the transaction.
     pub(crate) row: u64,
 }
 
-impl RowPlace {
+impl RowPosition {
     fn is_after(self, other: Self) -> bool {
         (self.begin.final_lsn, self.row) > (other.begin.final_lsn, other.row)
     }
 }
 
-/// Records one of which can never be sent. Among many in flight it cannot be told which, so with
-/// the next producer each has to be acknowledged before the next is handed over.
+/// A range of records that contains a poison event. The event cannot be identified while many
+/// records are in flight, so the next producer sends them one at a time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspects {
-    /// How many records that were acknowledged come again before them.
-    pub(crate) before: u64,
-    /// Where the last of them stands.
-    pub(crate) last: RowPlace,
+    /// The number of acknowledged records that are resent before the range starts.
+    pub(crate) preceding_count: u64,
+    /// The position of the last record in the range.
+    pub(crate) last: RowPosition,
 }
 
 impl Suspects {
-    /// Whether the record of the row message at `place` is one of them.
-    pub(crate) fn include(&self, place: RowPlace) -> bool {
-        self.before == 0 && !place.is_after(self.last)
+    /// Returns whether the range contains the record for the row message at the given position.
+    pub(crate) fn contains(&self, position: RowPosition) -> bool {
+        self.preceding_count == 0 && !position.is_after(self.last)
     }
 
-    /// Whether none of them comes behind `place`. The last one itself may never come again.
-    pub(crate) fn are_passed_by(&self, place: RowPlace) -> bool {
-        place == self.last || place.is_after(self.last)
+    /// Returns whether the range ends at or before the given position. The position may be past the
+    /// end, because the last record is not necessarily resent.
+    pub(crate) fn ends_by(&self, position: RowPosition) -> bool {
+        position == self.last || position.is_after(self.last)
     }
 }

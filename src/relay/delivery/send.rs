@@ -1,48 +1,50 @@
+//! Sending of records to the sink, with backpressure and poison event isolation.
+
 use std::time::Instant;
 
-use super::{Delivery, Numbered, Resume, RowPlace, Suspects};
+use super::{DeferredRecord, Delivery, ResumeHistory, RowPosition, Suspects};
 use crate::model::{ErrorClass, OutgoingRecord};
 use crate::relay::error::RelayError;
-use crate::relay::failpoint::{self, Death};
+use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{DeliveryFailure, SinkError, SinkOptions};
 
-/// What goes on while a record waits for the brokers.
-pub(crate) trait Meanwhile {
-    /// Returns once deliveries were collected, or something else was due.
+/// The work to perform while a record is waiting for the brokers.
+pub(crate) trait WaitStrategy {
+    /// Waits until delivery reports have been collected or other work is due.
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError>;
 }
 
 impl Delivery {
-    /// Hands a record to the sink if nothing has to be waited for. Whether it did: otherwise
-    /// [`Self::send`] goes on with it.
+    /// Passes a record to the sink if that is possible without waiting. If this returns false, the
+    /// caller must continue with [`Self::send`].
     ///
     /// # Errors
-    /// As those of [`Self::send`].
-    pub(crate) fn send_at_once(&mut self, record: &OutgoingRecord<'_>) -> Result<bool, RelayError> {
-        let has_gone = !self.goes_one_by_one() && self.try_enqueue(record.size(), record)?;
-        if has_gone {
-            self.went();
+    /// See [`Self::send`].
+    pub(crate) fn try_send(&mut self, record: &OutgoingRecord<'_>) -> Result<bool, RelayError> {
+        let is_enqueued = !self.is_isolating() && self.try_enqueue(record.size(), record)?;
+        if is_enqueued {
+            self.on_sent();
         }
-        Ok(has_gone)
+        Ok(is_enqueued)
     }
 
-    /// Hands a record to the sink, and waits for room as long as it takes.
+    /// Passes a record to the sink, waiting for capacity as long as necessary.
     ///
     /// # Errors
-    /// [`RelayError::Unsendable`] when this very record is refused: everything before it is
-    /// acknowledged, or still may be, and another record can take its place.
+    /// Returns [`RelayError::Unsendable`] if this record is rejected. Earlier records are
+    /// unaffected, and another record can be sent in place of this one.
     pub(crate) async fn send(
         &mut self,
         record: &OutgoingRecord<'_>,
-        meanwhile: &mut impl Meanwhile,
+        waiter: &mut impl WaitStrategy,
     ) -> Result<(), RelayError> {
         let size = record.size();
-        let alone = self.goes_one_by_one();
-        while alone && self.waits_for_others() || !self.try_enqueue(size, record)? {
-            meanwhile.wait(self).await?;
+        let is_isolated = self.is_isolating();
+        while is_isolated && self.has_earlier_in_flight() || !self.try_enqueue(size, record)? {
+            waiter.wait(self).await?;
         }
-        while alone && self.in_flight() > 0 {
-            match meanwhile.wait(self).await {
+        while is_isolated && self.in_flight() > 0 {
+            match waiter.wait(self).await {
                 Ok(()) => {}
                 Err(RelayError::Sink(SinkError::Refused(failure)))
                     if failure.class() == ErrorClass::Poison =>
@@ -51,42 +53,42 @@ impl Delivery {
                     return Err(RelayError::Unsendable(failure));
                 }
                 Err(error) => {
-                    // It is on its way, whatever ended the waiting.
-                    self.handled();
+                    // The record is in flight, regardless of why the wait ended.
+                    self.mark_handled();
                     return Err(error);
                 }
             }
         }
-        self.went();
+        self.on_sent();
         Ok(())
     }
 
-    /// Hands the record over if there is room for it.
+    /// Enqueues the record if there is capacity for it.
     pub(super) fn try_enqueue(
         &mut self,
         size: usize,
         record: &OutgoingRecord<'_>,
     ) -> Result<bool, RelayError> {
-        let numbered = self.numbered.take();
-        let sequence = match &numbered {
-            Some(numbered) => numbered.sequence,
+        let pending = self.pending.take();
+        let sequence = match &pending {
+            Some(pending) => pending.sequence,
             None if self.window.has_room(size) => self.window.enqueue(size)?,
             None => return Ok(false),
         };
         match self.sink.enqueue(sequence, record) {
             Ok(()) => {
-                self.batches.enqueued(sequence, record.topic);
-                self.last = self.resume.place();
+                self.batches.on_enqueued(sequence, record.topic);
+                self.last_enqueued = self.resume.row_position();
                 self.is_sent = true;
-                failpoint::may_die(Death::AfterEnqueue);
+                failpoint::maybe_crash(CrashPoint::AfterEnqueue);
                 if failpoint::acknowledges_on_enqueue() {
                     self.window.acknowledge(sequence)?;
                 }
                 Ok(true)
             }
             Err(SinkError::Full) => {
-                self.numbered = numbered.or_else(|| {
-                    Some(Numbered {
+                self.pending = pending.or_else(|| {
+                    Some(DeferredRecord {
                         sequence,
                         topic: record.topic.into(),
                         since: Instant::now(),
@@ -95,7 +97,7 @@ impl Delivery {
                 Ok(false)
             }
             Err(SinkError::Refused(failure)) if failure.class() == ErrorClass::Poison => {
-                // It never reached the client: another may take its place.
+                // The record never reached the client, so another may take its place.
                 self.window.withdraw_last();
                 Err(RelayError::Unsendable(failure))
             }
@@ -103,77 +105,82 @@ impl Delivery {
         }
     }
 
-    /// Whether each record has to be acknowledged before the next is handed over, so that one
-    /// that is refused is known.
-    fn goes_one_by_one(&self) -> bool {
-        match (&self.suspects, self.place()) {
-            (Some(suspects), Some(place)) => suspects.include(place),
+    /// Returns whether each record must be acknowledged before the next is sent, so that a rejected
+    /// record can be identified.
+    fn is_isolating(&self) -> bool {
+        match (&self.suspects, self.row_position()) {
+            (Some(suspects), Some(position)) => suspects.contains(position),
             _ => false,
         }
     }
 
-    /// Whether records before the one that is to be handed over are not acknowledged yet.
-    fn waits_for_others(&self) -> bool {
-        // It has its number already where the sink did not take it at once.
-        self.window.in_flight() > usize::from(self.numbered.is_some())
+    /// Returns whether any record before the current one is unacknowledged.
+    fn has_earlier_in_flight(&self) -> bool {
+        // The current record is already in the window if the sink did not accept it immediately.
+        self.window.in_flight() > usize::from(self.pending.is_some())
     }
 
-    /// The record of the row message that comes now was handed over, and, if it had to be alone,
-    /// is acknowledged.
-    fn went(&mut self) {
-        if let (Some(suspects), Some(place)) = (&mut self.suspects, self.resume.place()) {
-            suspects.before = suspects.before.saturating_sub(1);
-            if suspects.are_passed_by(place) {
+    /// Updates the suspect range after the current row's record has been sent (and acknowledged, if
+    /// it was isolated).
+    fn on_sent(&mut self) {
+        if let (Some(suspects), Some(position)) = (&mut self.suspects, self.resume.row_position()) {
+            suspects.preceding_count = suspects.preceding_count.saturating_sub(1);
+            if suspects.ends_by(position) {
                 self.suspects = None;
             }
         }
     }
 
-    /// The next `rows` rows are to go one by one, so that one that is refused is known.
-    pub(crate) fn one_by_one(&mut self, rows: usize) {
-        self.suspects = self.place().map(|RowPlace { begin, row }| {
+    /// Sends the next `rows` rows one at a time, so that a rejected row can be identified.
+    pub(crate) fn isolate_next(&mut self, rows: usize) {
+        self.suspects = self.row_position().map(|RowPosition { begin, row }| {
             let row = row + rows as u64;
-            let last = RowPlace { begin, row };
-            Suspects { before: 0, last }
+            let last = RowPosition { begin, row };
+            Suspects {
+                preceding_count: 0,
+                last,
+            }
         });
     }
 
-    /// No record has to go alone any more.
-    pub(crate) fn together_again(&mut self) {
+    /// Stops sending records one at a time.
+    pub(crate) fn end_isolation(&mut self) {
         self.suspects = None;
     }
 
-    /// Puts another producer in the place of one that failed. What was handed over stays known,
-    /// also of the open transaction.
+    /// Replaces a failed producer. The history of sent records is kept, including those of the open
+    /// transaction.
     pub(crate) async fn replace_producer(
         &mut self,
         failure: &DeliveryFailure,
     ) -> Result<(), RelayError> {
-        fit_batches(&mut self.options, failure).await;
-        self.renew(failure.to_string()).await
+        limit_batch_size(&mut self.options, failure).await;
+        self.reopen(failure.to_string()).await
     }
 
-    pub(super) async fn renew(&mut self, why: String) -> Result<(), RelayError> {
-        let (status, why) = (self.status.clone(), Some(why));
-        let fresh = Self::open(&self.options, &self.limits, status, why, self.suspects).await?;
-        let mut finished = std::mem::replace(self, fresh);
-        self.resume = std::mem::replace(&mut finished.resume, Resume::new(0));
-        self.batches = finished.batches.successor();
-        self.window.idle_position(finished.confirmed().lsn());
-        if finished.window.in_transaction() {
+    pub(super) async fn reopen(&mut self, reason: String) -> Result<(), RelayError> {
+        let (status, reason) = (self.status.clone(), Some(reason));
+        let replacement =
+            Self::open(&self.options, &self.limits, status, reason, self.suspects).await?;
+        let mut previous = std::mem::replace(self, replacement);
+        self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
+        self.batches = previous.batches.successor();
+        self.window.idle_position(previous.confirmed().lsn());
+        if previous.window.in_transaction() {
             self.window.begin()?;
         }
-        finished.close().await;
+        previous.close().await;
         Ok(())
     }
 }
 
-/// Where a batch was refused for its size, keeps batches below what its topic takes from the next
-/// producer on.
-pub(crate) async fn fit_batches(options: &mut SinkOptions, failure: &DeliveryFailure) {
-    if let Some((topic, bytes)) = options.fit_batches(failure).await {
+/// Limits the batch size of subsequent producers to the topic's maximum if a batch was rejected as
+/// too large.
+pub(crate) async fn limit_batch_size(options: &mut SinkOptions, failure: &DeliveryFailure) {
+    if let Some((topic, bytes)) = options.reduce_batch_size(failure).await {
         tracing::warn!(
-            "Topic {topic} takes {bytes} bytes at once (max.message.bytes); batches are kept below that from now on."
+            "Topic {topic} accepts batches of at most {bytes} bytes (max.message.bytes); subsequent batches \
+             will be kept below this limit."
         );
     }
 }

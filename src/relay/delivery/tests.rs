@@ -1,8 +1,9 @@
+//! Tests that a discarded producer's reports do not affect its replacement.
+
 use super::*;
-use crate::model::OutgoingRecord;
-use crate::ops::{About, Monitor};
+use crate::model::{OutgoingRecord, Timestamp, Xid};
+use crate::ops::{ConnectorInfo, Monitor};
 use crate::sink::KafkaOptions;
-use crate::source::postgres::pgoutput::{Timestamp, Xid};
 
 const LIMITS: DeliveryOptions = DeliveryOptions {
     max_queue_size: 10,
@@ -13,7 +14,7 @@ const LIMITS: DeliveryOptions = DeliveryOptions {
     ready_max_unacknowledged: Duration::from_secs(1),
 };
 
-/// No broker is there, so that nothing is acknowledged but what a test says.
+/// Returns options for an unreachable broker, so that only the test can acknowledge records.
 fn options() -> SinkOptions {
     SinkOptions::Kafka(KafkaOptions {
         bootstrap_servers: "127.0.0.1:1".to_owned(),
@@ -25,14 +26,14 @@ fn options() -> SinkOptions {
     })
 }
 
-async fn opened() -> Delivery {
-    let status = Monitor::new("2").connector(About::named("test"));
+async fn open_delivery() -> Delivery {
+    let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
     Delivery::open(&options(), &LIMITS, status, None, None)
         .await
         .unwrap()
 }
 
-/// With one event in flight, whose transaction ends at `end`.
+/// Puts one event in flight, in a transaction that ends at `end`.
 fn with_one_event(mut delivery: Delivery, end: u64) -> Delivery {
     let begin = Begin {
         final_lsn: Lsn::new(end - 1),
@@ -49,20 +50,21 @@ fn with_one_event(mut delivery: Delivery, end: u64) -> Delivery {
     };
     delivery.begin(begin).unwrap();
     assert!(delivery.try_enqueue(record.size(), &record).unwrap());
-    delivery.handled();
+    delivery.mark_handled();
     delivery.commit(Lsn::new(end)).unwrap();
     delivery
 }
 
-/// Reports of `late`, a producer given up, come after `next` took its place; then its own.
-async fn only_its_own_reports_count(late: &Reports, mut next: Delivery) {
-    // Both number their events from 0 on.
-    late.put(Report::delivered(Sequence(0)));
+/// Asserts that `next` ignores a late report from the producer that it replaced, but accepts its
+/// own reports.
+async fn assert_only_own_reports_count(late_reports: &Reports, mut next: Delivery) {
+    // Both producers number their events from 0.
+    late_reports.put(DeliveryReport::delivered(Sequence(0)));
     next.collect().unwrap();
-    assert_eq!(next.in_flight(), 1, "another producer's report counts");
+    assert_eq!(next.in_flight(), 1, "another producer's report was counted");
     assert_eq!(next.confirmed(), ConfirmedLsn::NONE);
 
-    next.reports.put(Report::delivered(Sequence(0)));
+    next.reports.put(DeliveryReport::delivered(Sequence(0)));
     next.collect().unwrap();
     assert_eq!(next.in_flight(), 0);
     assert_eq!(next.confirmed().lsn(), Lsn::new(200));
@@ -70,17 +72,17 @@ async fn only_its_own_reports_count(late: &Reports, mut next: Delivery) {
 }
 
 #[tokio::test]
-async fn the_late_report_of_a_producer_given_up_acknowledges_nothing_of_its_successor() {
-    let given_up = with_one_event(opened().await, 100);
-    let late = Arc::clone(&given_up.reports);
-    given_up.close().await;
-    only_its_own_reports_count(&late, with_one_event(opened().await, 200)).await;
+async fn late_report_from_closed_producer_is_ignored() {
+    let discarded = with_one_event(open_delivery().await, 100);
+    let late_reports = Arc::clone(&discarded.reports);
+    discarded.close().await;
+    assert_only_own_reports_count(&late_reports, with_one_event(open_delivery().await, 200)).await;
 }
 
 #[tokio::test]
-async fn nor_does_it_where_the_successor_keeps_what_was_handed_over() {
-    let mut refused = with_one_event(opened().await, 100);
-    let late = Arc::clone(&refused.reports);
-    refused.renew("refused".to_owned()).await.unwrap();
-    only_its_own_reports_count(&late, with_one_event(refused, 200)).await;
+async fn late_report_from_replaced_producer_is_ignored() {
+    let mut rejected = with_one_event(open_delivery().await, 100);
+    let late_reports = Arc::clone(&rejected.reports);
+    rejected.reopen("refused".to_owned()).await.unwrap();
+    assert_only_own_reports_count(&late_reports, with_one_event(rejected, 200)).await;
 }

@@ -1,49 +1,52 @@
+//! Sending of events, with dead-letter handling.
+
 use crate::config::PoisonPolicy;
 use crate::model::TopicName;
 use crate::ops;
-use crate::relay::delivery::{Delivery, Meanwhile};
-use crate::relay::error::RelayError;
-use crate::relay::event::unsent::{self, Unsent};
-use crate::relay::event::{EventError, EventPlace, Refusal};
+use crate::relay::delivery::{Delivery, WaitStrategy};
+use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
+use crate::relay::event::unsent::{self, SendFailure};
 use crate::relay::failpoint;
-use crate::translate::{Event, Position, Translator};
+use crate::translate::{Event, EventTranslator, Position};
 
-/// Sends events to the sink, wherever they were read, and decides what becomes of one that is refused.
+/// A sender that passes events from any source to the sink and handles rejected events.
 pub(crate) struct EventSender<'h, M> {
     pub(crate) delivery: &'h mut Delivery,
-    pub(crate) translator: &'h mut Translator,
+    pub(crate) translator: &'h mut EventTranslator,
     pub(crate) poison: &'h PoisonPolicy,
     pub(crate) status: &'h ops::ConnectorStatus,
-    pub(crate) meanwhile: M,
+    pub(crate) waiter: M,
 }
 
-impl<M: Meanwhile> EventSender<'_, M> {
-    /// Sends an event, or the dead letter that takes its place.
+impl<M: WaitStrategy> EventSender<'_, M> {
+    /// Sends an event, or a dead letter in its place.
     ///
     /// # Errors
-    /// [`RelayError::Event`] when neither can be sent; everything before it is handed over.
+    /// Returns [`RelayError::Event`] if neither can be sent. All earlier events have been enqueued.
     pub(crate) async fn send(
         &mut self,
         event: &Event<'_>,
         position: Position,
-        met: EventPlace,
+        location: EventLocation,
     ) -> Result<(), RelayError> {
         if failpoint::withholds_event() {
             return Ok(());
         }
-        let sent = match self.translator.record(event, position) {
+        let result = match self.translator.translate(event, position) {
             Ok(None) => return Ok(()),
             Ok(Some(translated)) => {
-                let sent = self.delivery.send_at_once(&translated.record());
-                sent.map_err(Unsent::from)
+                let result = self.delivery.try_send(&translated.record());
+                result.map_err(SendFailure::from)
             }
-            Err(why) => Err(why.into()),
+            Err(cause) => Err(cause.into()),
         };
-        // On the heap, for few events need more, and what they need would be moved about with each one.
-        match sent {
+        // Box the slow paths: they are rare, and their state would enlarge every event's future.
+        match result {
             Ok(true) => Ok(()),
-            Ok(false) => Box::pin(self.wait_and_send(event, position, met)).await,
-            Err(unsent) => Box::pin(self.refused(event, position, met, unsent)).await,
+            Ok(false) => Box::pin(self.wait_and_send(event, position, location)).await,
+            Err(failure) => {
+                Box::pin(self.handle_rejection(event, position, location, failure)).await
+            }
         }
     }
 
@@ -51,74 +54,77 @@ impl<M: Meanwhile> EventSender<'_, M> {
         &mut self,
         event: &Event<'_>,
         position: Position,
-        met: EventPlace,
+        location: EventLocation,
     ) -> Result<(), RelayError> {
-        let sent = match self.translator.record(event, position) {
+        let result = match self.translator.translate(event, position) {
             Ok(None) => return Ok(()),
             Ok(Some(translated)) => {
                 let record = translated.record();
-                let sent = self.delivery.send(&record, &mut self.meanwhile).await;
-                sent.map_err(Unsent::from)
+                let result = self.delivery.send(&record, &mut self.waiter).await;
+                result.map_err(SendFailure::from)
             }
-            Err(why) => Err(why.into()),
+            Err(cause) => Err(cause.into()),
         };
-        match sent {
+        match result {
             Ok(()) => Ok(()),
-            Err(unsent) => self.refused(event, position, met, unsent).await,
+            Err(failure) => {
+                self.handle_rejection(event, position, location, failure)
+                    .await
+            }
         }
     }
 
-    /// Puts a dead letter in the event's place, if that is wanted.
-    async fn refused(
+    /// Sends a dead letter in place of the event, if configured.
+    async fn handle_rejection(
         &mut self,
         event: &Event<'_>,
         position: Position,
-        met: EventPlace,
-        unsent: Unsent,
+        location: EventLocation,
+        failure: SendFailure,
     ) -> Result<(), RelayError> {
-        let error = unsent::blame(self.translator, event, met, unsent);
+        let error = unsent::to_event_error(self.translator, event, location, failure);
         match (error, self.poison) {
             (RelayError::Event(error), PoisonPolicy::DeadLetter(topic))
-                if error.is_of_the_event() =>
+                if error.is_caused_by_event() =>
             {
-                self.dead_letter(event, position, error, topic).await
+                self.send_dead_letter(event, position, error, topic).await
             }
             (error, _) => Err(error),
         }
     }
 
-    /// Sends what says why an event cannot be sent: with all that it has, or else without what is
-    /// too large for the topic.
-    async fn dead_letter(
+    /// Sends a dead letter that explains why the event cannot be sent. Parts that make it too large
+    /// for the topic are dropped.
+    async fn send_dead_letter(
         &mut self,
         event: &Event<'_>,
         position: Position,
         mut error: Box<EventError>,
         topic: &TopicName,
     ) -> Result<(), RelayError> {
-        let mut letter = unsent::dead_letter(self.translator, event, position, &error)?;
+        let mut dead_letter = unsent::build_dead_letter(self.translator, event, position, &error)?;
         loop {
-            let headers = letter.headers();
-            let record = letter.record(topic, &headers);
-            let handed = self.delivery.send(&record, &mut self.meanwhile).await;
-            match handed {
+            let headers = dead_letter.headers();
+            let record = dead_letter.record(topic, &headers);
+            let result = self.delivery.send(&record, &mut self.waiter).await;
+            match result {
                 Ok(()) => break,
-                Err(RelayError::Unsendable(refused)) => {
-                    if !refused.is_too_large() || !letter.drop_largest() {
-                        error.why = Refusal::with_dead_letter(error.why, refused);
+                Err(RelayError::Unsendable(failure)) => {
+                    if !failure.is_too_large() || !dead_letter.drop_largest() {
+                        error.why = EventRejection::with_dead_letter(error.why, failure);
                         return Err(error.into());
                     }
                 }
                 Err(error) => return Err(error),
             }
         }
-        self.status.dead_letter();
+        self.status.record_dead_letter();
         tracing::warn!(
-            "The event {} of {}, {}, went to the dead-letter topic {topic}{}: {}.",
+            "Event {} from {}, {}, was sent to dead-letter topic {topic}{}: {}.",
             error.event,
             error.outbox,
             error.at,
-            letter.without(),
+            dead_letter.describe_dropped(),
             error.why
         );
         Ok(())

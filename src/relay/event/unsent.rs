@@ -1,74 +1,75 @@
-use super::error::{EventError, EventPlace, Refusal};
-use crate::relay::delivery::dead_letter::DeadLetter;
-use crate::relay::error::RelayError;
-use crate::translate::{Event, NoRecord, Position, Translator};
+//! Errors and dead letters for events that cannot be sent.
 
-/// Why an event is not handed over.
-pub(crate) enum Unsent {
-    /// It cannot be; [`blame`] names it.
-    Event(Refusal),
-    /// For a reason that is not its own.
+use crate::relay::delivery::dead_letter::DeadLetter;
+use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
+use crate::translate::{Event, EventTranslator, Position, RecordError};
+
+/// The reason an event was not sent.
+pub(crate) enum SendFailure {
+    /// The event itself cannot be sent. [`to_event_error`] builds the error that identifies it.
+    Event(EventRejection),
+    /// The failure is unrelated to the event.
     Other(RelayError),
 }
 
-impl From<NoRecord> for Unsent {
-    fn from(why: NoRecord) -> Self {
-        match why {
-            NoRecord::Event(why) => Self::Event(why.into()),
-            NoRecord::Other(error) => Self::Other(error.into()),
+impl From<RecordError> for SendFailure {
+    fn from(cause: RecordError) -> Self {
+        match cause {
+            RecordError::Event(cause) => Self::Event(cause.into()),
+            RecordError::Other(error) => Self::Other(error.into()),
         }
     }
 }
 
-impl From<RelayError> for Unsent {
+impl From<RelayError> for SendFailure {
     fn from(error: RelayError) -> Self {
         match error {
-            RelayError::Unsendable(failure) => Self::Event(Refusal::Record(failure)),
+            RelayError::Unsendable(failure) => Self::Event(EventRejection::Record(failure)),
             error => Self::Other(error),
         }
     }
 }
 
-/// The error about an event that is not handed over.
-pub(crate) fn blame(
-    translator: &Translator,
+/// Builds the error for an event that was not sent.
+pub(crate) fn to_event_error(
+    translator: &EventTranslator,
     event: &Event<'_>,
-    at: EventPlace,
-    unsent: Unsent,
+    location: EventLocation,
+    failure: SendFailure,
 ) -> RelayError {
-    let why = match unsent {
-        Unsent::Event(why) => why,
-        Unsent::Other(error) => return error,
+    let cause = match failure {
+        SendFailure::Event(cause) => cause,
+        SendFailure::Other(error) => return error,
     };
-    match translator.named(event) {
+    match translator.try_identify(event) {
         Ok((event, outbox)) => Box::new(EventError {
             event,
             outbox,
-            at,
-            why,
+            at: location,
+            why: cause,
         })
         .into(),
         Err(error) => error.into(),
     }
 }
 
-/// What goes to the dead-letter topic instead of this event, about which the error is: its record,
-/// or, where none can be made, key and payload as the database has them.
+/// Builds the dead letter for a failed event from its record, or from the raw key and payload if no
+/// record can be built.
 ///
 /// # Errors
-/// When the stream has not described the table.
-pub(crate) fn dead_letter(
-    translator: &mut Translator,
+/// Fails if the stream has not described the table.
+pub(crate) fn build_dead_letter(
+    translator: &mut EventTranslator,
     event: &Event<'_>,
     position: Position,
     error: &EventError,
 ) -> Result<DeadLetter, RelayError> {
-    let (key, value) = translator.raw(event);
-    let mut letter = match translator.record(event, position) {
-        Ok(Some(translated)) => DeadLetter::of_record(&translated.record()),
-        Ok(None) | Err(NoRecord::Event(_)) => DeadLetter::as_it_is(key, value),
-        Err(NoRecord::Other(error)) => return Err(error.into()),
+    let (key, value) = translator.raw_key_and_payload(event);
+    let mut dead_letter = match translator.translate(event, position) {
+        Ok(Some(translated)) => DeadLetter::from_record(&translated.record()),
+        Ok(None) | Err(RecordError::Event(_)) => DeadLetter::from_raw(key, value),
+        Err(RecordError::Other(error)) => return Err(error.into()),
     };
-    letter.explain(position.commit_lsn(), error);
-    Ok(letter)
+    dead_letter.add_error_details(position.commit_lsn(), error);
+    Ok(dead_letter)
 }

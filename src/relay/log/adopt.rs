@@ -1,43 +1,46 @@
+//! Inspects a Debezium connector's slot and offset before outboxd takes over.
+
 use std::ops::ControlFlow;
 
-use super::findings::{self, Finding, Severity, SlotUse};
-use super::peek::{Peeked, peek};
+use super::findings;
+use super::findings::SlotUse;
+use super::peek::{PeekedEvent, peek};
 use crate::config::Config;
-use crate::model::Lsn;
+use crate::model::{Finding, Lsn, Severity};
 use crate::relay::error::RelayError;
-use crate::relay::offsets::{self, DebeziumOffset, FoundOffset};
+use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::source::postgres::{Database, SlotFacts};
 
-/// How a connector stands that Debezium ran until now, seen by whoever is to take its place.
+/// The state of a Debezium connector that outboxd is about to replace.
 pub struct Adoption {
     /// The database server.
     pub server: String,
-    /// The slot, if there is one.
+    /// The slot, if it exists.
     pub slot: Option<SlotFacts>,
-    /// How far Debezium is by its own account.
-    pub offset: FoundOffset,
-    /// What stands against running here.
+    /// The offset that Debezium has stored.
+    pub offset: OffsetLookup,
+    /// The findings that prevent outboxd from running.
     pub obstacles: Vec<Finding>,
-    /// How many events come a second time at most: those that Debezium delivered and the slot is not
-    /// past. Rows of one COPY share a position, and then it is not known how many of them Debezium
-    /// has delivered. `None` where nothing can be told.
+    /// The maximum number of duplicates, or `None` if unknown. These are the events that Debezium
+    /// delivered but that the slot has not confirmed. It is an upper bound because the rows of one
+    /// COPY share a position, and Debezium may have delivered only some of them.
     pub repeats: Option<u64>,
 }
 
 impl Adoption {
-    /// Looks at the slot and at Debezium's offset. Changes nothing.
+    /// Reads the slot and Debezium's offset without changing anything.
     ///
     /// # Errors
-    /// When the database cannot be read.
-    pub async fn look(config: &Config) -> Result<Self, RelayError> {
+    /// Fails if the database cannot be queried.
+    pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
         let database = Database::connect(&config.source).await?;
         let facts = database.facts(&config.source).await?;
-        let found = findings::of_database(&facts, config, SlotUse::Unknown);
+        let all_findings = findings::check_database(&facts, config, SlotUse::Unknown);
         let mut adoption = Self {
             server: database.server().to_string(),
             slot: facts.stream.slot,
-            offset: FoundOffset::None,
-            obstacles: found
+            offset: OffsetLookup::None,
+            obstacles: all_findings
                 .into_iter()
                 .filter(|finding| finding.severity == Severity::Error)
                 .collect(),
@@ -47,43 +50,45 @@ impl Adoption {
             return Ok(adoption);
         }
         adoption.offset = offsets::find(config, |_| true, DebeziumOffset::parse).await;
-        if let FoundOffset::There(offset) = adoption.offset
+        if let OffsetLookup::There(offset) = adoption.offset
             && adoption.confirmed().is_some()
             && adoption.obstacles.is_empty()
         {
-            adoption.repeats = Some(delivered(config, offset).await?);
+            adoption.repeats = Some(count_delivered(config, offset).await?);
         }
         Ok(adoption)
     }
 
-    /// Whether a server process reads the slot.
+    /// Returns whether a server process is reading the slot.
     pub fn is_active(&self) -> bool {
         self.slot.as_ref().is_some_and(|slot| slot.active)
     }
 
-    /// Where the slot is confirmed.
+    /// Returns the slot's confirmed position.
     pub fn confirmed(&self) -> Option<Lsn> {
         self.slot.as_ref()?.confirmed_flush_lsn
     }
 }
 
-/// How many events Debezium has delivered that the slot still has: those of every transaction up
-/// to the one it ended last, and of the next those up to the row it has processed last. Within a
-/// transaction rows stand in order in the log; transactions do by their ends.
-async fn delivered(config: &Config, offset: DebeziumOffset) -> Result<u64, RelayError> {
-    let ended = offset.commit.unwrap_or(Lsn::ZERO);
+/// Counts the events that Debezium has delivered and the slot still retains.
+///
+/// The count covers every transaction up to the last one that Debezium completed, plus the next
+/// transaction up to the last row that Debezium processed. Rows within a transaction are in WAL
+/// order, and transactions are in commit order.
+async fn count_delivered(config: &Config, offset: DebeziumOffset) -> Result<u64, RelayError> {
+    let last_commit = offset.commit.unwrap_or(Lsn::ZERO);
     let mut count = 0;
-    let mut current = None;
-    let mut tell = |peeked: Peeked| {
-        if peeked.lsn >= ended && *current.get_or_insert(peeked.lsn) != peeked.lsn {
+    let mut current_transaction = None;
+    let mut on_event = |event: PeekedEvent| {
+        if event.lsn >= last_commit && *current_transaction.get_or_insert(event.lsn) != event.lsn {
             return ControlFlow::Break(());
         }
-        if peeked.lsn >= ended && peeked.at > offset.processed {
+        if event.lsn >= last_commit && event.at > offset.processed {
             return ControlFlow::Break(());
         }
         count += 1;
         ControlFlow::Continue(())
     };
-    peek(config, &mut tell).await?;
+    peek(config, &mut on_event).await?;
     Ok(count)
 }

@@ -1,76 +1,82 @@
+//! Decides when to close a healthy stream so that it does not block the server (rule R11).
+
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-use super::findings::Unfit;
-use crate::relay::error::RelayError;
+use crate::relay::error::{PreflightError, RelayError};
 
-/// Why the server is better off without a stream that works.
+/// The reason a healthy stream must be closed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Reason {
-    /// It shuts down: it has ended its ordinary sessions, and waits until every stream has
-    /// confirmed what it was sent. With a broker that does not acknowledge, that would be for ever.
-    Stopping(Instant),
-    /// It lets nobody in any more, and shuts down once its clients have gone (`pg_ctl stop -m smart`).
-    /// Until then they write events; a stream that is closed now does not come back before the end.
-    Closed(Instant),
-    /// Commits wait for what is confirmed here.
-    Synchronous(Unfit),
+pub(crate) enum DisconnectReason {
+    /// The server is shutting down. It has terminated its regular sessions and is waiting for every
+    /// stream to confirm all data sent, which cannot happen until the broker acknowledges it.
+    ShuttingDown(Instant),
+    /// The server rejects new connections and will shut down once its clients disconnect
+    /// (`pg_ctl stop -m smart`). Until then, clients can still write events, and a stream that is
+    /// closed cannot reconnect.
+    SmartShutdown(Instant),
+    /// Commits are waiting for this stream's confirmations.
+    BlockingCommits(PreflightError),
 }
 
-/// A reason, with the stream that was there when it was seen: the next one may be on a server that
-/// has none, as after a restart.
+/// An observation tagged with the stream that was active at the time. It may not apply to the next
+/// stream, for example after a server restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen<T> {
+pub(crate) struct StreamObservation<T> {
     pub(crate) stream: u64,
-    pub(crate) what: T,
+    pub(crate) value: T,
 }
 
-/// When to disconnect a stream that works, for the server's sake (rule R11).
+/// A signal to disconnect a healthy stream in order to protect the server (rule R11).
 #[derive(Debug)]
-pub(crate) struct Disconnect {
-    seen: watch::Receiver<Option<Seen<Reason>>>,
+pub(crate) struct DisconnectSignal {
+    observations: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
     stream: u64,
-    grace: Duration,
+    grace_period: Duration,
 }
 
-impl Disconnect {
-    /// Of this stream; a server that shuts down waits for what is in flight for as long as `grace`.
+impl DisconnectSignal {
+    /// Creates the signal for `stream`. In-flight events may delay a server shutdown by `grace`.
     pub(crate) fn new(
-        seen: watch::Receiver<Option<Seen<Reason>>>,
+        observations: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
         stream: u64,
-        grace: Duration,
+        grace_period: Duration,
     ) -> Self {
         Self {
-            seen,
+            observations,
             stream,
-            grace,
+            grace_period,
         }
     }
 
-    /// Waits until the stream has to be let go of, and says why. `oldest` is since when the oldest
-    /// event in flight has been waiting. Cancel-safe.
-    pub(crate) async fn due(&self, oldest: Option<Instant>) -> RelayError {
-        let mut seen = self.seen.clone();
+    /// Waits until the stream must be closed, and returns the reason. `oldest` is the time at which
+    /// the oldest in-flight event became pending. Cancel-safe.
+    pub(crate) async fn wait(&self, oldest: Option<Instant>) -> RelayError {
+        let mut observations = self.observations.clone();
         loop {
-            let deadline = match seen.borrow_and_update().as_ref() {
-                Some(Seen { stream, what }) if *stream == self.stream => match what {
-                    Reason::Stopping(since) => Some(*since + self.grace),
-                    Reason::Closed(since) => oldest.map(|oldest| oldest.max(*since) + self.grace),
-                    Reason::Synchronous(unfit) => return unfit.clone().into(),
-                },
+            let deadline = match observations.borrow_and_update().as_ref() {
+                Some(StreamObservation { stream, value }) if *stream == self.stream => {
+                    match value {
+                        DisconnectReason::ShuttingDown(since) => Some(*since + self.grace_period),
+                        DisconnectReason::SmartShutdown(since) => {
+                            oldest.map(|oldest| oldest.max(*since) + self.grace_period)
+                        }
+                        DisconnectReason::BlockingCommits(error) => return error.clone().into(),
+                    }
+                }
                 _ => None,
             };
-            let over = async {
+            let expiry = async {
                 match deadline {
                     Some(deadline) => sleep_until(deadline.into()).await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
-                () = over => return RelayError::ServerGoing,
-                Ok(()) = seen.changed() => {}
+                () = expiry => return RelayError::ServerGoing,
+                Ok(()) = observations.changed() => {}
             }
         }
     }
@@ -88,38 +94,52 @@ mod tests {
         Instant::now() - Duration::from_secs(1)
     }
 
-    /// Whether it is due now.
-    fn now(what: Option<Reason>, oldest: Option<Instant>, grace: Duration) -> Poll<RelayError> {
-        let (_tell, seen) = watch::channel(what.map(|what| Seen { stream: 2, what }));
-        let disconnect = Disconnect::new(seen, 2, grace);
-        pin!(disconnect.due(oldest)).poll(&mut Context::from_waker(Waker::noop()))
+    /// Polls the signal once.
+    fn poll_once(
+        value: Option<DisconnectReason>,
+        oldest: Option<Instant>,
+        grace_period: Duration,
+    ) -> Poll<RelayError> {
+        let (_sender, observations) =
+            watch::channel(value.map(|value| StreamObservation { stream: 2, value }));
+        let disconnect = DisconnectSignal::new(observations, 2, grace_period);
+        pin!(disconnect.wait(oldest)).poll(&mut Context::from_waker(Waker::noop()))
     }
 
     #[tokio::test]
-    async fn a_server_that_stops_waits_for_the_grace_and_no_longer() {
-        let begun = a_second_ago();
-        assert!(now(None, Some(begun), Duration::ZERO).is_pending());
-        assert!(now(Some(Reason::Stopping(begun)), None, HOUR).is_pending());
-        assert!(now(Some(Reason::Stopping(begun)), None, Duration::ZERO).is_ready());
-    }
-
-    #[tokio::test]
-    async fn one_that_waits_for_its_clients_is_read_while_events_are_acknowledged() {
-        let begun = a_second_ago();
-        let closed = || Some(Reason::Closed(begun));
-        assert!(now(closed(), None, Duration::ZERO).is_pending());
-        assert!(now(closed(), Some(begun), HOUR).is_pending());
-        assert!(now(closed(), Some(begun), Duration::ZERO).is_ready());
-    }
-
-    #[tokio::test]
-    async fn what_was_seen_under_an_earlier_stream_is_nothing_against_this_one() {
-        let what = Reason::Stopping(a_second_ago());
-        let (_tell, seen) = watch::channel(Some(Seen { stream: 1, what }));
-        let disconnect = Disconnect::new(seen, 2, Duration::ZERO);
-        let mut due = pin!(disconnect.due(None));
+    async fn server_shutdown_disconnects_after_grace_period() {
+        let started_at = a_second_ago();
+        assert!(poll_once(None, Some(started_at), Duration::ZERO).is_pending());
         assert!(
-            due.as_mut()
+            poll_once(Some(DisconnectReason::ShuttingDown(started_at)), None, HOUR).is_pending()
+        );
+        assert!(
+            poll_once(
+                Some(DisconnectReason::ShuttingDown(started_at)),
+                None,
+                Duration::ZERO
+            )
+            .is_ready()
+        );
+    }
+
+    #[tokio::test]
+    async fn smart_shutdown_keeps_streaming_while_events_are_acknowledged() {
+        let started_at = a_second_ago();
+        let smart_shutdown = || Some(DisconnectReason::SmartShutdown(started_at));
+        assert!(poll_once(smart_shutdown(), None, Duration::ZERO).is_pending());
+        assert!(poll_once(smart_shutdown(), Some(started_at), HOUR).is_pending());
+        assert!(poll_once(smart_shutdown(), Some(started_at), Duration::ZERO).is_ready());
+    }
+
+    #[tokio::test]
+    async fn observation_from_earlier_stream_is_ignored() {
+        let value = DisconnectReason::ShuttingDown(a_second_ago());
+        let (_sender, observations) = watch::channel(Some(StreamObservation { stream: 1, value }));
+        let disconnect = DisconnectSignal::new(observations, 2, Duration::ZERO);
+        let mut wait = pin!(disconnect.wait(None));
+        assert!(
+            wait.as_mut()
                 .poll(&mut Context::from_waker(Waker::noop()))
                 .is_pending()
         );

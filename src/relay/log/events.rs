@@ -1,42 +1,27 @@
-//! Which of the log's messages, and of a table's rows, are events.
+//! Extracts events from pgoutput messages.
 
-use crate::model::RelationId;
 use crate::relay::error::RelayError;
 use crate::source::postgres::pgoutput::{Message, OldRow};
-use crate::source::postgres::{SourceError, StoredRow};
-use crate::translate::{Event, EventMessage, EventRow, Translator};
+use crate::translate::{Event, EventMessage, EventRow, EventTranslator};
 
-/// What stands for a value that is stored out of line and did not change
-/// (`unavailable.value.placeholder`).
-const UNAVAILABLE: &[u8] = b"__debezium_unavailable_value";
+/// The placeholder for an unchanged TOASTed value (`unavailable.value.placeholder`).
+const UNAVAILABLE_VALUE: &[u8] = b"__debezium_unavailable_value";
 
-/// A row that is in its table, as if it were inserted now.
-///
-/// # Errors
-/// When a value is not text in UTF-8.
-pub(crate) fn of_stored(relation: RelationId, row: &StoredRow) -> Result<Event<'_>, SourceError> {
-    Ok(Event::Row(EventRow {
-        relation,
-        row: row.values()?,
-        before: None,
-    }))
-}
-
-/// The event that one of a transaction's messages can be. Deleting events is housekeeping;
-/// truncating is too, and our own publications do not even publish it.
-pub(crate) fn of_message(message: Message<'_>) -> Option<Event<'_>> {
+/// Converts a message to a candidate event. Deletes and truncates are housekeeping and yield no
+/// event; publications that outboxd creates do not even publish them.
+pub(crate) fn event_from_message(message: Message<'_>) -> Option<Event<'_>> {
     match message {
         Message::Insert { relation, row } => Some(Event::Row(EventRow {
             relation,
             row,
-            before: None,
+            old_key_row: None,
         })),
-        // A row with another key is another event, as if the old one were deleted.
+        // An update that changes the key is a new event, as if the old row had been deleted.
         Message::Update { relation, old, new } => match old.map(|old| *old) {
             Some(OldRow::Key(before)) => Some(Event::Row(EventRow {
                 relation,
-                row: new.with_placeholder(UNAVAILABLE),
-                before: Some(Box::new(before)),
+                row: new.with_placeholder(UNAVAILABLE_VALUE),
+                old_key_row: Some(Box::new(before)),
             })),
             Some(OldRow::Full(_)) | None => None,
         },
@@ -48,20 +33,20 @@ pub(crate) fn of_message(message: Message<'_>) -> Option<Event<'_>> {
     }
 }
 
-/// Whether this is an event that has to be counted, because events say where they stand: also one
-/// that is not sent.
+/// Returns whether the message must be counted to determine event positions. This includes events
+/// that are not sent.
 pub(crate) fn is_counted(
-    translator: &Translator,
+    translator: &EventTranslator,
     message: &Message<'_>,
 ) -> Result<bool, RelayError> {
     Ok(match message {
-        Message::Logical(message) => translator.takes(message.prefix)?,
-        Message::Insert { relation, .. } => translator.counts_rows_of(*relation),
+        Message::Logical(message) => translator.accepts_prefix(message.prefix)?,
+        Message::Insert { relation, .. } => translator.should_count_rows(*relation),
         Message::Update {
             relation,
             old: Some(old),
             ..
-        } => matches!(**old, OldRow::Key(_)) && translator.counts_rows_of(*relation),
+        } => matches!(**old, OldRow::Key(_)) && translator.should_count_rows(*relation),
         _ => false,
     })
 }

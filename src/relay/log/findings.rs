@@ -1,81 +1,62 @@
-//! What is wrong with the facts, for a configuration: pure, so that `check`, the preflight and
-//! the running relay (rule R8) judge alike.
+//! Checks PostgreSQL's state against a configuration.
+//!
+//! The checks are pure functions, so that `check`, the preflight and the running relay (rule R8)
+//! reach the same result.
 
 mod alteration;
-mod broker;
-pub(in crate::relay) mod finding;
 mod first_start;
-mod login;
-mod others;
+mod other_tables;
 mod publication;
 mod published;
 mod role;
+mod schema_guard;
 mod server;
-mod service_bus;
-mod shapes;
 mod slot;
 mod slot_history;
+mod slot_use;
 mod table;
-pub(crate) mod unfit;
-mod warned;
+mod warning_log;
 
-pub use broker::{of_broker, topics};
-pub use finding::{Finding, Mend, Severity, SlotUse};
-pub use login::{of_login, of_replication_login};
-pub(super) use others::passed_over;
-pub use server::{of_standbys, of_synchronous, of_version};
-pub use service_bus::of_service_bus;
-pub(crate) use shapes::Shapes;
-pub use slot::of_rows_before_the_slot;
-pub use slot_history::of_slot_history;
-pub use unfit::Unfit;
-pub(crate) use warned::Warned;
+pub(super) use other_tables::describe_ignored_tables;
+pub(super) use schema_guard::SchemaGuard;
+pub use server::{check_standbys, check_synchronous_standby_names};
+pub use slot::existing_rows_warning;
+pub use slot_history::check_slot_history;
+pub use slot_use::SlotUse;
+pub(super) use warning_log::WarningLog;
 
-use finding::advice;
-
-use crate::config::{self, Config};
+use crate::config::Config;
+use crate::model::Finding;
 use crate::source::postgres::{Facts, ServerFacts, StreamFacts};
 
-/// A key of the configuration that does not do what it says.
-pub fn of_configuration(finding: &config::ConfigFinding) -> Finding {
-    let key = match finding.key.as_str() {
-        "" => String::new(),
-        key => format!("{key}: "),
-    };
-    Finding::warning(
-        format!("{}: {key}{}.", finding.origin, finding.what),
-        advice(finding.remedy.clone()),
-    )
-}
-
-/// The server's settings and limits, for a connector whose slot is still to be made.
-pub fn of_server(server: &ServerFacts) -> Vec<Finding> {
+/// Checks the server's settings and limits for a connector whose slot does not exist yet.
+pub fn check_server(server: &ServerFacts) -> Vec<Finding> {
     server::findings(server, None)
 }
 
-/// Everything at the database's end.
-pub fn of_database(facts: &Facts, config: &Config, used: SlotUse) -> Vec<Finding> {
+/// Runs all database checks.
+pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
     let mut findings = server::findings(&facts.server, facts.stream.slot.as_ref());
     findings.extend(first_start::findings(facts, &config.source));
     findings.extend(role::findings(facts, &config.source));
-    findings.extend(of_stream(&facts.stream, config, used));
+    findings.extend(check_stream(&facts.stream, config, slot_use));
     findings
 }
 
-/// Slot, publication and tables: what can change under a running relay (rule R8).
-pub fn of_stream(stream: &StreamFacts, config: &Config, used: SlotUse) -> Vec<Finding> {
-    let mut findings = of_slot(stream, config, used);
-    // In the order in which they are mended.
+/// Checks the slot, publication and tables, which can change while the relay runs (rule R8).
+pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    let mut findings = check_slot(stream, config, slot_use);
+    // Listed in the order in which they should be fixed.
     findings.extend(table::findings(stream, config));
-    findings.extend(others::findings(stream, config));
-    let published = publication::findings(stream, config).into_iter();
-    findings.extend(published.map(|finding| finding.with_steps_in("publish-again")));
+    findings.extend(other_tables::findings(stream, config));
+    let publication_findings = publication::findings(stream, config).into_iter();
+    findings.extend(publication_findings.map(|finding| finding.with_runbook("publish-again")));
     findings
 }
 
-/// The slot alone.
-pub fn of_slot(stream: &StreamFacts, config: &Config, used: SlotUse) -> Vec<Finding> {
-    slot::findings(stream, config, used)
+/// Checks only the slot.
+pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    slot::findings(stream, config, slot_use)
 }
 
 #[cfg(test)]

@@ -1,155 +1,165 @@
+//! Creates the publication and the slot on the first start.
+
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::held_up::saying_who_holds_up;
 use crate::model::Lsn;
 use crate::ops;
 use crate::relay::error::RelayError;
 use crate::relay::stop::Stop;
+use crate::source::postgres::lock_wait::with_blocker_reports;
 use crate::source::postgres::{
     Database, OutboxFacts, PublicationAutocreate, Server, Snapshot, SnapshotMode, SnapshotSession,
     SourceError, SourceOptions, StreamFacts, add_to_publication, create_publication, remember_slot,
 };
 
-/// Counting existing rows ends here.
+/// The maximum number of existing rows to count.
 const COUNT_LIMIT: i64 = 1_000_000;
-/// How often it is tried to keep a slot for which there is no room.
-const TRY_TO_KEEP: Duration = Duration::from_secs(1);
+/// The interval between attempts to make the temporary slot permanent.
+const SLOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is there already and has to be sent before a slot is made.
-pub(crate) struct RowsToSend {
-    /// How many rows there are, in words.
+/// Existing rows that must be sent before the slot is created.
+pub(crate) struct PendingSnapshot {
+    /// The row count, formatted for messages.
     pub(crate) count: String,
-    /// It has claimed the slot, so nobody else sends them, too.
+    /// The session that has claimed the slot, which prevents other instances from sending the rows.
     session: Database,
 }
 
-/// Makes the publication, and the slot unless there is something to be sent before. The publication
-/// comes first: a slot never sees one younger than itself. `session` has claimed the slot.
+/// Creates the publication, and also the slot unless existing rows must be sent first.
+///
+/// The publication comes first because a slot cannot see a newer publication. `session` must have
+/// claimed the slot.
 ///
 /// # Errors
-/// The server's refusal.
-pub(crate) async fn first_start(
+/// Fails if the server rejects a statement.
+pub(crate) async fn run_first_start(
     source: &SourceOptions,
     session: Database,
     stream: &StreamFacts,
     status: &ops::ConnectorStatus,
-) -> Result<Option<RowsToSend>, RelayError> {
+) -> Result<Option<PendingSnapshot>, RelayError> {
     let backend = session.backend().await?;
-    let making = async {
-        let existing_rows = rows_before_the_slot(&session, source, &stream.tables).await?;
+    let setup = async {
+        let existing_rows = count_existing_rows(&session, source, &stream.tables).await?;
         prepare_publication(&session, source, stream).await?;
         if source.snapshot != SnapshotMode::NoData && !stream.tables.is_empty() {
-            // Also without any: making a slot waits for open transactions, and what is
-            // committed meanwhile is seen by the snapshot alone.
+            // Take the snapshot even if there are no rows: slot creation waits for open
+            // transactions, and only the snapshot sees rows that are committed in the meantime.
             return Ok(Some(existing_rows.unwrap_or_else(|| "0 rows".to_owned())));
         }
         let lsn = session.create_slot(source).await?;
         remember_slot(&session, source).await?;
-        warn_of_first_start(source, lsn, existing_rows.as_deref());
+        log_slot_created(source, lsn, existing_rows.as_deref());
         Ok::<_, RelayError>(None)
     };
-    let count = not_in_silence(source, session.server(), backend, status, making).await?;
-    Ok(count.map(|count| RowsToSend { count, session }))
+    let count = await_reporting_blockers(source, session.server(), backend, status, setup).await?;
+    Ok(count.map(|count| PendingSnapshot { count, session }))
 }
 
-impl RowsToSend {
-    /// Begins to read them.
+impl PendingSnapshot {
+    /// Starts the snapshot.
     ///
     /// # Errors
-    /// The server's refusal, also where the slot could not be kept afterwards.
+    /// Fails if the server rejects the snapshot, or if the slot could not be kept afterwards.
     pub(crate) async fn begin(
         self,
         source: &SourceOptions,
         status: &ops::ConnectorStatus,
     ) -> Result<Snapshot, RelayError> {
         let server = self.session.server().clone();
-        let holder = SnapshotSession::open(source, &server).await?;
-        let backend = holder.backend();
-        let beginning = holder.begin(self.session);
-        Ok(not_in_silence(source, &server, backend, status, beginning).await?)
+        let snapshot_session = SnapshotSession::open(source, &server).await?;
+        let backend = snapshot_session.backend();
+        let start_snapshot = snapshot_session.begin(self.session);
+        Ok(await_reporting_blockers(source, &server, backend, status, start_snapshot).await?)
     }
 }
 
-/// Makes the slot that begins where the rows were read, once all of them are acknowledged. What
-/// stands against it is waited for: to start again would send them again. Gives back the session.
+/// Creates the permanent slot at the snapshot's position, and returns the session.
+///
+/// Called once all rows are acknowledged. Waits and retries if the slot cannot be created yet,
+/// because a restart would resend the rows.
 ///
 /// # Errors
-/// When the position is lost, as with the connection, or a stop is requested meanwhile.
-pub(crate) async fn keep_slot(
+/// Fails if the position is lost, for example on a disconnect, or if a stop is requested.
+pub(crate) async fn persist_slot(
     snapshot: Snapshot,
     source: &SourceOptions,
     stop: &Stop,
     status: &ops::ConnectorStatus,
 ) -> Result<Database, RelayError> {
     let slot = &source.slot;
-    let (mut temporary, session) = snapshot.finish().await?;
-    let mut said = String::new();
+    let (mut temporary_slot, session) = snapshot.finish().await?;
+    let mut last_message = String::new();
     loop {
-        let Err(error) = temporary.keep_as(slot, &session).await else {
+        let Err(error) = temporary_slot.keep_as(slot, &session).await else {
             break;
         };
-        let why = match error.sqlstate() {
-            Some("53400") => format!(
-                "All rows are sent, and outboxd waits until a replication slot is free to go on from there: {error}"
-            ),
+        let message = match error.sqlstate() {
+            Some("53400") => {
+                format!("All rows have been sent; waiting for a free replication slot: {error}")
+            }
             Some("42710") => format!(
-                "Somebody made replication slot {slot} while the rows were sent, and it lacks what was written meanwhile. outboxd waits until it is dropped: SELECT pg_drop_replication_slot('{slot}')"
+                "Another client created replication slot {slot} during the snapshot, and that slot lacks the \
+                 events written in the meantime. Waiting for the slot to be dropped: \
+                 SELECT pg_drop_replication_slot('{slot}')"
             ),
             Some("42704" | "55000") => {
                 return Err(SourceError::Unusable(format!(
-                    "the server has removed the log since the rows were read, before all of them were sent, so replication slot {slot} cannot begin there ({error}); raise max_slot_wal_keep_size, or set snapshot.mode=no_data and send the rows with `outboxd replay`"
+                    "the server removed the WAL at the snapshot's position before all rows were sent, so \
+                     replication slot {slot} cannot start there ({error}); raise max_slot_wal_keep_size, or \
+                     set snapshot.mode=no_data and send the rows with `outboxd replay`"
                 ))
                 .into());
             }
             _ => return Err(error.into()),
         };
-        status.waiting(&why);
-        if why != said {
-            tracing::warn!("{why}");
-            said = why;
+        status.set_waiting(&message);
+        if message != last_message {
+            tracing::warn!("{message}");
+            last_message = message;
         }
         tokio::select! {
-            () = sleep(TRY_TO_KEEP) => {}
+            () = sleep(SLOT_RETRY_INTERVAL) => {}
             () = stop.requested() => return Err(RelayError::Overdue),
         }
     }
     if source.failover
-        && let Err(error) = temporary.let_standbys_keep(slot).await
+        && let Err(error) = temporary_slot.enable_failover(slot).await
     {
-        // The slot is there, and everything that was to be sent before it is.
+        // Only a warning, because the slot exists and the snapshot is complete.
         tracing::warn!(
-            "Standbys do not keep a copy of replication slot {slot}, although slot.failover=true: {error}"
+            "Could not enable failover for replication slot {slot} (slot.failover=true), so it will not be synchronised to standbys: {error}"
         );
     }
-    status.starting();
+    status.set_starting();
     Ok(session)
 }
 
-/// Waits for `work` of the server process `backend`, and says who else holds it up.
-async fn not_in_silence<T>(
+/// Awaits `work`, and reports any session that blocks its server process `backend`.
+async fn await_reporting_blockers<T>(
     source: &SourceOptions,
     server: &Server,
     backend: i32,
     status: &ops::ConnectorStatus,
     work: impl Future<Output = T>,
 ) -> T {
-    let say = |who: &str| {
-        let why = format!(
-            "Making publication {} and replication slot {} waits for {who}",
+    let report = |blocker: &str| {
+        let message = format!(
+            "Creation of publication {} and replication slot {} is blocked by {blocker}",
             source.publication, source.slot
         );
-        status.waiting(&why);
-        tracing::warn!("{why}");
+        status.set_waiting(&message);
+        tracing::warn!("{message}");
     };
-    let done = saying_who_holds_up(source, server, backend, say, work).await;
-    status.starting();
-    done
+    let result = with_blocker_reports(source, server, backend, report, work).await;
+    status.set_starting();
+    result
 }
 
-/// Makes the publication, or adds to it what it lacks: only before there is a slot, which would
-/// not see it.
+/// Creates the publication or adds its missing tables. This must precede slot creation, or the slot
+/// would not see the change.
 async fn prepare_publication(
     database: &Database,
     options: &SourceOptions,
@@ -160,28 +170,28 @@ async fn prepare_publication(
         tracing::info!("Created publication {}.", options.publication);
         return Ok(());
     };
-    let lacking = publication.lacks(&stream.tables);
-    if options.autocreate == PublicationAutocreate::Filtered && !lacking.is_empty() {
-        add_to_publication(database, options, &lacking).await?;
+    let missing_tables = publication.lacks(&stream.tables);
+    if options.autocreate == PublicationAutocreate::Filtered && !missing_tables.is_empty() {
+        add_to_publication(database, options, &missing_tables).await?;
         tracing::warn!(
-            "Added to publication {} what it lacked of table.include.list.",
+            "Added the missing tables from table.include.list to publication {}.",
             options.publication
         );
     }
     Ok(())
 }
 
-/// Counts the rows that the slot, not made yet, will never deliver.
-async fn rows_before_the_slot(
+/// Counts the existing rows, which the future slot will never deliver.
+async fn count_existing_rows(
     database: &Database,
     options: &SourceOptions,
     tables: &[OutboxFacts],
 ) -> Result<Option<String>, RelayError> {
-    let mut found = Vec::new();
+    let mut counts = Vec::new();
     for OutboxFacts { table, .. } in tables {
         let count = match database.count_rows(table, COUNT_LIMIT).await {
             Ok(count) => count,
-            // Without the right to read, nobody can say how many rows stay behind.
+            // Without the SELECT privilege, the rows that will not be sent cannot be counted.
             Err(error)
                 if error.sqlstate() == Some("42501")
                     && options.snapshot == SnapshotMode::NoData =>
@@ -198,22 +208,25 @@ async fn rows_before_the_slot(
             COUNT_LIMIT => format!("{COUNT_LIMIT} rows or more"),
             count => format!("{count} rows"),
         };
-        found.push(format!("{rows} of {}", table.name));
+        counts.push(format!("{rows} in {}", table.name));
     }
-    Ok((!found.is_empty()).then(|| found.join(", ")))
+    Ok((!counts.is_empty()).then(|| counts.join(", ")))
 }
 
-/// Once in a slot's life, said loudly: from here on the server keeps log for us, and what came
-/// before is not sent.
-fn warn_of_first_start(options: &SourceOptions, lsn: Lsn, existing_rows: Option<&str>) {
-    let left_behind = existing_rows.map_or_else(
-        || "No rows were there before it".to_owned(),
-        |rows| format!("{rows} were there before it and will not be sent (snapshot.mode=no_data)"),
+/// Logs a one-time warning that the server now retains WAL for the slot, and that earlier rows are
+/// not sent.
+fn log_slot_created(options: &SourceOptions, lsn: Lsn, existing_rows: Option<&str>) {
+    let unsent_rows = existing_rows.map_or_else(
+        || "No rows predate the slot".to_owned(),
+        |rows| {
+            format!("{rows} existed before the slot and will not be sent (snapshot.mode=no_data)")
+        },
     );
     tracing::warn!(
         slot = %options.slot,
         lsn = %lsn,
-        "Created replication slot {} at {lsn}. {left_behind}. While outboxd does not run, the server keeps all log from the slot's position on.",
+        "Created replication slot {} at {lsn}. {unsent_rows}. While outboxd is not running, the server will retain \
+         all WAL from the slot's position onwards.",
         options.slot
     );
 }

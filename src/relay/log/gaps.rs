@@ -376,7 +376,7 @@ fn leaves_out_rows(stream: &StreamFacts) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::postgres::{LeftAt, SlotHolder};
+    use crate::source::postgres::{RecordedPosition, SlotHolder};
 
     const OWN_PROCESS: i32 = 7;
 
@@ -457,7 +457,7 @@ mod tests {
     /// An earlier process left the slot at 30.
     #[test]
     fn what_an_earlier_process_left_behind_counts_only_for_the_first_connection() {
-        let left_at = Some(LeftAt {
+        let left_at = Some(RecordedPosition {
             position: Lsn::new(30),
             oldest_running: Xid(25),
         });

@@ -1,165 +1,112 @@
+//! Reads the pending events of a slot without consuming them.
+
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::events;
+use super::relations::{SessionCatalog, apply_relation};
 use crate::config::Config;
-use crate::model::{ConfirmedLsn, Lsn, OutgoingRecord};
-use crate::relay::error::RelayError;
-use crate::relay::event::EventPlace;
-use crate::relay::{event::unsent, translation};
+use crate::model::{ConfirmedLsn, Lsn};
+use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::event::{PeekedRecord, translation};
 use crate::source::postgres::pgoutput::{self, Message};
 use crate::source::postgres::walmsg::{self, WalMessage, XLogData};
 use crate::source::postgres::{
-    Database, Inbound, ReplicationStream, SlotCopy, SourceError, StreamEvent, TableFacts,
+    Database, Inbound, KnownOutboxes, ReplicationStream, SlotCopy, SourceError, SourceOptions,
+    StreamEvent,
 };
-use crate::translate::{Event, Position, Translator};
+use crate::translate::{Event, EventTranslator, Position};
 
-/// A server that has nothing more to send says so when it is asked.
-const ASK_AFTER: Duration = Duration::from_millis(100);
+/// The idle time after which a keepalive is requested to check whether the stream has caught up.
+const KEEPALIVE_REQUEST_DELAY: Duration = Duration::from_millis(100);
 
-/// An event that is still to be delivered, as it would be.
+/// A pending event and the record that it would produce.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peeked {
+pub struct PeekedEvent {
     /// The commit position of its transaction.
     pub lsn: Lsn,
-    /// Where its own change stands in the log.
+    /// The WAL position of the change itself.
     pub at: Lsn,
-    /// Its id, as the database has it.
+    /// The event id as stored in the database.
     pub id: String,
-    /// Its record, or why there is none: `run` would stop at it.
+    /// The record, or the error at which `run` would stop.
     pub record: Result<PeekedRecord, String>,
 }
 
-/// A record that would be sent.
-#[derive(Clone, PartialEq, Eq)]
-pub struct PeekedRecord {
-    /// Where it would go.
-    pub topic: String,
-    /// The partition, where the event chooses it.
-    pub partition: Option<i32>,
-    /// Milliseconds since 1970, where the event says it.
-    pub timestamp: Option<i64>,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    /// The headers in order.
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
-}
-
-impl PeekedRecord {
-    /// The record that would be sent for an event that was met `at` this place, or why there is none; `None` for
-    /// what is not sent at all.
-    ///
-    /// # Errors
-    /// When that is not because of the event.
-    pub(in crate::relay) fn would_be(
-        translator: &mut Translator,
-        event: &Event<'_>,
-        position: Position,
-        at: EventPlace,
-    ) -> Result<Option<Result<Self, String>>, RelayError> {
-        let why = match translator.record(event, position) {
-            Ok(None) => return Ok(None),
-            Ok(Some(translated)) => return Ok(Some(Ok(Self::of(&translated.record())))),
-            Err(why) => why.into(),
-        };
-        match unsent::blame(translator, event, at, why) {
-            error @ RelayError::Event(_) => Ok(Some(Err(error.to_string()))),
-            error => Err(error),
-        }
-    }
-
-    pub(crate) fn of(record: &OutgoingRecord<'_>) -> Self {
-        let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-        let headers = record.headers.iter();
-        Self {
-            topic: record.topic.to_owned(),
-            partition: record.partition,
-            timestamp: record.timestamp,
-            key: owned(record.key),
-            value: owned(record.value),
-            headers: headers
-                .map(|header| (header.name.to_owned(), owned(header.value)))
-                .collect(),
-        }
-    }
-}
-
-/// Shows no payload.
-impl std::fmt::Debug for PeekedRecord {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "a record for {}", self.topic)
-    }
-}
-
-/// Tells of the events that the slot has still to deliver, in order, until `tell` has enough.
-/// Reads a temporary copy of the slot: neither the slot nor whoever reads it notices.
+/// Invokes the callback for each pending event of the slot, in order, until it returns `Break`.
+///
+/// Reads a temporary copy of the slot, so neither the slot nor its reader is affected.
 ///
 /// # Errors
-/// When there is no slot, or the database cannot be read.
+/// Fails if the slot does not exist or the database cannot be read.
 pub async fn peek(
     config: &Config,
-    tell: &mut dyn FnMut(Peeked) -> ControlFlow<()>,
+    on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
     let source = &config.source;
     let database = Database::connect(source).await?;
     let slot = database.slot_facts(&source.slot).await?;
     let Some(end) = slot.and_then(|slot| slot.server_lsn) else {
-        let what = format!(
-            "replication slot {} does not exist, so nothing is kept for it yet",
+        let message = format!(
+            "replication slot {} does not exist, so no events are being retained yet",
             source.slot
         );
-        return Err(SourceError::Unusable(what).into());
+        return Err(SourceError::Unusable(message).into());
     };
-    let copy = SlotCopy::make(source, database.server()).await?;
-    peek_copy(config, database, copy, end, tell).await
+    let copy = SlotCopy::create(source, database.server()).await?;
+    peek_copy(config, database, copy, end, on_event).await
 }
 
-/// The same for a copy of the slot, up to this position of the log.
+/// Invokes the callback for each event in a slot copy, up to the WAL position `end`.
 pub(in crate::relay) async fn peek_copy(
     config: &Config,
     database: Database,
     copy: SlotCopy,
     end: Lsn,
-    tell: &mut dyn FnMut(Peeked) -> ControlFlow<()>,
+    on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
     let source = &config.source;
     let mut translator = translation::translator(config, &uuid::Uuid::now_v7().to_string())?;
     let facts = database.stream_facts(source).await?;
-    let tables = facts.tables.iter().map(|outbox| &outbox.table);
-    translator.knows(tables.map(|table| (table.id, table.name.clone())));
+    let outboxes = KnownOutboxes::from_outboxes(&facts.tables);
+    translator.register_outboxes(outboxes.ids());
     let (stream, inbound) = copy.read(source).await?;
-    let reading = Reading {
+    let reader = SlotReader {
+        source,
         database,
         translator,
+        outboxes,
         transaction: None,
     };
-    reading.until(end, stream, inbound, tell).await
+    reader.read_until(end, stream, inbound, on_event).await
 }
 
-struct Reading {
+struct SlotReader<'s> {
+    source: &'s SourceOptions,
     database: Database,
-    translator: Translator,
+    translator: EventTranslator,
+    outboxes: KnownOutboxes,
     transaction: Option<Position>,
 }
 
-impl Reading {
-    /// Reads to this position of the log, or until enough is told.
-    async fn until(
+impl SlotReader<'_> {
+    /// Reads up to the WAL position `end`, or until the callback returns `Break`.
+    async fn read_until(
         mut self,
         end: Lsn,
         mut stream: ReplicationStream,
         mut inbound: Inbound,
-        tell: &mut dyn FnMut(Peeked) -> ControlFlow<()>,
+        on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
     ) -> Result<(), RelayError> {
         stream.send(ConfirmedLsn::NONE, true).await?;
         loop {
-            let mut is_asked = false;
+            let mut is_reply_requested = false;
             while let Some(data) = stream.data(&inbound)? {
                 match walmsg::parse(data).map_err(SourceError::from)? {
                     WalMessage::XLogData(data) => {
-                        if self.change(data, tell).await?.is_break() {
+                        if self.handle_change(data, on_event).await?.is_break() {
                             return Ok(());
                         }
                     }
@@ -167,7 +114,7 @@ impl Reading {
                         if keepalive.wal_end >= end && self.transaction.is_none() {
                             return Ok(());
                         }
-                        is_asked |= keepalive.reply_requested;
+                        is_reply_requested |= keepalive.reply_requested;
                     }
                 }
                 inbound
@@ -179,41 +126,52 @@ impl Reading {
             }
             let event = stream.event(&mut inbound);
             let transaction = self.transaction.map(Position::commit_lsn);
-            match event.map_err(|error| RelayError::of_stream(error, transaction, &stream))? {
+            match event
+                .map_err(|error| RelayError::from_stream_error(error, transaction, &stream))?
+            {
                 StreamEvent::NeedsMore => {}
                 StreamEvent::Passed => continue,
                 StreamEvent::Ended => return Err(RelayError::StreamEnded),
             }
-            if is_asked {
+            if is_reply_requested {
                 stream.send(ConfirmedLsn::NONE, false).await?;
             }
-            match timeout(ASK_AFTER, stream.receive(&mut inbound)).await {
-                Ok(received) => drop(received?),
+            match timeout(KEEPALIVE_REQUEST_DELAY, stream.receive(&mut inbound)).await {
+                Ok(result) => drop(result?),
                 Err(_) => stream.send(ConfirmedLsn::NONE, true).await?,
             }
         }
     }
 
-    async fn change(
+    async fn handle_change(
         &mut self,
         data: XLogData<'_>,
-        tell: &mut dyn FnMut(Peeked) -> ControlFlow<()>,
+        on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, RelayError> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
             Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
             Message::Commit(_) => self.transaction = None,
             Message::Relation { relation, .. } => {
-                let facts = match self.translator.needs_facts(&relation)? {
-                    true => self.database.table_facts(relation.id).await?,
-                    false => TableFacts::default(),
+                let catalog = SessionCatalog {
+                    database: &self.database,
+                    slot: &self.source.slot,
+                    transaction: self.transaction.map(|position| position.begin.xid),
                 };
-                self.translator.relation(&relation, &facts)?;
+                let (translator, outboxes) = (&mut self.translator, &mut self.outboxes);
+                apply_relation(
+                    &relation,
+                    translator,
+                    outboxes,
+                    &self.source.tables,
+                    &catalog,
+                )
+                .await?;
             }
             message => {
                 let position = match &message {
-                    Message::Logical(message) if !message.transactional => {
-                        Some(Position::of_lone(message.end_lsn, data.send_time))
-                    }
+                    Message::Logical(message) if !message.transactional => Some(
+                        Position::from_non_transactional_message(message.end_lsn, data.send_time),
+                    ),
                     _ => self.transaction,
                 };
                 if events::is_counted(&self.translator, &message)?
@@ -221,12 +179,13 @@ impl Reading {
                 {
                     position.sequence += 1;
                 }
-                if let (Some(event), Some(position)) = (events::of_message(message), position)
-                    && let Some(record) = self.record(&event, position)?
+                if let (Some(event), Some(position)) =
+                    (events::event_from_message(message), position)
+                    && let Some(record) = self.build_record(&event, position)?
                 {
-                    let named = self.translator.event(&event);
-                    return Ok(tell(Peeked {
-                        id: named.map(|(id, _)| id).unwrap_or_default(),
+                    let identity = self.translator.identify(&event);
+                    return Ok(on_event(PeekedEvent {
+                        id: identity.map(|(id, _)| id).unwrap_or_default(),
                         lsn: position.commit_lsn(),
                         at: data.start,
                         record,
@@ -237,18 +196,18 @@ impl Reading {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// The event's record, or why there is none; `None` for what is no event.
-    fn record(
+    /// Returns the event's record or its conversion error, or `None` if the change is not an event.
+    fn build_record(
         &mut self,
         event: &Event<'_>,
         position: Position,
     ) -> Result<Option<Result<PeekedRecord, String>>, RelayError> {
         if let Event::Message(message) = event
-            && !self.translator.takes(message.prefix)?
+            && !self.translator.accepts_prefix(message.prefix)?
         {
             return Ok(None);
         }
-        let at = EventPlace::of_stream(position);
-        PeekedRecord::would_be(&mut self.translator, event, position, at)
+        let location = EventLocation::from_position(position);
+        PeekedRecord::from_event(&mut self.translator, event, position, location)
     }
 }

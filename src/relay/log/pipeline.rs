@@ -1,90 +1,95 @@
+//! The loop that relays events from one replication connection to the broker.
+
 use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, sleep_until, timeout};
 
-use super::disconnect::Disconnect;
+use super::disconnect::DisconnectSignal;
 use super::events;
 use super::gaps::Gaps;
-use super::on_stream::{OnStream, wait_for_reports};
-use super::skipping::Skipping;
+use super::monitor::{MonitorCatalog, ServerMonitor};
+use super::relations::apply_relation;
+use super::skip_state::SkipState;
+use super::stream_wait::{StreamWait, wait_for_reports};
 use super::upstream::Upstream;
-use super::watch::Watch;
 use crate::config::PoisonPolicy;
-use crate::model::RateLimit;
-use crate::model::{Lsn, Relation, RelationId};
+use crate::model::{Lsn, RateLimit, Relation, RelationId, TableSelection};
 use crate::ops;
-use crate::relay::delivery::Delivery;
 use crate::relay::delivery::ack::ProtocolViolation;
-use crate::relay::delivery_health::DeliveryHealth;
-use crate::relay::error::RelayError;
-use crate::relay::event::{EventPlace, EventSender};
-use crate::relay::failpoint::{self, Death};
+use crate::relay::delivery::{Delivery, DeliveryHealth};
+use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::event::EventSender;
+use crate::relay::failpoint::{self, CrashPoint};
 use crate::relay::stop::Stop;
 use crate::router::OnUpdate;
 use crate::source::postgres::pgoutput::{self, Begin, LogicalMessage, Message, Timestamp};
 use crate::source::postgres::walmsg::{self, WalMessage};
-use crate::source::postgres::{Inbound, Server, SourceError, StreamEvent, TableFacts};
-use crate::translate::{Event, Position, Translator};
+use crate::source::postgres::{Inbound, KnownOutboxes, Server, SourceError, StreamEvent};
+use crate::translate::{Event, EventTranslator, Position};
 
-/// One connection's worth of relaying: read once, handle all of it, read again.
+/// The relay loop for one connection, which repeatedly reads a batch and handles all of it.
 ///
-/// A single task does all of it in order (rule R3), so there is nothing to hand over and
-/// nothing to lock but the delivery reports.
+/// A single task does everything in order (rule R3), so no data passes between tasks and only the
+/// delivery reports need a lock.
 pub(crate) struct Pipeline<'c> {
-    /// Where the stream comes from.
+    /// The server that the stream is connected to.
     pub(crate) server: &'c Server,
     pub(crate) on_update: OnUpdate,
     pub(crate) upstream: Upstream,
     pub(crate) delivery: &'c mut Delivery,
-    pub(crate) translator: Translator,
+    pub(crate) translator: EventTranslator,
+    pub(crate) selection: &'c TableSelection,
+    pub(crate) outboxes: &'c mut KnownOutboxes,
     pub(crate) stop: &'c Stop,
-    /// Where the next event of the open transaction stands.
+    /// The position of the next event in the open transaction.
     pub(crate) transaction: Option<Position>,
-    pub(crate) updates: RateLimit,
-    /// With an answer asked for every few seconds, a server that says nothing for this long
-    /// is gone: the session's `wal_sender_timeout`.
-    pub(crate) silence_limit: Duration,
-    /// What the slot had confirmed: nothing before it is sent.
-    pub(crate) begins_at: Lsn,
-    pub(crate) disconnect: Disconnect,
-    pub(crate) watch: &'c Watch,
-    /// Where it is noted which events came.
+    pub(crate) update_log_limit: RateLimit,
+    /// The time without a response after which the server is considered unreachable: the session's
+    /// `wal_sender_timeout`. A reply is requested every few seconds.
+    pub(crate) response_timeout: Duration,
+    /// The slot's confirmed position at the start. Nothing before it is sent.
+    pub(crate) start_lsn: Lsn,
+    pub(crate) disconnect: DisconnectSignal,
+    pub(crate) monitor: &'c ServerMonitor,
+    /// The gap detector, which records the events received.
     pub(crate) gaps: &'c Gaps,
     pub(crate) status: &'c ops::ConnectorStatus,
     pub(crate) health: DeliveryHealth<'c>,
     pub(crate) poison: &'c PoisonPolicy,
-    /// The event to be passed over, where that is all that is to be done.
-    pub(crate) skipping: Option<&'c mut Skipping>,
+    /// The event to skip, when the connector runs only for `outboxd skip`.
+    pub(crate) skip_state: Option<&'c mut SkipState>,
 }
 
-/// What precedes a place that the stream cannot pass is waited for so long, while nothing else goes on.
-const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+/// The timeout for draining earlier events after an error that blocks the stream at a position.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Pipeline<'_> {
-    /// Relays until asked to stop, then lets what is in flight arrive and ends cleanly.
+    /// Relays until a stop is requested, then drains in-flight events and closes the stream.
     ///
     /// # Errors
-    /// Whatever breaks the stream or the producer. What was not confirmed comes again.
+    /// Fails if the stream or the producer fails. Unconfirmed events are sent again.
     pub(crate) async fn run(mut self, mut inbound: Inbound) -> Result<(), RelayError> {
         match self.relay(&mut inbound).await {
             Ok(()) => self.finish(inbound).await,
-            Err(error) if error.is_of_a_place() => {
-                // What stands before it is good. Confirmed, it does not come again whoever comes
-                // next, also with a configuration that fits only what stands behind the place, and
-                // the server keeps no log for it.
-                if let Ok(Err(why)) = timeout(SETTLES_WITHIN, self.finish(inbound)).await {
-                    tracing::debug!("What precedes this place is not all confirmed: {why}.");
+            Err(error) if error.recurs_at_position() => {
+                // The earlier events are valid. Confirming them lets the server release their WAL.
+                // It also keeps the next run from rereading them with a configuration that may
+                // match only the later events.
+                if let Ok(Err(drain_error)) = timeout(DRAIN_TIMEOUT, self.finish(inbound)).await {
+                    tracing::debug!(
+                        "Could not confirm all events before the failing position: {drain_error}."
+                    );
                 }
                 Err(error)
             }
-            Err(error) => self.failed(error).await,
+            Err(error) => self.handle_error(error).await,
         }
     }
 
-    /// Relays until it is time to stop.
+    /// Relays until the pipeline can stop.
     async fn relay(&mut self, inbound: &mut Inbound) -> Result<(), RelayError> {
         loop {
-            self.delivery.turned();
+            self.delivery.tick();
             while let Some(data) = self.upstream.data(inbound)? {
                 self.handle(data).await?;
                 inbound
@@ -93,7 +98,7 @@ impl Pipeline<'_> {
                         doing: "reading the replication stream",
                         what: source.to_string(),
                     })?;
-                if self.may_stop() {
+                if self.can_stop() {
                     return Ok(());
                 }
             }
@@ -107,184 +112,192 @@ impl Pipeline<'_> {
             self.upstream
                 .report_if_due(self.delivery.confirmed())
                 .await?;
-            if self.may_stop() {
+            if self.can_stop() {
                 return Ok(());
             }
-            self.look_for_trouble()?;
-            let stopping = self.stop.is_requested();
+            self.check_health()?;
+            let is_stopping = self.stop.is_requested();
             let report_due = self.upstream.due_at(self.delivery.confirmed());
-            // Every branch is cancel-safe; what they find is handled above, in the next turn.
+            // Every branch is cancel-safe; the results are handled above, in the next iteration.
             tokio::select! {
                 biased;
-                () = self.stop.requested(), if !stopping => {}
-                () = self.stop.overdue(), if stopping => return Err(RelayError::Overdue),
-                why = self.disconnect.due(self.delivery.oldest()) => return Err(why),
-                unfit = self.watch.unfit() => return Err(unfit.into()),
-                () = self.delivery.reported() => {}
-                // Before the clock: what has come while this process was kept from running is an answer.
-                received = self.upstream.receive(inbound) => received?,
+                () = self.stop.requested(), if !is_stopping => {}
+                () = self.stop.overdue(), if is_stopping => return Err(RelayError::Overdue),
+                error = self.disconnect.wait(self.delivery.oldest()) => return Err(error),
+                error = self.monitor.preflight_error() => return Err(error.into()),
+                () = self.delivery.wait_for_report() => {}
+                // Polled before the timer, so that data that arrived while the process was
+                // suspended counts as a response.
+                result = self.upstream.receive(inbound) => result?,
                 () = sleep_until(report_due) => {}
             }
         }
     }
 
-    /// Tells what stands against delivery, and gives up a server that is silent for too long.
-    fn look_for_trouble(&mut self) -> Result<(), RelayError> {
-        let quiet = self.upstream.quiet_for();
-        let seconds = quiet.as_secs();
-        if quiet >= self.silence_limit {
+    /// Reports any delivery problem, and fails if the server has been unresponsive for too long.
+    fn check_health(&mut self) -> Result<(), RelayError> {
+        let idle_time = self.upstream.idle_time();
+        let seconds = idle_time.as_secs();
+        if idle_time >= self.response_timeout {
             return Err(RelayError::Silent { seconds });
         }
-        let trouble = if self.upstream.is_suspiciously_quiet() {
-            Some("PostgreSQL does not answer".to_owned())
+        let problem = if self.upstream.is_response_overdue() {
+            Some("PostgreSQL is not responding".to_owned())
         } else {
-            self.delivery.trouble()
+            self.delivery.stall_reason()
         };
         self.health
-            .report(trouble.or_else(|| self.watch.held_back()));
+            .report(problem.or_else(|| self.monitor.stall_reason()));
         Ok(())
     }
 
-    /// Whether to stop here: asked to or done, and not in the middle of a transaction whose
-    /// events are partly sent already.
-    fn may_stop(&self) -> bool {
-        let skipping = self.skipping.as_ref();
-        let is_done = skipping.is_some_and(|skipping| skipping.is_done());
+    /// Returns whether the pipeline can stop here: a stop was requested or the skip is complete,
+    /// and no transaction is partly sent.
+    fn can_stop(&self) -> bool {
+        let skip_state = self.skip_state.as_ref();
+        let is_done = skip_state.is_some_and(|skip_state| skip_state.is_done());
         (self.stop.is_requested() || is_done) && !self.delivery.is_inside_sent_transaction()
     }
 
     async fn handle(&mut self, data: &[u8]) -> Result<(), RelayError> {
         match walmsg::parse(data).map_err(SourceError::from)? {
-            WalMessage::XLogData(message) => self.change(message.data, message.send_time).await,
+            WalMessage::XLogData(message) => {
+                self.handle_change(message.data, message.send_time).await
+            }
             WalMessage::Keepalive(keepalive) => {
-                // What has arrived meanwhile may be all that was in flight.
+                // Acknowledgements received in the meantime may cover everything in flight.
                 self.delivery.collect()?;
-                // The server begins to read earlier, and says how far it is. A slot would be moved
-                // back to there, until PostgreSQL 14.19, 15.14, 16.10 and 17.6.
-                if keepalive.wal_end >= self.begins_at {
-                    self.delivery.idle(keepalive.wal_end);
-                    if let Some(skipping) = &mut self.skipping {
-                        skipping.passed(keepalive.wal_end)?;
+                // The server starts decoding at an earlier position and reports its progress.
+                // Before PostgreSQL 14.19, 15.14, 16.10 and 17.6, confirming that would move the
+                // slot back.
+                if keepalive.wal_end >= self.start_lsn {
+                    self.delivery.on_keepalive(keepalive.wal_end);
+                    if let Some(skip_state) = &mut self.skip_state {
+                        skip_state.on_position(keepalive.wal_end)?;
                     }
-                    self.upstream.received(keepalive.wal_end);
+                    self.upstream.on_position(keepalive.wal_end);
                 }
                 if keepalive.reply_requested {
-                    self.upstream.asked();
+                    self.upstream.on_reply_requested();
                 }
                 Ok(())
             }
         }
     }
 
-    async fn change(&mut self, data: &[u8], sent: Timestamp) -> Result<(), RelayError> {
+    async fn handle_change(&mut self, data: &[u8], send_time: Timestamp) -> Result<(), RelayError> {
         match pgoutput::decode(data).map_err(SourceError::from)? {
             Message::Begin(begin) => {
                 self.begin(begin)?;
                 self.delivery.begin(begin)
             }
             Message::Commit(commit) => self.commit(commit.end_lsn),
-            // On the heap, for few messages need it.
-            Message::Relation { relation, .. } => Box::pin(self.relation(&relation)).await,
-            // The others have no meaning for an outbox.
+            // Boxed because few messages need this future.
+            Message::Relation { relation, .. } => Box::pin(self.handle_relation(&relation)).await,
+            // Type and origin messages are irrelevant to an outbox.
             Message::Type { .. } | Message::Origin { .. } => Ok(()),
             Message::Logical(message) if !message.transactional => {
-                Box::pin(self.lone_message(message, sent)).await
+                Box::pin(self.handle_non_transactional_message(message, send_time)).await
             }
-            of_transaction => self.part(of_transaction).await,
+            message => self.handle_row_message(message).await,
         }
     }
 
     fn begin(&mut self, begin: Begin) -> Result<(), RelayError> {
         self.transaction = Some(Position { begin, sequence: 0 });
-        if let Some(skipping) = &mut self.skipping {
-            skipping.passed(begin.final_lsn)?;
+        if let Some(skip_state) = &mut self.skip_state {
+            skip_state.on_position(begin.final_lsn)?;
         }
         Ok(())
     }
 
     fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
         let transaction = self.transaction.take();
-        self.upstream.received(end);
+        self.upstream.on_position(end);
         self.delivery.commit(end)?;
-        if let (Some(skipping), Some(it)) = (&mut self.skipping, transaction) {
-            skipping.committed(it.commit_lsn())?;
+        if let (Some(skip_state), Some(position)) = (&mut self.skip_state, transaction) {
+            skip_state.on_commit(position.commit_lsn())?;
         }
         Ok(())
     }
 
-    /// A message that belongs to no transaction is delivered like one of its own.
-    async fn lone_message(
+    /// Delivers a non-transactional message as if it were a transaction of its own.
+    async fn handle_non_transactional_message(
         &mut self,
         message: LogicalMessage<'_>,
-        sent: Timestamp,
+        send_time: Timestamp,
     ) -> Result<(), RelayError> {
-        if !self.translator.takes(message.prefix)? {
+        if !self.translator.accepts_prefix(message.prefix)? {
             return Ok(());
         }
-        let Position { begin, .. } = Position::of_lone(message.end_lsn, sent);
+        let Position { begin, .. } =
+            Position::from_non_transactional_message(message.end_lsn, send_time);
         self.begin(begin)?;
         self.delivery.begin_message(begin)?;
-        self.part(Message::Logical(message)).await?;
+        self.handle_row_message(Message::Logical(message)).await?;
         self.commit(message.end_lsn)
     }
 
-    /// One of the row messages of a transaction, or of those that count as one.
-    async fn part(&mut self, message: Message<'_>) -> Result<(), RelayError> {
-        failpoint::may_die(Death::AfterDecode);
+    /// Handles a row message, or an equivalent message, within a transaction.
+    async fn handle_row_message(&mut self, message: Message<'_>) -> Result<(), RelayError> {
+        failpoint::maybe_crash(CrashPoint::AfterDecode);
         let is_counted = events::is_counted(&self.translator, &message)?;
         if self.delivery.is_handled() {
-            // On the connection that broke (rule R4).
+            // Already handled on the previous connection (rule R4).
             self.status.metrics().skipped_duplicates.increment(1);
-        } else if let Some(event) = self.event(message)? {
-            self.insert(&event).await?;
+        } else if let Some(event) = self.extract_event(message)? {
+            self.enqueue_event(&event).await?;
         }
-        // Only now: a row that failed on the way has to come again.
-        self.delivery.handled();
+        // Marked last, so that a row that failed above is processed again.
+        self.delivery.mark_handled();
         if is_counted && let Some(position) = &mut self.transaction {
             position.sequence += 1;
         }
         Ok(())
     }
 
-    /// Where the event that comes now stands.
+    /// Returns the position of the current event.
     pub(crate) fn position(&self) -> Result<Position, RelayError> {
         Ok(self
             .transaction
             .ok_or(ProtocolViolation::EventOutsideTransaction)?)
     }
 
-    /// What a message brings to be sent.
-    fn event<'m>(&mut self, message: Message<'m>) -> Result<Option<Event<'m>>, RelayError> {
-        let updated = match &message {
+    /// Returns the event that a message contains, if any.
+    fn extract_event<'m>(&mut self, message: Message<'m>) -> Result<Option<Event<'m>>, RelayError> {
+        let updated_relation = match &message {
             Message::Update { relation, .. } => Some(*relation),
             _ => None,
         };
-        let event = events::of_message(message);
-        match (&event, updated) {
-            (Some(Event::Message(message)), _) if !self.translator.takes(message.prefix)? => {
+        let event = events::event_from_message(message);
+        match (&event, updated_relation) {
+            (Some(Event::Message(message)), _)
+                if !self.translator.accepts_prefix(message.prefix)? =>
+            {
                 return Ok(None);
             }
-            (None, Some(relation)) => self.update(relation)?,
+            (None, Some(relation)) => self.handle_update(relation)?,
             _ => {}
         }
         Ok(event)
     }
 
-    /// Takes a table's new shape, with the catalog's help where the converters need it.
-    async fn relation(&mut self, relation: &Relation) -> Result<(), RelayError> {
-        let facts = if self.translator.needs_facts(relation)? {
-            let asking = self.watch.table_facts(self.server, relation.id);
-            let confirmed = self.delivery.confirmed();
-            self.upstream.report_while(confirmed, asking).await?
-        } else {
-            TableFacts::default()
+    /// Applies a table's new schema, querying the catalog if necessary.
+    async fn handle_relation(&mut self, relation: &Relation) -> Result<(), RelayError> {
+        let catalog = MonitorCatalog {
+            monitor: self.monitor,
+            server: self.server,
+            transaction: self.transaction.map(|position| position.begin.xid),
         };
-        Ok(self.translator.relation(relation, &facts)?)
+        let (translator, outboxes) = (&mut self.translator, &mut *self.outboxes);
+        let apply_schema = apply_relation(relation, translator, outboxes, self.selection, &catalog);
+        let confirmed = self.delivery.confirmed();
+        self.upstream.report_while(confirmed, apply_schema).await
     }
 
-    /// An event that changes after it was written is a mistake of the application
+    /// Handles an update of an outbox row, which is an application error
     /// (`EventRouterDelegate`, `table.op.invalid.behavior`).
-    fn update(&mut self, relation: RelationId) -> Result<(), RelayError> {
+    fn handle_update(&mut self, relation: RelationId) -> Result<(), RelayError> {
         let Some(table) = self.translator.outbox_name(relation)? else {
             return Ok(());
         };
@@ -294,19 +307,20 @@ impl Pipeline<'_> {
                 lsn: self.position()?.commit_lsn(),
             });
         }
-        if let Some(count) = self.updates.due(Instant::now()) {
-            let said = format!(
-                "Rows of the outbox table {table} were updated ({count} since this was last said). Events are only ever inserted; the updates are not sent."
+        if let Some(count) = self.update_log_limit.check(Instant::now()) {
+            let message = format!(
+                "Rows in outbox table {table} were updated ({count} since the last report). Outbox tables \
+                 must be insert-only; the updates will not be sent."
             );
             match self.on_update {
-                OnUpdate::Error => tracing::error!("{said}"),
-                OnUpdate::Warn | OnUpdate::Fatal => tracing::warn!("{said}"),
+                OnUpdate::Error => tracing::error!("{message}"),
+                OnUpdate::Warn | OnUpdate::Fatal => tracing::warn!("{message}"),
             }
         }
         Ok(())
     }
 
-    /// Lets what is in flight arrive, reports the last position and ends the stream.
+    /// Drains in-flight events, reports the final position and closes the stream.
     async fn finish(mut self, inbound: Inbound) -> Result<(), RelayError> {
         while self.delivery.in_flight() > 0 && !self.delivery.is_finished() {
             wait_for_reports(
@@ -318,25 +332,25 @@ impl Pipeline<'_> {
             .await?;
         }
         let confirmed = self.delivery.confirmed();
-        let ending = self.upstream.finish(inbound, confirmed);
+        let close_stream = self.upstream.finish(inbound, confirmed);
         tokio::select! {
-            outcome = ending => Ok(outcome?),
+            outcome = close_stream => Ok(outcome?),
             () = self.stop.overdue() => Err(RelayError::Overdue),
-            () = sleep(self.silence_limit) => Err(RelayError::Silent {
-                seconds: self.silence_limit.as_secs(),
+            () = sleep(self.response_timeout) => Err(RelayError::Silent {
+                seconds: self.response_timeout.as_secs(),
             }),
         }
     }
 }
 
 impl Pipeline<'_> {
-    /// Hands an event over, or what takes its place.
+    /// Enqueues an event, or its dead letter.
     ///
     /// # Errors
-    /// [`RelayError::Event`] when the event cannot be sent; everything before it is handed over.
-    pub(crate) async fn insert(&mut self, event: &Event<'_>) -> Result<(), RelayError> {
+    /// Returns [`RelayError::Event`] if the event cannot be sent. All earlier events are enqueued.
+    pub(crate) async fn enqueue_event(&mut self, event: &Event<'_>) -> Result<(), RelayError> {
         let position = self.position()?;
-        if self.passes_over(event, position) {
+        if self.should_skip(event, position) {
             return Ok(());
         }
         if let Some(id) = self.translator.row_id(event) {
@@ -347,32 +361,32 @@ impl Pipeline<'_> {
             translator: &mut self.translator,
             poison: self.poison,
             status: self.status,
-            meanwhile: OnStream {
+            waiter: StreamWait {
                 upstream: &mut self.upstream,
                 health: &mut self.health,
                 stop: self.stop,
                 disconnect: &self.disconnect,
             },
         };
-        let met = EventPlace::of_stream(position);
-        sender.send(event, position, met).await
+        let location = EventLocation::from_position(position);
+        sender.send(event, position, location).await
     }
 
-    /// Whether this is the event that `outboxd skip` leaves out.
-    fn passes_over(&mut self, event: &Event<'_>, position: Position) -> bool {
-        let Some(skipping) = &mut self.skipping else {
+    /// Returns whether this is the event that `outboxd skip` targets.
+    fn should_skip(&mut self, event: &Event<'_>, position: Position) -> bool {
+        let Some(skip_state) = &mut self.skip_state else {
             return false;
         };
-        let Some((event, outbox)) = self.translator.event(event) else {
+        let Some((event, outbox)) = self.translator.identify(event) else {
             return false;
         };
-        let Some(reason) = skipping.passes_over(position.commit_lsn(), &event) else {
+        let Some(reason) = skip_state.match_event(position.commit_lsn(), &event) else {
             return false;
         };
         self.status.metrics().skipped_events.increment(1);
         tracing::warn!(
-            "The event {event} of {outbox}, {}, is skipped and will not be sent: {reason}",
-            EventPlace::of_stream(position)
+            "Event {event} from {outbox}, {}, was skipped and will not be sent: {reason}",
+            EventLocation::from_position(position)
         );
         true
     }

@@ -1,155 +1,165 @@
+//! The preflight that runs before each stream.
+
 use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::findings::{self, Finding, Shapes, SlotUse, Warned};
-use super::first_start::{RowsToSend, first_start};
+use super::findings;
+use super::findings::{SchemaGuard, SlotUse, WarningLog};
+use super::first_start::{PendingSnapshot, run_first_start};
 use super::gaps::Gaps;
-use super::held_up::look_at_server;
 use crate::config::Config;
-use crate::model::Lsn;
+use crate::model::{Finding, Lsn};
 use crate::ops;
 use crate::relay::error::RelayError;
+use crate::source::postgres::lock_wait::inspect_server;
 use crate::source::postgres::{
-    Database, OutboxFacts, Server, SlotHistory, SlotHolder, SourceError, SourceOptions,
-    remember_slot_of_others,
+    Database, OutboxFacts, PublicationFacts, Server, SlotHistory, SlotHolder, SourceError,
+    SourceOptions, remember_external_slot,
 };
 
-/// A server that would never notice our death is told to notice after this long.
+/// The `wal_sender_timeout` to set for the session if the server has it disabled.
 pub(crate) const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// For so long a process on the server may hold the slot whose client has ended.
-const A_MOMENT: Duration = Duration::from_millis(500);
+/// The time that a server process is given to release the slot after its client has exited.
+const SLOT_RELEASE_GRACE: Duration = Duration::from_millis(500);
 
-/// What the stream needs to know of the server.
-pub(crate) struct Prepared {
-    /// The one that was looked at, and the only one these facts hold for.
+/// The result of the preflight: the server state that the stream needs.
+pub(crate) struct PreparedStream {
+    /// The server that was checked. The other fields apply only to this server.
     pub(crate) server: Server,
     /// The session's effective `wal_sender_timeout`.
     pub(crate) wal_sender_timeout: Duration,
-    /// To be set in the session, where the server's own is switched off.
-    pub(crate) set_wal_sender_timeout: Option<Duration>,
-    /// Up to where the slot was confirmed.
+    /// The timeout to set for the session, if the server has it disabled.
+    pub(crate) wal_sender_timeout_override: Option<Duration>,
+    /// The slot's confirmed position.
     pub(crate) confirmed: Option<Lsn>,
-    /// The outbox tables there are.
+    /// The existing outbox tables.
     pub(crate) tables: Vec<OutboxFacts>,
-    /// What is there already and has to be sent before a slot is made; then none was.
-    pub(crate) rows_to_send: Option<RowsToSend>,
-    /// What was found, and said where it has to be.
-    pub(crate) found: Vec<Finding>,
-    /// Whether somebody else read the slot before.
-    pub(crate) has_waited: bool,
+    /// The publication, unless it had to be created.
+    pub(crate) publication: Option<PublicationFacts>,
+    /// Existing rows that must be sent first. If set, the slot has not been created yet.
+    pub(crate) pending_snapshot: Option<PendingSnapshot>,
+    /// The findings, whose warnings have already been logged.
+    pub(crate) findings: Vec<Finding>,
+    /// Whether the preflight waited for another reader to release the slot.
+    pub(crate) has_waited_for_slot: bool,
 }
 
-/// Looks at the server and makes publication and slot where they are missing and may be made. Waits while
-/// another instance reads the slot. `former` is the server process of the last stream.
+/// Checks the server, and creates the publication and slot if they are missing and may be created.
+///
+/// Waits while another instance reads the slot. `last_backend_pid` is the PID of the previous
+/// stream's server process.
 ///
 /// # Errors
-/// Whatever stands against streaming; then nothing was created or altered.
+/// Fails, without creating or altering anything, if a finding prevents streaming.
 pub(crate) async fn prepare(
     config: &Config,
-    (used, former): (SlotUse, Option<i32>),
-    warned: &mut Warned,
-    shapes: &Shapes,
+    (slot_use, last_backend_pid): (SlotUse, Option<i32>),
+    warning_log: &mut WarningLog,
+    schema_guard: &SchemaGuard,
     gaps: &Gaps,
     status: &ops::ConnectorStatus,
-) -> Result<Prepared, RelayError> {
+) -> Result<PreparedStream, RelayError> {
     let options = &config.source;
     let database = Database::connect(options).await?;
-    let say = |why: &str| {
-        status.waiting(why);
-        tracing::warn!("{why}");
+    let report_wait = |reason: &str| {
+        status.set_waiting(reason);
+        tracing::warn!("{reason}");
     };
-    let mut has_waited = false;
-    let (facts, found) = loop {
-        let mut facts = look_at_server(options, &database, say).await?;
+    let mut has_waited_for_slot = false;
+    let (facts, all_findings) = loop {
+        let mut facts = inspect_server(options, &database, report_wait).await?;
         if facts.stream.slot.is_none() {
             database.claim_slot(&options.slot).await?;
-            // Whoever had claimed it may have made everything.
+            // The previous holder of the claim may have created everything.
             facts = database.facts(options).await?;
         }
         let stream = &facts.stream;
-        let mut found = findings::of_database(&facts, config, used);
+        let mut all_findings = findings::check_database(&facts, config, slot_use);
         let history = gaps.recall(&database, options, stream).await;
-        // Of one that was left somewhere more is said once it is read.
+        // A slot with a recorded position is reported in more detail once streaming starts.
         if history == SlotHistory::Younger {
-            found.extend(findings::of_slot_history(history, stream, config));
+            all_findings.extend(findings::check_slot_history(history, stream, config));
         }
-        warned.say(&found);
-        warned.note(findings::passed_over(stream));
+        warning_log.log_warnings(&all_findings);
+        warning_log.log_notes(findings::describe_ignored_tables(stream));
         gaps.look(&database, options, stream).await?;
-        if let Some(unfit) = shapes.judge(&found, stream.slot.as_ref()) {
-            return Err(unfit.into());
+        if let Some(error) = schema_guard.evaluate(&all_findings, stream.slot.as_ref()) {
+            return Err(error.into());
         }
         let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref()) else {
-            break (facts, found);
+            break (facts, all_findings);
         };
-        stand_by(&database, options, holder, former, status).await?;
-        has_waited = true;
+        stand_by(&database, options, holder, last_backend_pid, status).await?;
+        has_waited_for_slot = true;
     };
     let stream = &facts.stream;
     let server = database.server().clone();
-    let rows_to_send = match &stream.slot {
+    let pending_snapshot = match &stream.slot {
         None => {
-            let rows_to_send = first_start(options, database, stream, status).await?;
-            if rows_to_send.is_none() {
+            let pending_snapshot = run_first_start(options, database, stream, status).await?;
+            if pending_snapshot.is_none() {
                 gaps.slot_was_made();
             }
-            rows_to_send
+            pending_snapshot
         }
         Some(_) => {
-            remember_slot_of_others(&database, options, stream).await?;
+            remember_external_slot(&database, options, stream).await?;
             gaps.write_down(&database, options, stream).await?;
             None
         }
     };
-    let configured = facts.server.wal_sender_timeout();
-    Ok(Prepared {
+    let configured_timeout = facts.server.wal_sender_timeout();
+    Ok(PreparedStream {
         server,
-        wal_sender_timeout: configured.unwrap_or(WAL_SENDER_TIMEOUT),
-        set_wal_sender_timeout: configured.is_none().then_some(WAL_SENDER_TIMEOUT),
+        wal_sender_timeout: configured_timeout.unwrap_or(WAL_SENDER_TIMEOUT),
+        wal_sender_timeout_override: configured_timeout.is_none().then_some(WAL_SENDER_TIMEOUT),
         confirmed: stream
             .slot
             .as_ref()
             .and_then(|slot| slot.confirmed_flush_lsn),
         tables: facts.stream.tables,
-        rows_to_send,
-        found,
-        has_waited,
+        publication: facts.stream.publication,
+        pending_snapshot,
+        findings: all_findings,
+        has_waited_for_slot,
     })
 }
 
-/// Waits until nobody reads the slot. What was looked at before may be different then.
+/// Waits until the slot is inactive. Earlier check results may be stale afterwards.
 async fn stand_by(
     database: &Database,
     options: &SourceOptions,
     holder: &SlotHolder,
-    former: Option<i32>,
+    last_backend_pid: Option<i32>,
     status: &ops::ConnectorStatus,
 ) -> Result<(), SourceError> {
     let (slot, pid) = (&options.slot, holder.pid);
-    let mut is_free = pin!(database.slot_is_free(slot));
-    if let Ok(outcome) = timeout(A_MOMENT, &mut is_free).await {
+    let mut slot_release = pin!(database.wait_for_free_slot(slot));
+    if let Ok(outcome) = timeout(SLOT_RELEASE_GRACE, &mut slot_release).await {
         return outcome;
     }
-    if former == Some(pid) {
-        // Nobody else delivers.
-        let why = format!(
-            "replication slot {slot} is still held by the last connection of this process (server process {pid}), until the server notices that it is gone (wal_sender_timeout)"
+    if last_backend_pid == Some(pid) {
+        // No other instance is delivering.
+        let reason = format!(
+            "replication slot {slot} is still held by this instance's previous connection (server process \
+             {pid}); waiting for the server to detect that the connection is dead (wal_sender_timeout)"
         );
-        status.waiting(&why);
-        tracing::warn!("Not delivering: {why}.");
+        status.set_waiting(&reason);
+        tracing::warn!("Not delivering: {reason}.");
     } else {
-        let client = holder.client.as_deref().unwrap_or("the database's host");
-        let why = format!(
-            "replication slot {slot} is read by the server process {pid}, another outboxd at {client}; waiting until it is free"
+        let client = holder.client.as_deref().unwrap_or("the database host");
+        let reason = format!(
+            "replication slot {slot} is in use by server process {pid} for another outboxd instance at {client}; \
+             waiting until the slot is free"
         );
-        status.standing_by(&why);
-        tracing::info!("Standing by: {why}.");
+        status.set_standby(&reason);
+        tracing::info!("Standing by: {reason}.");
     }
-    is_free.await?;
-    status.starting();
+    slot_release.await?;
+    status.set_starting();
     tracing::info!("Replication slot {slot} is free.");
     Ok(())
 }

@@ -1,88 +1,93 @@
+//! The initial snapshot, which sends the rows that predate the slot.
+
 use std::time::{Duration, Instant};
 
-use super::first_start::{RowsToSend, keep_slot};
-use super::prepare::Prepared;
-use super::stored::{OffStream, Progress, Sending, StoredRows};
+use super::first_start::{PendingSnapshot, persist_slot};
+use super::prepare::PreparedStream;
 use crate::config::PoisonPolicy;
 use crate::model::ErrorClass;
 use crate::ops;
-use crate::relay::delivery::Delivery;
-use crate::relay::delivery_health::DeliveryHealth;
-use crate::relay::error::RelayError;
-use crate::relay::event::{EventPlace, EventSender};
+use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
+use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::event::EventSender;
+use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{RowSelection, Snapshot, SourceOptions, remember_slot};
-use crate::translate::Translator;
+use crate::source::table::OutboxFacts;
+use crate::translate::EventTranslator;
 
-/// How often the progress is said.
-const PROGRESS: Duration = Duration::from_secs(10);
+/// The interval between progress messages.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The rows that are there before the slot, sent as if they were inserted now
-/// (`snapshot.mode=initial`). Whatever ends it begins again with the next attempt: the slot is
-/// made only when everything is acknowledged.
-pub(crate) struct Existing<'c> {
+/// The initial snapshot, which sends existing rows as if they had just been inserted
+/// (`snapshot.mode=initial`). An interrupted snapshot restarts on the next attempt, because the
+/// slot is created only after every row is acknowledged.
+pub(crate) struct InitialSnapshot<'c> {
     pub(crate) source: &'c SourceOptions,
-    pub(crate) prepared: &'c Prepared,
+    pub(crate) prepared: &'c PreparedStream,
     pub(crate) poison: &'c PoisonPolicy,
     pub(crate) stop: &'c Stop,
     pub(crate) status: &'c ops::ConnectorStatus,
     pub(crate) health: DeliveryHealth<'c>,
 }
 
-impl Existing<'_> {
-    /// Sends them, waits until all are acknowledged, and makes the slot.
+impl InitialSnapshot<'_> {
+    /// Sends the rows, waits until all are acknowledged, and creates the slot.
     ///
     /// # Errors
-    /// Whatever ends it; [`RelayError::Snapshot`] where that does not pass by itself, and rows were
-    /// sent.
+    /// Returns the error that interrupted the snapshot, wrapped in [`RelayError::Snapshot`] if it
+    /// is permanent and rows were already sent.
     pub(crate) async fn send(
         mut self,
-        rows: RowsToSend,
+        rows: PendingSnapshot,
         delivery: &mut Delivery,
-        translator: &mut Translator,
+        translator: &mut EventTranslator,
     ) -> Result<(), RelayError> {
-        let mut sent = 0;
-        let outcome = self.send_and_make_slot(rows, delivery, translator, &mut sent);
+        let mut sent_rows = 0;
+        let outcome = self.send_and_create_slot(rows, delivery, translator, &mut sent_rows);
         outcome.await.map_err(|error| match error.class() {
-            ErrorClass::Fatal if sent > 0 => RelayError::Snapshot {
-                rows: sent,
+            ErrorClass::Fatal if sent_rows > 0 => RelayError::Snapshot {
+                rows: sent_rows,
                 why: Box::new(error),
             },
             _ => error,
         })
     }
 
-    async fn send_and_make_slot(
+    async fn send_and_create_slot(
         &mut self,
-        rows: RowsToSend,
+        rows: PendingSnapshot,
         delivery: &mut Delivery,
-        translator: &mut Translator,
-        sent: &mut u64,
+        translator: &mut EventTranslator,
+        sent_rows: &mut u64,
     ) -> Result<(), RelayError> {
         let (source, status) = (self.source, self.status);
         let count = rows.count.clone();
-        let beginning = Box::pin(rows.begin(source, status));
+        let start_snapshot = Box::pin(rows.begin(source, status));
         let snapshot = tokio::select! {
-            begun = status.alive_during(beginning) => begun?,
+            result = status.alive_during(start_snapshot) => result?,
             () = self.stop.requested() => return Err(RelayError::Overdue),
         };
         let lsn = snapshot.consistent_point();
         tracing::info!(
-            "Snapshot: sending {count}, as of {lsn}, before the slot is made. If it is interrupted it begins again."
+            "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
         );
-        status.snapshot(true);
-        let outcome = self.send_rows(&snapshot, delivery, translator, sent).await;
-        status.snapshot(false);
+        status.set_snapshot_running(true);
+        let outcome = self
+            .send_rows(&snapshot, delivery, translator, sent_rows)
+            .await;
+        status.set_snapshot_running(false);
         outcome?;
-        let keeping = keep_slot(snapshot, source, self.stop, status);
-        let session = status.alive_during(keeping).await?;
-        // From here on nothing is sent again.
-        let sent = std::mem::take(sent);
+        let persist = persist_slot(snapshot, source, self.stop, status);
+        let session = status.alive_during(persist).await?;
+        // From this point on, the rows are never resent.
+        let sent_rows = std::mem::take(sent_rows);
         status.alive_during(remember_slot(&session, source)).await?;
         tracing::warn!(
             slot = %source.slot,
             lsn = %lsn,
-            "Snapshot: {sent} rows are sent and acknowledged. Created replication slot {} at {lsn}. While outboxd does not run, the server keeps all log from the slot's position on.",
+            "Snapshot: {sent_rows} rows sent and acknowledged. Created replication slot {} at {lsn}. While outboxd \
+             is not running, the server will retain all WAL from the slot's position onwards.",
             source.slot
         );
         Ok(())
@@ -92,46 +97,55 @@ impl Existing<'_> {
         &mut self,
         snapshot: &Snapshot,
         delivery: &mut Delivery,
-        translator: &mut Translator,
-        sent: &mut u64,
+        translator: &mut EventTranslator,
+        sent_rows: &mut u64,
     ) -> Result<(), RelayError> {
-        let selection = RowSelection {
-            conditions: Vec::new(),
+        let publication = self.prepared.publication.as_ref();
+        let selections = self.prepared.tables.iter().map(|outbox| RowSelection {
+            conditions: Vec::from_iter(
+                publication.and_then(|publication| publication.row_filter(outbox)),
+            ),
             order_by: self.source.snapshot_order.clone(),
-        };
-        let tables = self.prepared.tables.iter();
-        let tables = tables.map(|outbox| (outbox, &selection));
+        });
+        let selections: Vec<RowSelection> = selections.collect();
+        let tables: Vec<_> = self
+            .prepared
+            .tables
+            .iter()
+            .map(OutboxFacts::to_table)
+            .collect();
         let sender = EventSender {
             delivery,
             translator,
             poison: self.poison,
             status: self.status,
-            meanwhile: OffStream {
+            waiter: BrokerWait {
                 health: &mut self.health,
                 stop: self.stop,
                 status: self.status,
             },
         };
-        let sending = Sending::new(sender, EventPlace::Snapshot, snapshot.consistent_point());
-        let (mut said, mut read) = (Instant::now(), 0);
-        let mut tell = |progress: Progress<'_>| {
-            *sent = progress.acknowledged;
-            for _ in read..progress.read {
+        let scan_sender =
+            ScanSender::new(sender, EventLocation::Snapshot, snapshot.consistent_point());
+        let (mut last_logged_at, mut rows_read) = (Instant::now(), 0);
+        let mut on_progress = |progress: ScanProgress<'_>| {
+            *sent_rows = progress.rows_acknowledged;
+            for _ in rows_read..progress.rows_read {
                 self.status.metrics().snapshot_rows.increment(1);
             }
-            read = progress.read;
+            rows_read = progress.rows_read;
             let Some(table) = progress.table else {
                 return;
             };
-            if said.elapsed() >= PROGRESS {
-                said = Instant::now();
+            if last_logged_at.elapsed() >= PROGRESS_INTERVAL {
+                last_logged_at = Instant::now();
                 tracing::info!(
-                    "Snapshot: {} rows are sent so far, now of {table}.",
-                    progress.acknowledged
+                    "Snapshot: {} rows sent so far, currently reading {table}.",
+                    progress.rows_acknowledged
                 );
             }
         };
-        let rows = StoredRows::new(snapshot.rows(), tables);
-        sending.all(rows, &mut tell, None).await
+        let rows = RowScan::new(snapshot.rows(), tables.iter().zip(&selections));
+        scan_sender.send_all(rows, &mut on_progress, None).await
     }
 }

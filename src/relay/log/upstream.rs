@@ -1,3 +1,5 @@
+//! The PostgreSQL side of the pipeline: reading the stream and sending status updates.
+
 mod feedback;
 mod read_pause;
 
@@ -9,35 +11,35 @@ use tokio::time::Instant;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::RelayError;
-use crate::relay::failpoint::{self, Death};
+use crate::relay::failpoint::{self, CrashPoint};
 use crate::source::postgres::{Inbound, ReplicationStream, SourceError, StreamEvent};
 use feedback::Feedback;
-pub(crate) use feedback::Patience;
+pub(crate) use feedback::FeedbackTimeouts;
 use read_pause::ReadPause;
 
-/// The stream together with what is owed to the server on it.
+/// A replication stream together with the status updates that it requires.
 pub(crate) struct Upstream {
     stream: ReplicationStream,
     feedback: Feedback,
-    pace: ReadPause,
+    read_pause: ReadPause,
     status: ConnectorStatus,
 }
 
 impl Upstream {
     pub(crate) fn new(
         stream: ReplicationStream,
-        patience: Patience,
+        timeouts: FeedbackTimeouts,
         status: ConnectorStatus,
     ) -> Self {
         let now = Instant::now();
-        let longest = match stream.is_near() {
-            true => ReadPause::NEAR,
-            false => ReadPause::FAR,
+        let max_pause = match stream.is_local() {
+            true => ReadPause::MAX_LOCAL_PAUSE,
+            false => ReadPause::MAX_REMOTE_PAUSE,
         };
         Self {
             stream,
-            feedback: Feedback::new(patience, now),
-            pace: ReadPause::new(longest, now.into_std()),
+            feedback: Feedback::new(timeouts, now),
+            read_pause: ReadPause::new(max_pause, now.into_std()),
             status,
         }
     }
@@ -56,82 +58,81 @@ impl Upstream {
         self.stream.event(inbound)
     }
 
-    /// The server wants an answer.
-    pub(crate) fn asked(&mut self) {
-        self.feedback.asked();
+    /// Records that the server requested a reply.
+    pub(crate) fn on_reply_requested(&mut self) {
+        self.feedback.on_reply_requested();
     }
 
-    /// A COMMIT or a keepalive told this position.
-    pub(crate) fn received(&mut self, position: Lsn) {
+    /// Records a position received in a COMMIT or keepalive message.
+    pub(crate) fn on_position(&mut self, position: Lsn) {
         self.feedback.received(position);
     }
 
-    /// The socket was not read for a while, so the server could not be heard.
-    pub(crate) fn was_not_listening(&mut self) {
-        self.feedback.heard(Instant::now());
+    /// Resets the idle timer after a period in which the socket was not read.
+    pub(crate) fn reset_idle_timer(&mut self) {
+        self.feedback.reset_idle_timer(Instant::now());
     }
 
-    /// For how long the server has said nothing although it is asked every few seconds.
-    pub(crate) fn quiet_for(&self) -> Duration {
-        self.feedback.quiet_for(Instant::now())
+    /// Returns the time since the last response. A reply is requested every few seconds.
+    pub(crate) fn idle_time(&self) -> Duration {
+        self.feedback.idle_time(Instant::now())
     }
 
-    /// Whether the server should have answered by now.
-    pub(crate) fn is_suspiciously_quiet(&self) -> bool {
-        self.feedback.is_suspiciously_quiet(Instant::now())
+    /// Returns whether a response from the server is overdue.
+    pub(crate) fn is_response_overdue(&self) -> bool {
+        self.feedback.is_response_overdue(Instant::now())
     }
 
     /// See [`ReplicationStream::receive`]. Cancel-safe.
     pub(crate) async fn receive(&mut self, inbound: &mut Inbound) -> Result<(), SourceError> {
         let bytes = self.stream.receive(inbound).await?;
         let now = Instant::now();
-        self.pace.read(bytes, now.into_std());
-        self.feedback.heard(now);
+        self.read_pause.record_read(bytes, now.into_std());
+        self.feedback.reset_idle_timer(now);
         Ok(())
     }
 
-    /// Lets the server write for a moment, where it has much to say. The thread sleeps, not the
-    /// task alone: a runtime that waits for its sockets is woken by them, whoever is to read them.
+    /// Pauses briefly on a busy stream so that the server can batch its writes. The whole thread
+    /// sleeps, because a runtime that polls its sockets wakes up even if no task is reading them.
     pub(crate) fn pause_if_busy(&mut self) {
-        if let Some(pause) = self.pace.pause() {
+        if let Some(pause) = self.read_pause.pause() {
             std::thread::sleep(pause);
         }
     }
 
-    /// When the next report is due.
+    /// Returns the time at which the next status update is due.
     pub(crate) fn due_at(&self, confirmed: ConfirmedLsn) -> Instant {
         self.feedback.due_at(confirmed)
     }
 
-    /// Makes a report if one is due. Every loop that keeps the stream comes by here, so it is
-    /// also the sign that the relay is alive (rule R10).
+    /// Sends a status update if one is due. Every loop that holds the stream calls this, so it also
+    /// serves as the relay's liveness signal (rule R10).
     pub(crate) async fn report_if_due(
         &mut self,
         confirmed: ConfirmedLsn,
     ) -> Result<(), SourceError> {
-        self.status.turned();
+        self.status.record_alive();
         let now = Instant::now();
         if now < self.feedback.due_at(confirmed) {
             return Ok(());
         }
         let report = self.feedback.report(confirmed, now);
-        failpoint::may_die(Death::BeforeConfirmation);
+        failpoint::maybe_crash(CrashPoint::BeforeConfirmation);
         self.stream
             .send(report.position, report.reply_requested)
             .await
     }
 
-    /// Waits for something that is neither the stream nor the broker, and goes on reporting
-    /// meanwhile.
-    pub(crate) async fn report_while<T>(
+    /// Awaits work unrelated to the stream or the broker, while continuing to send status updates.
+    pub(crate) async fn report_while<T, E: Into<RelayError>>(
         &mut self,
         confirmed: ConfirmedLsn,
-        work: impl Future<Output = Result<T, SourceError>>,
+        work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, RelayError> {
         tokio::pin!(work);
         loop {
             tokio::select! {
-                outcome = &mut work => return Ok(outcome?),
+                outcome = &mut work => return outcome.map_err(Into::into),
                 () = tokio::time::sleep_until(self.due_at(confirmed)) => {
                     self.report_if_due(confirmed).await?;
                 }

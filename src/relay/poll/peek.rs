@@ -1,57 +1,67 @@
+//! `outboxd peek` for polled tables.
+
 use std::ops::ControlFlow;
 
-use super::PolledConfig;
-use super::look::PolledTables;
-use crate::config::OnRefusal;
+use super::PolledOutboxes;
+use crate::config::{OnRefusal, PollConfig};
 use crate::model::Lsn;
-use crate::relay::error::RelayError;
-use crate::relay::event::EventPlace;
-use crate::relay::log::PeekedRecord;
-use crate::relay::log::events;
-use crate::source::postgres::{Share, Wanted};
+use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::event::{PeekedRecord, event_from_row};
+use crate::source::poll::{Batch, Cursor, ReadRequest, RowSet, Share};
 use crate::translate::Position;
 
-/// So many rows are read at a time.
-const PAGE: usize = 50;
+/// The number of rows per read.
+const PAGE_SIZE: usize = 50;
 
-/// Tells of the rows that are to be delivered, each as its record or with what stands against that, table
-/// by table in their order, until `tell` has enough. It marks nothing.
+/// Invokes the callback for each pending row, with its record or the reason it cannot be sent,
+/// until the callback returns `Break`. Rows are visited table by table in delivery order, and are
+/// not marked.
 ///
 /// # Errors
-/// When the tables cannot be polled or read.
-pub async fn peek_polled(
-    config: PolledConfig<'_>,
-    tell: &mut dyn FnMut(Result<PeekedRecord, String>) -> ControlFlow<()>,
+/// Fails if the tables cannot be polled or read.
+pub(crate) async fn peek_pending_rows(
+    config: PollConfig<'_>,
+    visit: &mut dyn FnMut(Result<PeekedRecord, String>) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    let (database, mut looked) = PolledTables::open(config).await?;
-    for table in &looked.tables {
-        let queue = &table.queue;
-        let share = Share::of_nobody(queue.relation().id);
-        // They wait for others.
-        let held = match config.polling.on_refusal {
-            OnRefusal::Hold => database.dead_keys(queue, PAGE).await?,
+    let PolledOutboxes {
+        session,
+        tables,
+        mut translator,
+        ..
+    } = PolledOutboxes::open(config).await?;
+    for table in &tables {
+        let id = table.relation().id;
+        let (share, mut cursor) = (Share::unclaimed(id), Cursor::forward_only());
+        let blocked_keys = match config.polling.on_refusal {
+            OnRefusal::Hold => session.dead_keys(table, PAGE_SIZE).await?,
             OnRefusal::Skip => Vec::new(),
         };
-        let mut after = i64::MIN;
+        let mut visited_rows = RowSet::default();
         loop {
-            let wanted = Wanted {
-                after,
-                without_keys: held.iter().map(String::as_str).collect(),
-                ..Wanted::first(PAGE)
+            let request = ReadRequest {
+                blocked_keys: blocked_keys.iter().map(String::as_str).collect(),
+                ..ReadRequest::new(PAGE_SIZE, &visited_rows)
             };
-            let taken = database.take(queue, &share, wanted).await?;
-            for row in &taken.rows {
-                after = row.number;
-                let event = events::of_stored(queue.relation().id, row.row())?;
-                let position = Position::of_row(Lsn::ZERO, row.number.unsigned_abs());
-                let (translator, at) = (&mut looked.translator, EventPlace::Table);
-                if let Some(record) = PeekedRecord::would_be(translator, &event, position, at)?
-                    && tell(record).is_break()
+            let Batch::Rows { rows, has_more } =
+                session.read(table, &share, &mut cursor, request).await?
+            else {
+                break;
+            };
+            for row in &rows {
+                visited_rows.insert(row.id());
+                let event = event_from_row(id, &row.values)?;
+                let position = Position::from_table_row(Lsn::ZERO, 0);
+                if let Some(record) = PeekedRecord::from_event(
+                    &mut translator,
+                    &event,
+                    position,
+                    EventLocation::Table,
+                )? && visit(record).is_break()
                 {
                     return Ok(());
                 }
             }
-            if !taken.is_full {
+            if !has_more {
                 break;
             }
         }

@@ -1,43 +1,43 @@
-use std::time::{Duration, Instant};
+//! The lifecycle of a polling instance across successive sessions.
 
-use super::look::{PolledTables, look_for_pooler};
+use std::time::Instant;
+
+use super::outboxes::Planner;
+use super::poll_loop::PollLoop;
 use super::table::PolledTable;
-use super::turn::Turns;
 use super::unmarked::UnmarkedRows;
-use super::{PolledConfig, PolledDatabase, PolledSource};
-use crate::relay::delivery::claimed::ClaimedDelivery;
+use crate::config::PollConfig;
 use crate::relay::delivery::heartbeat::Heartbeats;
-use crate::relay::delivery_health::DeliveryHealth;
-use crate::relay::error::RelayError;
-use crate::relay::log::findings::{Shapes, Unfit};
+use crate::relay::delivery::{DeliveryHealth, Producer};
+use crate::relay::error::{PreflightError, RelayError};
 use crate::relay::stop::Stop;
-use crate::relay::supervise::{Relay, RunContext};
-use crate::translate::Translator;
+use crate::relay::supervisor::{Relay, RunContext};
+use crate::source::poll::PollSession;
+use crate::translate::EventTranslator;
 
-/// One instance that publishes the rows of polled tables: what outlives an attempt, and what an attempt
-/// is.
+/// An instance that publishes the rows of polled tables, with the state that outlives an attempt.
 pub(in crate::relay) struct Publisher<'c> {
-    config: PolledConfig<'c>,
+    config: PollConfig<'c>,
     context: RunContext<'c>,
-    /// Names this process life in the context headers, as Debezium's task does.
+    /// The run ID sent in the context headers, analogous to a Debezium task ID.
     run_id: String,
-    /// The session's locks say which rows are this instance's.
-    delivery: ClaimedDelivery,
+    /// The producer, used only for rows that the session's locks assign to this instance.
+    producer: Producer,
     unmarked: UnmarkedRows,
-    /// Those of the last session.
+    /// The tables of the most recent session.
     tables: Vec<PolledTable>,
-    /// Whether rows were marked since that was last asked.
+    /// Whether any rows have been marked since the supervisor last checked.
     has_progressed: bool,
     has_started: bool,
 }
 
 impl<'c> Publisher<'c> {
-    pub(in crate::relay) fn new(config: PolledConfig<'c>, context: RunContext<'c>) -> Self {
+    pub(in crate::relay) fn new(config: PollConfig<'c>, context: RunContext<'c>) -> Self {
         Self {
             config,
             context,
             run_id: uuid::Uuid::now_v7().to_string(),
-            delivery: ClaimedDelivery::new(&config.common.sink),
+            producer: Producer::new(&config.common.sink),
             unmarked: UnmarkedRows::default(),
             tables: Vec::new(),
             has_progressed: false,
@@ -45,115 +45,88 @@ impl<'c> Publisher<'c> {
         }
     }
 
-    /// A statement that takes longer waits for something that it should not wait for.
-    const MOST_OF_A_STATEMENT: Duration = Duration::from_secs(60);
-
-    async fn open(&self) -> Result<(PolledDatabase, Vec<PolledTable>, Translator), RelayError> {
-        let database = self.config.connect().await?;
-        if let (PolledDatabase::Postgres(database), PolledSource::Postgres(config)) =
-            (&database, self.config.source)
-        {
-            database
-                .prepare_for_polling(Self::MOST_OF_A_STATEMENT)
-                .await?;
-            if !self.has_started
-                && let Some(pooler) = look_for_pooler(database, config).await?
-                && let Some(unfit) = Unfit::of(&[pooler])
-            {
-                return Err(unfit.into());
-            }
+    async fn open(
+        &self,
+    ) -> Result<(Box<dyn PollSession>, Vec<PolledTable>, EventTranslator), RelayError> {
+        let session = self.config.source.connect().await?;
+        session.prepare_for_delivery().await?;
+        let mut planner = Planner::new(self.config, &self.run_id)?;
+        let inspection = session.inspect(self.config.polling, &mut planner).await?;
+        if let Some(error) = PreflightError::from_findings(&inspection.findings) {
+            return Err(error.into());
         }
-        let looking = PolledTables::look(&database, self.config, &self.run_id);
-        let PolledTables {
-            tables: found,
-            findings,
-            translator,
-        } = looking.await?;
-        if let Some(unfit) = Unfit::of(&findings) {
-            return Err(unfit.into());
+        let mut tables = Vec::with_capacity(inspection.tables.len());
+        for mapping in inspection.tables {
+            let metrics = self
+                .context
+                .status
+                .queue_metrics(&mapping.name().to_string());
+            tables.push(PolledTable::register(&*session, mapping, self.config, metrics).await?);
         }
-        let mut tables = Vec::with_capacity(found.len());
-        for table in found {
-            let name = table.outbox.table.name.to_string();
-            let metrics = self.context.status.queue(&name);
-            tables.push(PolledTable::open(&database, table, self.config.polling, metrics).await?);
-        }
-        Ok((database, tables, translator))
+        Ok((session, tables, planner.translator))
     }
 
-    /// They say that a connector reads its log, which nobody waits for where a table is polled in another
-    /// database than PostgreSQL.
-    fn heartbeats(&self, database: &PolledDatabase) -> Result<Option<Heartbeats>, RelayError> {
-        match (database, self.config.source, &self.config.common.heartbeat) {
-            (
-                PolledDatabase::Postgres(database),
-                PolledSource::Postgres(config),
-                Some(heartbeat),
-            ) => Heartbeats::start(
-                heartbeat,
-                config,
-                self.delivery.options(),
-                database.server(),
-            )
-            .map(Some),
-            _ => Ok(None),
-        }
-    }
-
-    fn say_what_goes_where(&self, database: &PolledDatabase, tables: &[PolledTable]) {
+    fn start_heartbeats(
+        &self,
+        session: &dyn PollSession,
+    ) -> Result<Option<Heartbeats>, RelayError> {
         let config = self.config.common;
-        let names = tables
-            .iter()
-            .map(|table| table.queue.relation().table.to_string());
+        let heartbeat_config = config.heartbeat.as_ref().zip(session.heartbeat_target());
+        let start = |(heartbeat, target)| {
+            Heartbeats::start(heartbeat, config, self.producer.options(), target)
+        };
+        heartbeat_config.map(start).transpose()
+    }
+
+    fn log_start(&self, session: &dyn PollSession, tables: &[PolledTable]) {
+        let config = self.config.common;
+        let names = tables.iter().map(|table| table.mapping.name().to_string());
         let names: Vec<String> = names.collect();
         tracing::info!(
             connector = %config.name,
-            "Polling {} of database {} at {} for {}.",
+            "Polling {} in database {} at {} and sending to {}.",
             names.join(", "),
-            self.config.database(),
-            database.server(),
+            self.config.source.database(),
+            session.server(),
             config.sink,
         );
     }
 }
 
 impl<'c> Relay<'c> for Publisher<'c> {
-    const GOES_ON: &'static str = "with the rows that are not marked as delivered";
+    const RESUME_POINT: &'static str = "with the rows that are not marked as delivered";
 
     fn context(&self) -> RunContext<'c> {
         self.context
     }
 
-    fn while_paused(&self) -> &'static str {
-        "Rows wait in their tables"
+    fn describe_pause(&self) -> &'static str {
+        "Rows remain in their tables"
     }
 
-    /// Ends well only when a stop was asked for.
+    /// Runs one attempt. Returns `Ok` only if a stop was requested.
     async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
         let (config, status) = (self.config.common, self.context.status);
-        let opening = Box::pin(self.open());
-        let (database, mut tables, mut translator) = tokio::select! {
-            opened = status.alive_during(opening) => opened?,
+        let open_future = Box::pin(self.open());
+        let (session, mut tables, mut translator) = tokio::select! {
+            result = status.alive_during(open_future) => result?,
             () = stop.requested() => return Ok(()),
         };
-        self.delivery.open(&config.delivery, status, None).await?;
+        let _heartbeats = self.start_heartbeats(&*session)?;
+        self.log_start(&*session, &tables);
+        let delivery = self.producer.open(&config.delivery, status, None).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
-        let _heartbeats = self.heartbeats(&database)?;
-        let shapes = Shapes::default();
-        self.say_what_goes_where(&database, &tables);
-        let same = tables
+        let unchanged_tables = tables
             .iter_mut()
-            .filter_map(|it| it.inherit(&mut self.tables).then(|| it.id()));
-        self.unmarked.keep_only(&same.collect::<Vec<_>>());
+            .filter_map(|table| table.inherit(&mut self.tables).then(|| table.id()));
+        self.unmarked
+            .retain_tables(&unchanged_tables.collect::<Vec<_>>());
         self.tables = tables;
-        let Some(delivery) = self.delivery.opened() else {
-            return Ok(());
-        };
-        let health = DeliveryHealth::of_stream(status, &shapes, delivery.trouble());
-        let turns = Turns {
-            database: &database,
+        let health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
+        let poll_loop = PollLoop {
+            session: &*session,
             tables: &mut self.tables,
             unmarked: &mut self.unmarked,
             delivery,
@@ -164,10 +137,10 @@ impl<'c> Relay<'c> for Publisher<'c> {
             stop,
             status,
             has_marked: &mut self.has_progressed,
-            has_locked: false,
-            count_again: Instant::now(),
+            holds_locks: false,
+            next_metrics_refresh: Instant::now(),
         };
-        turns.run().await
+        poll_loop.run().await
     }
 
     fn has_started(&self) -> bool {
@@ -178,26 +151,26 @@ impl<'c> Relay<'c> for Publisher<'c> {
         std::mem::take(&mut self.has_progressed)
     }
 
-    async fn failed(&mut self, error: &RelayError) {
-        if let Some(left) = self.delivery.session_ended(error).await {
-            self.unmarked.in_flight(left.in_flight);
-            self.unmarked.give_up(left.suspects.is_some());
+    async fn on_error(&mut self, error: &RelayError) {
+        if let Some(outcome) = self.producer.on_claim_lost(error).await {
+            self.unmarked.set_in_flight(outcome.in_flight);
+            self.unmarked.abandon_sent(outcome.suspects.is_some());
         }
     }
 
-    async fn begin_anew(&mut self) {
-        if let Some(left) = self.delivery.close().await {
-            self.unmarked.in_flight(left.in_flight);
-            self.unmarked.give_up(false);
+    async fn reset(&mut self) {
+        if let Some(outcome) = self.producer.close().await {
+            self.unmarked.set_in_flight(outcome.in_flight);
+            self.unmarked.abandon_sent(false);
         }
         self.tables
             .iter()
-            .for_each(|table| table.metrics.is_not_counted());
-        self.context.status.starting();
+            .for_each(|table| table.metrics.clear_backlog());
+        self.context.status.set_starting();
     }
 
-    async fn end(&mut self) {
-        let again = "rows are not marked, and are sent again at the next start";
-        self.delivery.end(again).await;
+    async fn shutdown(&mut self) {
+        let consequence = "rows were not marked and will be resent after a restart";
+        self.producer.shut_down(consequence).await;
     }
 }

@@ -1,67 +1,57 @@
+//! The state that an instance keeps for each polled table.
+
 use std::time::{Duration, Instant, SystemTime};
 
-use super::PolledDatabase;
-use super::held::Held;
-use super::look::FoundTable;
-use super::pause::Pause;
-use super::unmarked::UnmarkedRows;
-use crate::config::{Instances, Polling};
+use super::backoff::PollBackoff;
+use super::blocked::BlockedRows;
+use super::retention::Retention;
+use crate::config::PollConfig;
 use crate::convert;
-use crate::model::{ErrorClass, RelationId, Timestamp, hurried};
+use crate::model::{RelationId, Timestamp, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::RelayError;
-use crate::source::postgres::{
-    Backlog, FetchSize, Frontier, Queue, QueuedRow, Share, Sharing, Taken, Wanted,
+use crate::source::poll::{
+    Backlog, Batch, Cursor, Instances, PollSession, PolledRow, ReadRequest, RowHandle, RowSet,
+    Share, Sharing, TableMapping,
 };
+use crate::source::table::FetchSize;
 
-/// A polled table, and how far this instance is with it.
+/// The interval between checks for other instances that have started or stopped.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval between full rescans, which find rows that were fixed or committed very late.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of keys that dead rows can block.
+const MAX_DEAD_KEYS: usize = 10_000;
+
 pub(super) struct PolledTable {
-    pub(super) queue: Queue,
+    pub(super) mapping: TableMapping,
     pub(super) metrics: QueueMetrics,
-    /// The column with the key, among the table's.
-    key: usize,
     pub(super) share: Share,
-    /// Whether it was said that this instance publishes the table, or that it waits.
-    publishes: Option<bool>,
-    pub(super) frontier: Frontier,
+    /// The role last logged: true for publishing, false for standby.
+    logged_role: Option<bool>,
+    pub(super) cursor: Cursor,
     pub(super) fetch_size: FetchSize,
-    pub(super) pause: Pause,
-    pub(super) held: Held,
-    /// How much of the share is to be given back, once nothing of the table is on its way.
-    pub(super) surplus: usize,
-    /// When to look again who shares the table.
-    pub(super) share_again: Instant,
-    /// When to look again for what escapes the usual look: rows that others fixed, or that committed
-    /// very late.
-    pub(super) sweep: Instant,
-    pub(super) cleaning: Cleaning,
-}
-
-/// The deletion of old rows.
-#[derive(Debug)]
-pub(super) struct Cleaning {
-    pub(super) after: i64,
-    pub(super) next: Instant,
+    pub(super) backoff: PollBackoff,
+    pub(super) blocked: BlockedRows,
+    /// The number of claimed parts to release once no rows are in flight.
+    surplus: usize,
+    next_claim: Instant,
+    next_sweep: Instant,
+    /// Whether rows changed while in flight. Reading then pauses until nothing is in flight, and
+    /// restarts at the beginning of the table.
+    is_stale: bool,
+    retention: Retention,
 }
 
 impl PolledTable {
-    /// How often it is looked whether another instance came or went.
-    const SHARE: Duration = Duration::from_secs(2);
-    const SWEEP: Duration = Duration::from_secs(10);
-    /// Delivery waits for it.
-    const MOST_CLEANING: Duration = Duration::from_millis(50);
-    /// While old rows are left, deleting them takes one of so many parts of the time.
-    const CLEANING_SHARE: u32 = 5;
-
-    /// Joins those who poll the table.
-    pub(super) async fn open(
-        database: &PolledDatabase,
-        table: FoundTable,
-        polling: &Polling,
+    /// Registers this instance as one that polls the table.
+    pub(super) async fn register(
+        session: &dyn PollSession,
+        mapping: TableMapping,
+        config: PollConfig<'_>,
         metrics: QueueMetrics,
     ) -> Result<Self, RelayError> {
-        let FoundTable { queue, key, .. } = table;
-        let table = queue.relation().id;
+        let polling = config.polling;
         let sharing = match polling.instances {
             Instances::Single => Sharing::One,
             Instances::Keys => Sharing::Keys,
@@ -69,241 +59,233 @@ impl PolledTable {
         };
         let now = Instant::now();
         Ok(Self {
-            share: database.join(table, sharing).await?,
-            publishes: None,
-            queue,
+            share: session.register(&mapping, sharing).await?,
+            logged_role: None,
+            mapping,
             metrics,
-            key,
-            frontier: Frontier::default(),
+            cursor: Cursor::default(),
             fetch_size: FetchSize::default(),
-            pause: Pause::new(polling.shortest_pause, polling.longest_pause, now),
-            held: Held::new(polling.on_refusal),
+            backoff: PollBackoff::new(polling.shortest_pause, polling.longest_pause, now),
+            blocked: BlockedRows::new(polling.on_refusal),
             surplus: 0,
-            share_again: now,
-            sweep: now,
-            cleaning: Cleaning {
-                after: i64::MIN,
-                next: now,
-            },
+            next_claim: now,
+            next_sweep: now,
+            is_stale: false,
+            retention: Retention::new(config.common, now),
         })
     }
 
-    /// Goes on with what the session `before` knew of the table's rows, if their numbers still mean the same.
-    pub(super) fn inherit(&mut self, before: &mut [Self]) -> bool {
-        let is_same =
-            |it: &&mut Self| it.id() == self.id() && it.queue.numbering() == self.queue.numbering();
-        let same = before.iter_mut().find(is_same);
-        same.map(|it| std::mem::swap(&mut self.held, &mut it.held))
+    /// Takes over the previous session's blocked rows if row IDs are still valid. Returns whether
+    /// they are.
+    pub(super) fn inherit(&mut self, previous: &mut [Self]) -> bool {
+        let is_same = |table: &&mut Self| {
+            table.id() == self.id() && table.mapping.numbering() == self.mapping.numbering()
+        };
+        let matching_table = previous.iter_mut().find(is_same);
+        matching_table
+            .map(|table| std::mem::swap(&mut self.blocked, &mut table.blocked))
             .is_some()
     }
 
-    /// When a row was written, as far as the table says it.
-    pub(super) fn written(&self, row: &QueuedRow) -> Result<Option<Timestamp>, RelayError> {
-        let Some(created) = self.queue.created() else {
+    pub(super) fn id(&self) -> RelationId {
+        self.mapping.relation().id
+    }
+
+    pub(super) fn key(&self, row: &PolledRow) -> Result<Option<String>, RelayError> {
+        let key = row.values.get(self.mapping.event_columns().key_index)?;
+        Ok(key.map(str::to_owned))
+    }
+
+    /// Returns the time at which a row was created, if the table records it.
+    pub(super) fn created_at(&self, row: &PolledRow) -> Result<Option<Timestamp>, RelayError> {
+        let Some(created_index) = self.mapping.created() else {
             return Ok(None);
         };
-        let micros = row.row().text(created)?.and_then(convert::unix_micros);
-        Ok(micros.map(Timestamp::of_unix_micros))
+        let micros = row
+            .values
+            .get(created_index)?
+            .and_then(convert::unix_micros);
+        Ok(micros.map(Timestamp::from_unix_micros))
     }
 
-    pub(super) fn id(&self) -> RelationId {
-        self.queue.relation().id
+    /// Returns whether this instance may read rows now.
+    pub(super) fn is_readable(&self) -> bool {
+        !self.share.is_empty() && self.surplus == 0 && !self.is_stale
     }
 
-    /// Whether rows may be read now.
-    pub(super) fn is_ours(&self) -> bool {
-        !self.share.is_empty() && self.surplus == 0
+    /// Returns whether the row is blocked by another row with its key, or is waiting for a retry.
+    pub(super) fn is_blocked(&self, row: &PolledRow) -> Result<bool, RelayError> {
+        Ok(
+            !self.blocked.is_empty()
+                && self.blocked.is_blocked(row.id(), self.key(row)?.as_deref()),
+        )
     }
 
-    /// When there is something to do.
-    pub(super) fn due(&self) -> impl Iterator<Item = Instant> {
-        let looks = self.is_ours().then(|| self.pause.next());
+    /// Returns the times at which work is due.
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = Instant> {
         let times = [
-            Some(self.share_again),
-            Some(self.sweep),
-            self.held.next(),
-            looks,
-            Some(self.cleaning.next),
+            Some(self.next_claim),
+            Some(self.next_sweep),
+            self.blocked.next_retry(),
+            self.is_readable().then(|| self.backoff.next()),
+            Some(self.retention.next_run()),
         ];
         times.into_iter().flatten()
     }
 
-    /// Reads the next rows, at most so many. Some that are known come again.
+    /// Reads up to `limit` rows. The cursor is passed in so that rows can be marked concurrently.
     pub(super) async fn read(
         &self,
-        database: &PolledDatabase,
-        rows: usize,
-        unmarked: &UnmarkedRows,
-    ) -> Result<Taken, RelayError> {
-        let known = unmarked.runs(self.id());
-        let left_out = known.iter().map(|(first, last)| last - first + 1);
-        let left_out = usize::try_from(left_out.sum::<i64>()).unwrap_or_default();
-        let come_again = unmarked.count(self.id()).saturating_sub(left_out);
-        let wanted = Wanted {
-            after: self.frontier.after(),
-            without_keys: self.held.keys().collect(),
-            without: self.held.numbers().collect(),
-            known,
-            rows: rows + come_again,
-            again: come_again,
+        session: &dyn PollSession,
+        cursor: &mut Cursor,
+        limit: usize,
+        in_flight: &RowSet,
+    ) -> Result<Batch, RelayError> {
+        let request = ReadRequest {
+            limit,
+            in_flight,
+            blocked_rows: self.blocked.rows().collect(),
+            blocked_keys: self.blocked.keys().collect(),
         };
-        let begun = Instant::now();
-        let taken = database.take(&self.queue, &self.share, wanted).await?;
-        self.metrics.read(begun.elapsed());
-        Ok(taken)
+        let started = Instant::now();
+        let batch = session
+            .read(&self.mapping, &self.share, cursor, request)
+            .await?;
+        self.metrics.record_read(started.elapsed());
+        Ok(batch)
     }
 
-    /// Rows were read; those of them that are new.
-    pub(super) fn looked(&mut self, taken: Taken, unmarked: &UnmarkedRows) -> Vec<QueuedRow> {
-        let id = self.id();
-        self.fetch_size.learn(taken.rows.iter().map(QueuedRow::row));
-        self.frontier.passed(&taken);
-        let (is_full, rows) = (taken.is_full, taken.rows.into_iter());
-        let fresh: Vec<_> = rows.filter(|row| !unmarked.have(id, row.number)).collect();
-        self.pause
-            .looked(!fresh.is_empty(), is_full, Instant::now());
-        fresh
+    /// Schedules the next read, and returns the rows to send.
+    pub(super) fn on_read(&mut self, batch: Batch) -> Vec<PolledRow> {
+        let Batch::Rows { rows, has_more } = batch else {
+            self.is_stale = true;
+            return Vec::new();
+        };
+        self.fetch_size.learn(rows.iter().map(|row| &row.values));
+        self.backoff
+            .on_polled(!rows.is_empty(), has_more, Instant::now());
+        rows
     }
 
-    /// Marks rows as delivered.
+    /// Marks these row versions as delivered. Returns the number of rows marked.
     pub(super) async fn mark(
         &self,
-        database: &PolledDatabase,
-        numbers: &mut [i64],
-    ) -> Result<(), RelayError> {
-        if numbers.is_empty() {
-            return Ok(());
+        session: &dyn PollSession,
+        rows: &[RowHandle],
+    ) -> Result<u64, RelayError> {
+        if rows.is_empty() {
+            return Ok(0);
         }
-        let begun = Instant::now();
-        let marked = database.settle(&self.queue, numbers).await?;
-        let others = (numbers.len() as u64).saturating_sub(marked);
-        self.metrics.marked(begun.elapsed(), others);
-        if others > 0 {
+        let started = Instant::now();
+        let marked_count = session.mark_delivered(&self.mapping, rows).await?;
+        let unmatched = (rows.len() as u64).saturating_sub(marked_count);
+        self.metrics.record_marked(started.elapsed(), unmatched);
+        if unmatched > 0 {
             tracing::warn!(
-                "{others} rows of {} were delivered, and somebody else had marked or deleted them before.",
-                self.queue.relation().table
+                "{unmatched} rows in {} were changed, marked or deleted by another session while they were in \
+                 flight. Any that are still pending will be resent.",
+                self.mapping.name()
             );
         }
-        Ok(())
+        Ok(marked_count)
     }
 
-    /// Counts what waits.
-    pub(super) async fn count(&self, database: &PolledDatabase) -> Result<(), RelayError> {
+    /// Records that these rows were delivered and that `count` of them were marked.
+    pub(super) fn on_marked(&mut self, rows: &[RowHandle], count: u64) {
+        rows.iter()
+            .for_each(|row| self.blocked.on_delivered(row.id()));
+        self.is_stale |= count < rows.len() as u64;
+    }
+
+    /// Records a rejection. Returns the row's attempt count, if it is tracked and the row is
+    /// unchanged.
+    pub(super) async fn record_rejection(
+        &mut self,
+        session: &dyn PollSession,
+        row: &RowHandle,
+        reason: &str,
+    ) -> Result<Option<i32>, RelayError> {
+        self.cursor.expect_change(row.id());
+        Ok(session.record_rejection(&self.mapping, row, reason).await?)
+    }
+
+    /// Refreshes the backlog metrics.
+    pub(super) async fn measure_backlog(
+        &self,
+        session: &dyn PollSession,
+    ) -> Result<(), RelayError> {
         let Backlog {
             pending,
             dead,
             oldest,
-        } = database.backlog(&self.queue).await?;
-        let is_ours = !self.share.is_empty();
-        self.metrics.waits(pending, dead, oldest, is_ours);
+        } = session.backlog(&self.mapping).await?;
+        self.metrics
+            .set_backlog(pending, dead, oldest, !self.share.is_empty());
         Ok(())
     }
 
-    /// Deletes some of the rows that were delivered long ago, if it is time for that.
-    pub(super) async fn clean_up(&mut self, database: &PolledDatabase) -> Result<(), RelayError> {
-        /// So long nothing is looked for once everything old is gone.
-        const REST: Duration = Duration::from_secs(3600);
-        let begun = Instant::now();
-        while begun >= self.cleaning.next {
-            if begun.elapsed() >= Self::MOST_CLEANING {
-                self.cleaning.next = begun + begun.elapsed() * Self::CLEANING_SHARE;
-                break;
+    /// Deletes some expired rows if cleanup is due.
+    pub(super) async fn purge(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+        self.retention
+            .run(session, &self.mapping, &self.metrics)
+            .await
+    }
+
+    /// Rebalances the share and releases rows and keys that are no longer blocked.
+    pub(super) async fn refresh(
+        &mut self,
+        session: &dyn PollSession,
+        has_unmarked_rows: bool,
+    ) -> Result<(), RelayError> {
+        let now = Instant::now();
+        if self.surplus > 0 && !has_unmarked_rows {
+            session.release(&mut self.share, self.surplus).await?;
+            self.surplus = 0;
+        }
+        // Do this even while surplus parts still have rows in flight, to detect a lost claim.
+        if now >= self.next_claim {
+            let previous_size = self.share.size();
+            self.surplus = session.claim(&mut self.share).await?;
+            self.next_claim = now + scale_interval(CLAIM_INTERVAL);
+            if self.share.size() > previous_size {
+                self.next_sweep = now;
             }
-            let cleaned = database.clean_up(&self.queue, self.cleaning.after).await;
-            let (last, gone) = match cleaned {
-                Err(error) if error.class() == ErrorClass::Fatal => {
-                    tracing::warn!(
-                        "Old rows of {} cannot be deleted: {error}. Delivery goes on.",
-                        self.queue.relation().table
-                    );
-                    self.cleaning.next = begun + hurried(REST);
-                    return Ok(());
-                }
-                cleaned => cleaned?,
-            };
-            self.metrics.deleted(gone);
-            match last {
-                Some(last) => self.cleaning.after = last,
-                None => {
-                    self.metrics.cleaned_up(SystemTime::now());
-                    self.cleaning = Cleaning {
-                        after: i64::MIN,
-                        next: begun + hurried(REST),
-                    };
-                }
-            }
+            self.log_role();
+        }
+        let mut is_released = self.blocked.release(now);
+        if self.is_stale && !has_unmarked_rows {
+            self.cursor.reset();
+            (self.is_stale, is_released) = (false, true);
+        }
+        if now >= self.next_sweep && !self.share.is_empty() {
+            let dead_keys = session.dead_keys(&self.mapping, MAX_DEAD_KEYS).await?;
+            is_released |= self.blocked.set_dead_keys(dead_keys);
+            self.cursor.rewind();
+            self.next_sweep = now + scale_interval(SWEEP_INTERVAL);
+        }
+        if is_released {
+            self.cursor.restart();
+            self.backoff.on_notified(now);
         }
         Ok(())
     }
 
-    /// Whether the row waits for another, or for its own time.
-    pub(super) fn has_to_wait(&self, row: &QueuedRow) -> Result<bool, RelayError> {
-        if self.held.is_empty() {
-            return Ok(false);
-        }
-        Ok(self.held.holds(row.number, self.key(row)?.as_deref()))
-    }
-
-    /// Once each time that it changes.
-    fn say_who_publishes(&mut self) {
-        let publishes = !self.share.is_empty();
-        if self.publishes.replace(publishes) == Some(publishes) {
+    /// Logs whether this instance publishes the table, if that has changed.
+    fn log_role(&mut self) {
+        let is_publishing = !self.share.is_empty();
+        if self.logged_role.replace(is_publishing) == Some(is_publishing) {
             return;
         }
-        match publishes && self.queue.cleans_up() {
-            true => self.metrics.cleaned_up(SystemTime::now()),
-            false => self.metrics.does_not_clean_up(),
+        match is_publishing && self.mapping.cleans_up() {
+            true => self.metrics.record_cleanup(SystemTime::now()),
+            false => self.metrics.clear_last_cleanup(),
         }
-        let table = &self.queue.relation().table;
-        match publishes {
+        let table = self.mapping.name();
+        match is_publishing {
             true => tracing::info!("Publishing {table}."),
             false => tracing::info!(
-                "Another instance publishes {table}; this one takes over when it is gone."
+                "Another instance is publishing {table}; this instance will take over when that one stops."
             ),
         }
     }
-
-    /// A row's key.
-    pub(super) fn key(&self, row: &QueuedRow) -> Result<Option<String>, RelayError> {
-        Ok(row.row().text(self.key)?.map(str::to_owned))
-    }
-
-    /// Takes what is free of the table, and sees which keys wait for dead rows.
-    pub(super) async fn look_around(
-        &mut self,
-        database: &PolledDatabase,
-        has_rows_on_their_way: bool,
-    ) -> Result<(), RelayError> {
-        let now = Instant::now();
-        if self.surplus > 0 && !has_rows_on_their_way {
-            database.give_back(&mut self.share, self.surplus).await?;
-            self.surplus = 0;
-        }
-        if now >= self.share_again && self.surplus == 0 {
-            let before = self.share.size();
-            self.surplus = database.take_share(&mut self.share).await?;
-            self.share_again = now + hurried(Self::SHARE);
-            if self.share.size() > before {
-                self.sweep = now;
-            }
-            self.say_who_publishes();
-        }
-        let mut is_released = self.held.release(now);
-        if now >= self.sweep && !self.share.is_empty() {
-            is_released |= self
-                .held
-                .dead_are(database.dead_keys(&self.queue, MOST_HELD).await?);
-            self.frontier = Frontier::default();
-            self.sweep = now + hurried(Self::SWEEP);
-        }
-        if is_released {
-            database.start_again().await;
-            self.frontier = Frontier::default();
-            self.pause.notified(now);
-        }
-        Ok(())
-    }
 }
-
-/// So many keys at most can wait for dead rows.
-const MOST_HELD: usize = 10_000;

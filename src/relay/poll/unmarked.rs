@@ -1,121 +1,109 @@
+//! Tracking of rows that have been read but not yet marked.
+
 use std::collections::{BTreeMap, VecDeque};
 
-use super::numbers::Numbers;
 use crate::model::RelationId;
+use crate::source::poll::{RowHandle, RowId, RowSet};
 
-/// What was taken of the tables and is not marked yet.
+/// The unmarked rows of all tables.
 #[derive(Debug, Default)]
 pub(super) struct UnmarkedRows {
-    /// Handed to the producer, in that order; the front is acknowledged first.
-    sent: VecDeque<(RelationId, i64)>,
+    /// Rows passed to the producer, in order. The front row is acknowledged first.
+    sent: VecDeque<(RelationId, RowHandle)>,
     tables: BTreeMap<RelationId, TableRows>,
 }
 
-/// The rows of one table.
 #[derive(Debug, Default)]
 struct TableRows {
-    /// All of them.
-    numbers: Numbers,
-    /// Those that the broker has.
-    delivered: Vec<i64>,
-    /// Up to here one of several was refused: they go one by one until it is known which.
-    suspect_up_to: Option<i64>,
+    unmarked: RowSet,
+    /// Rows that the broker has acknowledged.
+    delivered: Vec<RowHandle>,
+    /// Rows that were in flight when the broker rejected one. They are resent one at a time.
+    suspects: RowSet,
 }
 
 impl UnmarkedRows {
-    fn of(&mut self, table: RelationId) -> &mut TableRows {
+    fn table(&mut self, table: RelationId) -> &mut TableRows {
         self.tables.entry(table).or_default()
     }
 
-    /// Whether the row is here already.
-    pub(super) fn have(&self, table: RelationId, number: i64) -> bool {
-        let table = self.tables.get(&table);
-        table.is_some_and(|table| table.numbers.contains(number))
+    /// Returns the unmarked rows of a table.
+    pub(super) fn rows(&mut self, table: RelationId) -> &RowSet {
+        &self.table(table).unmarked
     }
 
-    /// How many rows of the table are here.
-    pub(super) fn count(&self, table: RelationId) -> usize {
-        let table = self.tables.get(&table);
-        table.map_or(0, |table| table.numbers.len())
+    pub(super) fn has_rows(&self, table: RelationId) -> bool {
+        self.tables
+            .get(&table)
+            .is_some_and(|rows| rows.unmarked.len() > 0)
     }
 
-    /// From where to where many rows of the table are here that follow one another.
-    pub(super) fn runs(&self, table: RelationId) -> Vec<(i64, i64)> {
-        /// Fewer come again faster than they are left out.
-        const MANY: u64 = 200;
-        let table = self.tables.get(&table);
-        table.map_or(Vec::new(), |table| table.numbers.runs_of(MANY).collect())
+    /// Records that the row was passed to the producer.
+    pub(super) fn on_sent(&mut self, table: RelationId, row: RowHandle) {
+        self.table(table).unmarked.insert(row.id());
+        self.sent.push_back((table, row));
     }
 
-    /// The producer has it.
-    pub(super) fn sent(&mut self, table: RelationId, number: i64) {
-        self.of(table).numbers.insert(number);
-        self.sent.push_back((table, number));
+    /// Records that the row produces no record, so it can be marked immediately.
+    pub(super) fn on_skipped(&mut self, table: RelationId, row: RowHandle) {
+        let table = self.table(table);
+        table.unmarked.insert(row.id());
+        table.delivered.push(row);
     }
 
-    /// Nothing has to be sent of it.
-    pub(super) fn done(&mut self, table: RelationId, number: i64) {
-        let table = self.of(table);
-        table.numbers.insert(number);
-        table.delivered.push(number);
-    }
-
-    /// So many are not acknowledged; the others are, whatever came first. Says whether that is news.
-    pub(super) fn in_flight(&mut self, count: usize) -> bool {
+    /// Treats all sent rows as acknowledged except the last `count`.
+    pub(super) fn set_in_flight(&mut self, count: usize) {
         let acknowledged = self.sent.len().saturating_sub(count);
-        for (table, number) in self.sent.drain(..acknowledged) {
-            self.tables.entry(table).or_default().delivered.push(number);
+        for (table, row) in self.sent.drain(..acknowledged) {
+            self.tables.entry(table).or_default().delivered.push(row);
         }
-        acknowledged > 0
     }
 
-    /// Whether there is something to be marked.
+    /// Returns whether there are rows to mark.
     pub(super) fn has_delivered(&self) -> bool {
         self.tables
             .values()
             .any(|table| !table.delivered.is_empty())
     }
 
-    /// What is to be marked of a table.
-    pub(super) fn take_delivered(&mut self, table: RelationId) -> Vec<i64> {
-        std::mem::take(&mut self.of(table).delivered)
+    /// Takes the rows of a table that are ready to be marked.
+    pub(super) fn take_delivered(&mut self, table: RelationId) -> Vec<RowHandle> {
+        std::mem::take(&mut self.table(table).delivered)
     }
 
-    /// It could not be marked.
-    pub(super) fn put_back(&mut self, table: RelationId, numbers: Vec<i64>) {
-        self.of(table).delivered.extend(numbers);
+    /// Puts back rows that could not be marked.
+    pub(super) fn restore_delivered(&mut self, table: RelationId, rows: Vec<RowHandle>) {
+        self.table(table).delivered.extend(rows);
     }
 
-    /// They are marked.
-    pub(super) fn marked(&mut self, table: RelationId, numbers: &[i64]) {
-        let table = self.of(table);
-        for number in numbers {
-            table.numbers.remove(*number);
-        }
+    pub(super) fn on_marked(&mut self, table: RelationId, rows: &[RowHandle]) {
+        let table = self.table(table);
+        rows.iter().for_each(|row| table.unmarked.remove(row.id()));
     }
 
-    /// The producer is given up: what it has not delivered is read again. Where one of its records was
-    /// refused, they go one by one then.
-    pub(super) fn give_up(&mut self, one_was_refused: bool) {
-        for (table, number) in self.sent.drain(..) {
+    /// Discards the unacknowledged rows of a closed producer, so that they are read again.
+    pub(super) fn abandon_sent(&mut self, has_rejection: bool) {
+        for (table, row) in self.sent.drain(..) {
             let table = self.tables.entry(table).or_default();
-            table.numbers.remove(number);
-            if one_was_refused {
-                table.suspect_up_to = table.suspect_up_to.max(Some(number));
+            table.unmarked.remove(row.id());
+            if has_rejection {
+                table.suspects.insert(row.id());
             }
         }
     }
 
-    /// Only the rows of these tables are still to be marked. Nothing may be on its way.
-    pub(super) fn keep_only(&mut self, tables: &[RelationId]) {
+    /// Discards the rows of all other tables. No row may be in flight.
+    pub(super) fn retain_tables(&mut self, tables: &[RelationId]) {
         self.tables.retain(|table, _| tables.contains(table));
     }
 
-    /// Whether the row has to be acknowledged before another is sent.
-    pub(super) fn goes_alone(&mut self, table: RelationId, number: i64) -> bool {
-        let suspects = &mut self.of(table).suspect_up_to;
-        *suspects = suspects.filter(|last| number <= *last);
-        suspects.is_some()
+    /// Returns whether the row must be acknowledged before another is sent. This is true only once
+    /// for each suspect.
+    pub(super) fn take_suspect(&mut self, table: RelationId, row: &RowId) -> bool {
+        let suspects = &mut self.table(table).suspects;
+        let is_suspect = suspects.contains(row);
+        suspects.remove(row);
+        is_suspect
     }
 }
 
@@ -123,24 +111,37 @@ impl UnmarkedRows {
 mod tests {
     use super::*;
 
+    fn row(key: u8) -> RowHandle {
+        RowHandle::new(RowId::from_bytes(&[key]), 0)
+    }
+
     #[test]
-    fn what_is_acknowledged_is_marked_and_what_was_lost_is_free_again() {
+    fn acknowledged_rows_are_kept_and_abandoned_rows_become_suspects() {
         let mut unmarked = UnmarkedRows::default();
-        let (one, other) = (RelationId(1), RelationId(2));
-        for (table, number) in [(one, 1), (other, 1), (one, 2), (one, 4)] {
-            unmarked.sent(table, number);
+        let (first_table, second_table) = (RelationId(1), RelationId(2));
+        for (table, key) in [
+            (first_table, 1),
+            (second_table, 1),
+            (first_table, 2),
+            (first_table, 4),
+        ] {
+            unmarked.on_sent(table, row(key));
         }
-        assert!(unmarked.in_flight(2) && !unmarked.in_flight(2));
-        assert_eq!(unmarked.take_delivered(one), [1]);
-        assert!(unmarked.have(one, 1), "until it is marked");
-        unmarked.marked(one, &[1]);
-        unmarked.give_up(true);
-        assert!(!unmarked.have(one, 1) && !unmarked.have(one, 4) && unmarked.have(other, 1));
-        assert!(
-            unmarked.goes_alone(one, 3)
-                && unmarked.goes_alone(one, 4)
-                && !unmarked.goes_alone(other, 2)
-        );
-        assert!(!unmarked.goes_alone(one, 5) && !unmarked.goes_alone(one, 4));
+        unmarked.set_in_flight(2);
+        let delivered = unmarked.take_delivered(first_table);
+        assert_eq!(delivered, [row(1)]);
+        assert!(unmarked.rows(first_table).contains(row(1).id()));
+        unmarked.on_marked(first_table, &delivered);
+        unmarked.abandon_sent(true);
+        assert!(!unmarked.has_rows(first_table) && unmarked.has_rows(second_table));
+        let rows = [
+            (first_table, 2),
+            (first_table, 4),
+            (first_table, 4),
+            (first_table, 5),
+            (second_table, 2),
+        ];
+        let suspects = rows.map(|(table, key)| unmarked.take_suspect(table, row(key).id()));
+        assert_eq!(suspects, [true, true, false, false, false]);
     }
 }

@@ -1,83 +1,98 @@
-use super::reader::AnyReader;
-use super::selection::{EventColumns, only_time_column};
-use super::{ChosenRows, Replay, Selection};
+//! Finds events to replay in SQL Server tables that use CDC.
+
+use super::selection::{SelectionColumns, sole_timestamp_column};
+use super::{Replay, SelectedRows, Selection};
 use crate::config::SqlServerConfig;
 use crate::relay::error::RelayError;
-use crate::relay::translation::{Origin, translator_of};
-use crate::source::postgres::{Keep, OutboxFacts, QueueColumns, QueueOptions, RowSelection};
+use crate::relay::event::translation::build_translator;
+use crate::source::poll::{Keep, PollSource, QueueColumns, QueueOptions};
 use crate::source::sqlserver::{Database, RowReader, SqlServerError};
+use crate::source::table::{OutboxFacts, RowSelection};
 
-/// Looks for events in the tables of SQL Server whose changes are captured.
+/// Finds the selected events in the captured SQL Server tables.
 pub(super) async fn find(
     config: &SqlServerConfig,
-    wanted: &Selection,
+    selection: &Selection,
 ) -> Result<Replay, RelayError> {
-    let origin = Origin::from(&config.source);
-    let mut translator = translator_of(config, origin, "")?;
+    let origin = config.source.origin();
+    let mut translator = build_translator(config, origin, "")?;
     let database = Database::connect(&config.source).await?;
     let mut tables = Vec::new();
     for outbox in database.outboxes(&config.source.tables).await?.tables {
         let relation = outbox.relation();
-        translator.relation(&relation, &outbox.facts)?;
+        translator.register_relation(&relation, &outbox.facts)?;
         let Some(plan) = translator.plan(relation.id) else {
             continue;
         };
-        let name = |index: usize| relation.columns.get(index).map(|it| it.name.clone());
-        let id = name(plan.id_column()).unwrap_or_default();
-        let key = name(plan.key_column()).unwrap_or_default();
-        tables.push(chosen(config, wanted, &database, outbox, &id, &key).await?);
+        let column_name = |index: usize| {
+            relation
+                .columns
+                .get(index)
+                .map(|column| column.name.clone())
+        };
+        let id = column_name(plan.id_column()).unwrap_or_default();
+        let key = column_name(plan.key_column()).unwrap_or_default();
+        tables.push(select_rows(config, selection, &database, outbox, &id, &key).await?);
     }
     if tables.is_empty() {
         return Err(SqlServerError::Unusable(format!(
-            "database {} has no outbox table that table.include.list names and this user may see",
+            "database {} has no outbox table that matches table.include.list and is visible to this user",
             database.name()
         ))
         .into());
     }
-    let reader = AnyReader::SqlServer(RowReader::new(database).into());
-    Replay::of_tables(config, origin, reader, tables).await
+    let reader = Box::new(RowReader::new(database));
+    Replay::from_tables(config, origin, reader, tables).await
 }
 
-async fn chosen(
+async fn select_rows(
     config: &SqlServerConfig,
-    wanted: &Selection,
+    selection: &Selection,
     database: &Database,
     outbox: OutboxFacts,
     id: &str,
     key: &str,
-) -> Result<ChosenRows, RelayError> {
+) -> Result<SelectedRows, RelayError> {
     let options = QueueOptions {
-        // Nothing is marked here.
+        // Replay does not mark rows.
         keep: Keep::NotAtAll,
         max_attempts: 1,
         columns: QueueColumns::default(),
     };
     let queue = database.queue(&outbox, key, &options).await?.ok();
-    let time = wanted.time_column.as_deref();
-    let time = time.or(config.router.timestamp_column.as_deref());
-    let time = time.or(queue.as_ref().and_then(|queue| queue.created_column()));
-    let only = only_time_column(&outbox);
-    let time = time.or(only.as_deref());
+    let time_column = selection.time_column.as_deref();
+    let time_column = time_column.or(config.router.timestamp_column.as_deref());
+    let time_column = time_column.or(queue.as_ref().and_then(|queue| queue.created_column()));
+    let fallback = sole_timestamp_column(&outbox);
+    let time_column = time_column.or(fallback.as_deref());
     let table = &outbox.table.name;
-    let order_by = match (&queue, time) {
+    let order_by = match (&queue, time_column) {
         (Some(queue), _) => vec![queue.order_column().to_owned()],
-        (None, Some(time)) => vec![time.to_owned(), id.to_owned()],
-        (None, None) if wanted.ids.len() == 1 => vec![id.to_owned()],
+        (None, Some(time_column)) => vec![time_column.to_owned(), id.to_owned()],
+        (None, None) if selection.ids.len() == 1 => vec![id.to_owned()],
         (None, None) => {
             return Err(SqlServerError::Unusable(format!(
-                "table {table} does not say in which order its rows were written; name a column with a time with --time-column, or one event with --id"
+                "cannot determine the order in which the rows of table {table} were written; specify a \
+                 timestamp column with --time-column, or a single event with --id"
             ))
             .into());
         }
     };
-    let conditions = wanted.conditions(table, &EventColumns { id, key, time })?;
-    Ok(ChosenRows {
+    let conditions = selection.conditions(
+        table,
+        &SelectionColumns {
+            id,
+            key,
+            time: time_column,
+        },
+    )?;
+    Ok(SelectedRows {
         selection: RowSelection {
             conditions,
             order_by,
         },
-        time: time.map(str::to_owned),
-        delivered: None,
-        outbox,
+        time_column: time_column.map(str::to_owned),
+        delivered_condition: None,
+        table: outbox.to_table(),
     })
 }

@@ -1,50 +1,58 @@
-use super::reader::AnyReader;
-use super::selection::{EventColumns, only_time_column};
-use super::{ChosenRows, Replay, Selection};
+//! Finds events to replay in PostgreSQL tables that are streamed from the WAL.
+
+use super::selection::{SelectionColumns, sole_timestamp_column};
+use super::{Replay, SelectedRows, Selection};
 use crate::config::Config;
 use crate::relay::error::RelayError;
-use crate::source::postgres::{Database, OutboxFacts, RowSelection};
+use crate::source::poll::PollSource;
+use crate::source::postgres::{Database, PublicationFacts, RowReader};
+use crate::source::table::{OutboxFacts, RowSelection};
 
-/// Looks for events in the tables whose rows a slot brings.
-pub(super) async fn find(config: &Config, wanted: &Selection) -> Result<Replay, RelayError> {
+/// Finds the selected events in the tables that the slot streams.
+pub(super) async fn find(config: &Config, filter: &Selection) -> Result<Replay, RelayError> {
     let database = Database::connect(&config.source).await?;
-    let tables = database.facts(&config.source).await?.stream.tables;
-    let tables = tables
-        .into_iter()
-        .map(|outbox| chosen(config, wanted, outbox));
+    let stream = database.facts(&config.source).await?.stream;
+    let publication = stream.publication.as_ref();
+    let tables = stream.tables.into_iter();
+    let tables = tables.map(|outbox| select_rows(config, filter, outbox, publication));
     let tables = tables.collect::<Result<_, _>>()?;
-    let reader = AnyReader::of_postgres(database).await?;
-    Replay::of_tables(config, config.into(), reader, tables).await
+    let reader = Box::new(RowReader::begin_current(database).await?);
+    Replay::from_tables(config, config.source.origin(), reader, tables).await
 }
 
-/// The rows of one table, oldest first where that can be told.
-fn chosen(
+/// Selects the rows of one table, oldest first if the order can be determined.
+fn select_rows(
     config: &Config,
-    wanted: &Selection,
+    filter: &Selection,
     outbox: OutboxFacts,
-) -> Result<ChosenRows, RelayError> {
+    publication: Option<&PublicationFacts>,
+) -> Result<SelectedRows, RelayError> {
     let router = &config.router;
-    let named = wanted
+    let configured_column = filter
         .time_column
         .as_ref()
         .or(router.timestamp_column.as_ref());
-    let time = named.cloned().or_else(|| only_time_column(&outbox));
-    let columns = EventColumns {
+    let time_column = configured_column
+        .cloned()
+        .or_else(|| sole_timestamp_column(&outbox));
+    let columns = SelectionColumns {
         id: &router.id_column,
         key: &router.key_column,
-        time: time.as_deref(),
+        time: time_column.as_deref(),
     };
+    let mut conditions = filter.conditions(&outbox.table.name, &columns)?;
+    conditions.extend(publication.and_then(|publication| publication.row_filter(&outbox)));
     let selection = RowSelection {
-        conditions: wanted.conditions(&outbox.table.name, &columns)?,
+        conditions,
         order_by: match config.source.snapshot_order.as_slice() {
-            [] => time.iter().cloned().collect(),
+            [] => time_column.iter().cloned().collect(),
             columns => columns.to_vec(),
         },
     };
-    Ok(ChosenRows {
-        outbox,
+    Ok(SelectedRows {
+        table: outbox.to_table(),
         selection,
-        time,
-        delivered: None,
+        time_column,
+        delivered_condition: None,
     })
 }

@@ -1,46 +1,39 @@
-use super::reader::AnyReader;
-use super::selection::EventColumns;
-use super::{ChosenRows, Replay, Selection};
-use crate::relay::error::RelayError;
-use crate::relay::poll::{PolledConfig, PolledDatabase, PolledTables};
-use crate::source::postgres::RowSelection;
-use crate::source::{cosmos, sqlserver};
+//! Finds events to replay in polled tables, whether or not they were delivered.
+//!
+//! Replay never changes a row's delivery status.
 
-/// Looks for events in polled tables, delivered or not: no row is marked, nor unmarked.
+use super::selection::SelectionColumns;
+use super::{Replay, SelectedRows, Selection};
+use crate::config::PollConfig;
+use crate::relay::error::RelayError;
+use crate::relay::poll::PolledOutboxes;
+use crate::source::table::RowSelection;
+
 pub(super) async fn find(
-    config: PolledConfig<'_>,
-    wanted: &Selection,
+    config: PollConfig<'_>,
+    selection: &Selection,
 ) -> Result<Replay, RelayError> {
-    let (database, looked) = PolledTables::open(config).await?;
-    let mut tables = Vec::with_capacity(looked.tables.len());
-    for table in looked.tables {
-        let (queue, name) = (&table.queue, &table.outbox.table.name);
-        let time = wanted.time_column.as_deref();
-        let key = queue.relation().columns.get(table.key);
-        let columns = EventColumns {
-            id: &table.id,
-            key: key.map_or("", |column| &column.name),
-            time: time.or_else(|| queue.created_column()),
+    let PolledOutboxes {
+        session, tables, ..
+    } = PolledOutboxes::open(config).await?;
+    let mut selected_rows = Vec::with_capacity(tables.len());
+    for table in &tables {
+        let time_column = selection.time_column.as_deref();
+        let columns = SelectionColumns {
+            id: &table.event_columns().id,
+            key: &table.event_columns().key,
+            time: time_column.or_else(|| table.created_column()),
         };
-        let selection = RowSelection {
-            conditions: wanted.conditions(name, &columns)?,
-            order_by: vec![queue.order_column().to_owned()],
-        };
-        tables.push(ChosenRows {
-            selection,
-            time: columns.time.map(str::to_owned),
-            delivered: Some(database.delivered(queue)),
-            outbox: table.outbox,
+        selected_rows.push(SelectedRows {
+            table: table.table().clone(),
+            selection: RowSelection {
+                conditions: selection.conditions(table.name(), &columns)?,
+                order_by: vec![table.order_column().to_owned()],
+            },
+            time_column: columns.time.map(str::to_owned),
+            delivered_condition: Some(session.delivered_condition(table)),
         });
     }
-    let reader = match database {
-        PolledDatabase::Postgres(database) => AnyReader::of_postgres(database).await?,
-        PolledDatabase::SqlServer(database) => {
-            AnyReader::SqlServer(sqlserver::RowReader::new(*database).into())
-        }
-        PolledDatabase::Cosmos(database) => {
-            AnyReader::Cosmos(cosmos::RowReader::new(*database).into())
-        }
-    };
-    Replay::of_tables(config.common, config.origin(), reader, tables).await
+    let reader = session.into_reader().await?;
+    Replay::from_tables(config.common, config.source.origin(), reader, selected_rows).await
 }

@@ -1,52 +1,53 @@
-use crate::model::{TableName, TypeOid};
-use crate::relay::error::RelayError;
-use crate::source::postgres::pgoutput::Xid;
-use crate::source::postgres::{OutboxFacts, RowCondition, SourceError};
+//! Criteria that select the events to replay.
 
-/// Which events are to be sent again: those that meet everything that is said.
+use crate::model::{TableName, TypeOid, Xid};
+use crate::relay::error::RelayError;
+use crate::source::postgres::SourceError;
+use crate::source::table::{OutboxFacts, RowCondition};
+
+/// The criteria for events to resend. An event must meet all criteria that are set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// With one of these ids; any, where there are none.
+    /// Event ids to include. If empty, any id matches.
     pub ids: Vec<String>,
-    /// Of one of these aggregates, by the column that is the record's key; of any, where there
-    /// are none.
+    /// Aggregates to include, matched on the record key column. If empty, any aggregate matches.
     pub aggregates: Vec<String>,
-    /// None of these ids.
+    /// Event ids to exclude.
     pub except: Vec<String>,
-    /// Not older than this, as the database understands the text.
+    /// The inclusive lower time bound, as text that the database parses.
     pub since: Option<String>,
-    /// Older than this.
+    /// The exclusive upper time bound.
     pub until: Option<String>,
-    /// Written by this transaction or a later one.
+    /// The oldest transaction id to include.
     pub since_xid: Option<u32>,
-    /// The column that tells how old a row is; the one of `table.field.event.timestamp`, or the
-    /// only one with a time, where none is named.
+    /// The column that contains a row's creation time. Defaults to `table.field.event.timestamp`,
+    /// or to the table's only timestamp column.
     pub time_column: Option<String>,
 }
 
-/// The columns by which events are chosen.
-pub(super) struct EventColumns<'c> {
+/// The columns by which events are selected.
+pub(super) struct SelectionColumns<'c> {
     pub(super) id: &'c str,
     pub(super) key: &'c str,
-    /// When they were written, if there is such a column.
+    /// The creation time column, if any.
     pub(super) time: Option<&'c str>,
 }
 
 impl Selection {
-    /// What rows of a table have to meet.
+    /// Returns the conditions that the rows of a table must meet.
     pub(super) fn conditions(
         &self,
         table: &TableName,
-        columns: &EventColumns<'_>,
+        columns: &SelectionColumns<'_>,
     ) -> Result<Vec<RowCondition>, RelayError> {
         let mut conditions = Vec::new();
         let since_xid = self.since_xid.map(Xid);
         conditions.extend(since_xid.map(RowCondition::SinceTransaction));
-        for (column, texts) in [(columns.id, &self.ids), (columns.key, &self.aggregates)] {
-            if !texts.is_empty() {
+        for (column, values) in [(columns.id, &self.ids), (columns.key, &self.aggregates)] {
+            if !values.is_empty() {
                 conditions.push(RowCondition::OneOf {
                     column: column.to_owned(),
-                    texts: texts.clone(),
+                    texts: values.clone(),
                 });
             }
         }
@@ -60,10 +61,11 @@ impl Selection {
             return Ok(conditions);
         }
         let Some(column) = columns.time.map(str::to_owned) else {
-            let what = format!(
-                "table {table} has not one column with a time but several or none, so it is not known since when its rows are there; name one with --time-column"
+            let message = format!(
+                "table {table} does not have exactly one timestamp column, so row age cannot be determined; \
+                 specify a column with --time-column"
             );
-            return Err(SourceError::Unusable(what).into());
+            return Err(SourceError::Unusable(message).into());
         };
         let since = self.since.clone().map(|text| RowCondition::Since {
             column: column.clone(),
@@ -76,9 +78,9 @@ impl Selection {
     }
 }
 
-/// The column with a time, where a table has exactly one.
-pub(in crate::relay) fn only_time_column(outbox: &OutboxFacts) -> Option<String> {
-    let is_time = |oid| {
+/// Returns the table's timestamp column if it has exactly one.
+pub(in crate::relay) fn sole_timestamp_column(outbox: &OutboxFacts) -> Option<String> {
+    let is_timestamp = |oid| {
         [
             TypeOid::TIMESTAMP,
             TypeOid::TIMESTAMPTZ,
@@ -87,9 +89,9 @@ pub(in crate::relay) fn only_time_column(outbox: &OutboxFacts) -> Option<String>
         .contains(&oid)
     };
     let columns = outbox.columns.iter().map(|column| &column.column);
-    let mut times = columns.filter(|column| is_time(column.type_oid));
-    match (times.next(), times.next()) {
-        (Some(only), None) => Some(only.name.clone()),
+    let mut timestamp_columns = columns.filter(|column| is_timestamp(column.type_oid));
+    match (timestamp_columns.next(), timestamp_columns.next()) {
+        (Some(column), None) => Some(column.name.clone()),
         _ => None,
     }
 }

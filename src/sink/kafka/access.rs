@@ -1,3 +1,5 @@
+//! Kafka client configuration, credentials and detection of credential changes.
+
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,80 +17,82 @@ use super::settings;
 use crate::sink::KafkaOptions;
 use crate::token::{Token, Tokens};
 
-/// How the brokers are reached, by whatever client: as the files have it when this is made. A client
-/// keeps for its life what it was made with.
+/// A snapshot of the client configuration and credentials, loaded from disk when it is created. A
+/// client uses the same snapshot for its entire lifetime.
 #[derive(Clone)]
-pub(super) struct Access {
+pub(super) struct KafkaClientSettings {
     pub(super) config: ClientConfig,
     pub(super) tokens: Option<Tokens>,
     options: Arc<KafkaOptions>,
-    /// What the files hold that the settings name.
-    files: u64,
-    login: Login,
+    /// A hash of the contents of the files that the settings refer to.
+    files_hash: u64,
+    auth: KafkaAuth,
 }
 
-impl Access {
-    /// Where a file is just being replaced, as it was when outboxd started.
-    pub(super) fn of(options: &KafkaOptions) -> Self {
-        let now = Self::read_again(options);
-        let now = now.unwrap_or_else(|why| {
-            tracing::warn!("The login for Kafka cannot be read again, and stays as it was: {why}.");
+impl KafkaClientSettings {
+    /// Reads the current credentials. Falls back to the startup values if a file cannot be read,
+    /// for example while it is being replaced.
+    pub(super) fn load(options: &KafkaOptions) -> Self {
+        let current = Self::reload_options(options);
+        let current = current.unwrap_or_else(|reason| {
+            tracing::warn!(
+                "Cannot reload the Kafka credentials: {reason}. Using the credentials loaded at startup."
+            );
             options.clone()
         });
-        let config = settings::client_config(&now);
+        let config = settings::client_config(&current);
         Self {
-            files: files(&config),
+            files_hash: hash_tls_files(&config),
             config,
             tokens: options.tokens.clone(),
             options: Arc::new(options.clone()),
-            login: Login::with(options.tokens.clone()),
+            auth: KafkaAuth::new(options.tokens.clone()),
         }
     }
 
-    /// The same as the files have it now, for another client.
-    pub(super) fn renewed(&self) -> Self {
-        Self::of(&self.options)
+    /// Takes a new snapshot for another client.
+    pub(super) fn reload(&self) -> Self {
+        Self::load(&self.options)
     }
 
-    /// What the client is let in with, for its callbacks.
-    pub(super) fn login(&self) -> Login {
-        self.login.clone()
+    /// Returns the authentication state for use in client callbacks.
+    pub(super) fn auth(&self) -> KafkaAuth {
+        self.auth.clone()
     }
 
-    /// Whether the brokers refuse what the client shows, and there is something else to show by now.
-    /// To be asked often.
-    pub(super) fn has_another_login(&self) -> bool {
-        self.login.is_to_be_looked_at()
-            && (self.login.has_another_token()
-                || Self::read_again(&self.options).is_ok_and(|now| {
-                    let now = settings::client_config(&now);
-                    now.config_map() != self.config.config_map() || files(&now) != self.files
+    /// Returns `true` if the brokers reject the current credentials and new ones are available.
+    /// Intended to be polled frequently.
+    pub(super) fn has_new_credentials(&self) -> bool {
+        self.auth.is_check_due()
+            && (self.auth.has_new_token()
+                || Self::reload_options(&self.options).is_ok_and(|current| {
+                    let current = settings::client_config(&current);
+                    current.config_map() != self.config.config_map()
+                        || hash_tls_files(&current) != self.files_hash
                 }))
     }
 
-    fn read_again(options: &KafkaOptions) -> Result<KafkaOptions, String> {
+    fn reload_options(options: &KafkaOptions) -> Result<KafkaOptions, String> {
         match &options.renewal {
             Some(renewal) => renewal.read(options),
             None => Ok(options.clone()),
         }
     }
 
-    /// A client for questions that are no records.
-    pub(super) fn admin(&self) -> KafkaResult<AdminClient<Quiet>> {
-        AdminClient::from_config_and_context(&self.config, self.quiet())
+    /// Creates an admin client.
+    pub(super) fn admin_client(&self) -> KafkaResult<AdminClient<QuietContext>> {
+        AdminClient::from_config_and_context(&self.config, self.quiet_context())
     }
 
-    /// What a client is told that has nothing to say: what goes wrong shows in its answers, or in
-    /// their coming late.
-    pub(super) fn quiet(&self) -> Quiet {
-        Quiet {
-            login: self.login(),
-        }
+    /// Returns a client context that only logs at debug level. Errors surface as failed or
+    /// timed-out requests.
+    pub(super) fn quiet_context(&self) -> QuietContext {
+        QuietContext { auth: self.auth() }
     }
 }
 
-/// A number for what the files hold that the client reads by itself.
-fn files(config: &ClientConfig) -> u64 {
+/// Hashes the contents of the TLS files that librdkafka reads directly.
+fn hash_tls_files(config: &ClientConfig) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (name, file) in config.config_map() {
         if name.starts_with("ssl.") && name.ends_with(".location") {
@@ -98,50 +102,50 @@ fn files(config: &ClientConfig) -> u64 {
     hasher.finish()
 }
 
-/// What one client shows to the brokers, and whether they took it. Cheap to clone.
+/// A handle to the authentication state of one client. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct Login(Arc<Shown>);
+pub(super) struct KafkaAuth(Arc<AuthState>);
 
 #[derive(Default)]
-struct Shown {
+struct AuthState {
     tokens: Option<Tokens>,
-    /// The token that the client has.
+    /// The token that the client currently uses.
     token: Mutex<Option<Arc<Token>>>,
-    /// Whether it was refused lately; asked often, so without the lock.
-    is_refused: AtomicBool,
-    refusal: Mutex<Option<Refusal>>,
+    /// Whether authentication failed recently. Atomic so that frequent checks avoid the lock.
+    is_rejected: AtomicBool,
+    failure: Mutex<Option<AuthFailure>>,
 }
 
 #[derive(Clone, Copy)]
-struct Refusal {
-    last: Instant,
-    /// When it is looked again whether there is something else to show.
-    look_at: Instant,
-    /// When another token is asked for again, and the pause after that.
-    ask_at: Instant,
-    pause: Duration,
+struct AuthFailure {
+    last_failed_at: Instant,
+    /// The time of the next check for new credentials.
+    next_check: Instant,
+    /// The time of the next token request. `backoff` is the delay after that request.
+    next_token_request: Instant,
+    backoff: Duration,
 }
 
-impl Login {
-    /// Of errors that repeat themselves the client tells every 30 s; one that is silent for so long
-    /// is let in again.
-    const REFUSED_FOR: Duration = Duration::from_secs(70);
-    /// How often it is looked whether there is something else to show.
-    const LOOK: Duration = Duration::from_millis(500);
-    /// The longest time between two tokens that are asked for because one is refused.
-    const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+impl KafkaAuth {
+    /// The time without errors after which authentication is assumed to have succeeded. librdkafka
+    /// reports a recurring error every 30 s.
+    const FAILURE_EXPIRY: Duration = Duration::from_secs(70);
+    /// The interval between checks for new credentials.
+    const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+    /// The maximum backoff between token requests after a token was rejected.
+    const MAX_TOKEN_BACKOFF: Duration = Duration::from_secs(30);
 
-    fn with(tokens: Option<Tokens>) -> Self {
-        Self(Arc::new(Shown {
+    fn new(tokens: Option<Tokens>) -> Self {
+        Self(Arc::new(AuthState {
             tokens,
-            ..Shown::default()
+            ..AuthState::default()
         }))
     }
 
-    /// The client met this error. A broker that does not take a certificate can hang up without a
-    /// word.
-    pub(super) fn met(&self, code: RDKafkaErrorCode, reason: &str) {
-        let is_refusal = match code {
+    /// Records a client error if it indicates an authentication failure. A broker that rejects a
+    /// certificate may close the connection without an error response.
+    pub(super) fn record_error(&self, code: RDKafkaErrorCode, reason: &str) {
+        let is_auth_failure = match code {
             RDKafkaErrorCode::Authentication
             | RDKafkaErrorCode::SaslAuthenticationFailed
             | RDKafkaErrorCode::SSL => true,
@@ -150,70 +154,73 @@ impl Login {
             }
             _ => false,
         };
-        if !is_refusal {
+        if !is_auth_failure {
             return;
         }
         let now = Instant::now();
-        let first = Refusal {
-            last: now,
-            look_at: now,
-            ask_at: now,
-            pause: Self::LOOK,
+        let initial_state = AuthFailure {
+            last_failed_at: now,
+            next_check: now,
+            next_token_request: now,
+            backoff: Self::CHECK_INTERVAL,
         };
-        lock(&self.0.refusal).get_or_insert(first).last = now;
-        self.0.is_refused.store(true, Ordering::Relaxed);
+        lock(&self.0.failure)
+            .get_or_insert(initial_state)
+            .last_failed_at = now;
+        self.0.is_rejected.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it is time to look for something else to show, since this was refused.
-    fn is_to_be_looked_at(&self) -> bool {
-        if !self.0.is_refused.load(Ordering::Relaxed) {
+    /// Returns `true` if authentication is failing and a check for new credentials is due.
+    fn is_check_due(&self) -> bool {
+        if !self.0.is_rejected.load(Ordering::Relaxed) {
             return false;
         }
         let now = Instant::now();
-        let mut refusal = lock(&self.0.refusal);
-        match refusal.as_mut() {
-            Some(refused) if now.duration_since(refused.last) <= Self::REFUSED_FOR => {
-                let is_due = now >= refused.look_at;
+        let mut failure = lock(&self.0.failure);
+        match failure.as_mut() {
+            Some(state) if now.duration_since(state.last_failed_at) <= Self::FAILURE_EXPIRY => {
+                let is_due = now >= state.next_check;
                 if is_due {
-                    refused.look_at = now + Self::LOOK;
+                    state.next_check = now + Self::CHECK_INTERVAL;
                 }
                 is_due
             }
             _ => {
-                *refusal = None;
-                self.0.is_refused.store(false, Ordering::Relaxed);
+                *failure = None;
+                self.0.is_rejected.store(false, Ordering::Relaxed);
                 false
             }
         }
     }
 
-    /// Whether there is another token than the client has; else one is asked for, ever more seldom.
-    fn has_another_token(&self) -> bool {
-        let shown = lock(&self.0.token).clone();
-        let (Some(tokens), Some(shown)) = (&self.0.tokens, shown) else {
+    /// Returns `true` if a new token is available. Otherwise requests one, with exponential
+    /// backoff.
+    fn has_new_token(&self) -> bool {
+        let current = lock(&self.0.token).clone();
+        let (Some(tokens), Some(current)) = (&self.0.tokens, current) else {
             return false;
         };
-        if tokens.now().is_ok_and(|now| !now.is(&shown)) {
+        if tokens.try_get().is_ok_and(|now| !now.is_same_as(&current)) {
             return true;
         }
         let now = Instant::now();
-        if let Some(refused) = lock(&self.0.refusal).as_mut()
-            && now >= refused.ask_at
+        if let Some(state) = lock(&self.0.failure).as_mut()
+            && now >= state.next_token_request
         {
-            tokens.replace(&shown);
-            refused.pause = Self::LONGEST_PAUSE.min(refused.pause * 2);
-            refused.ask_at = now + refused.pause;
+            tokens.replace(&current);
+            state.backoff = Self::MAX_TOKEN_BACKOFF.min(state.backoff * 2);
+            state.next_token_request = now + state.backoff;
         }
         false
     }
 
-    /// The token that is shown to the brokers. The client asks for it when it begins, and again when
-    /// most of its life is over; it does not wait, so there has to be one.
+    /// Returns the token for the brokers. The client requests a token at startup and shortly
+    /// before expiry. The callback must not block, so a token must already be available.
     pub(super) fn token(&self) -> Result<OAuthToken, Box<dyn std::error::Error>> {
         let tokens = self.0.tokens.as_ref().ok_or(
-            "sasl.mechanism is OAUTHBEARER, and nothing says where tokens come from; set outboxd.kafka.login",
+            "sasl.mechanism is OAUTHBEARER, but no token source is configured; set outboxd.kafka.login",
         )?;
-        let token = tokens.now()?;
+        let token = tokens.try_get()?;
         let lifetime = token.expires.duration_since(std::time::UNIX_EPOCH)?;
         *lock(&self.0.token) = Some(Arc::clone(&token));
         Ok(OAuthToken {
@@ -228,12 +235,12 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// See [`Access::quiet`].
-pub(super) struct Quiet {
-    login: Login,
+/// A client context that only logs at debug level. See [`KafkaClientSettings::quiet_context`].
+pub(super) struct QuietContext {
+    auth: KafkaAuth,
 }
 
-impl ClientContext for Quiet {
+impl ClientContext for QuietContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
@@ -248,6 +255,6 @@ impl ClientContext for Quiet {
         &self,
         _: Option<&str>,
     ) -> Result<OAuthToken, Box<dyn std::error::Error>> {
-        self.login.token()
+        self.auth.token()
     }
 }

@@ -1,3 +1,5 @@
+//! The producer's callbacks for delivery reports, errors, logs and statistics.
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -12,148 +14,159 @@ use rdkafka::statistics::{Topic, Window};
 use rdkafka::{ClientContext, Statistics};
 use tracing::Span;
 
-use super::access::Login;
-use super::partitions::Partitions;
+use super::access::KafkaAuth;
+use super::partitions::OrderedPartitioner;
 use super::{DeliveryFailure, from_opaque};
 use crate::model::{BrokerStatistics, ClientStatistics};
-use crate::sink::{Report, Reports};
+use crate::sink::{DeliveryReport, Reports};
 
-/// Takes what the client's thread has to say: delivery reports and errors.
-pub(super) struct Deliveries {
-    pub(super) partitions: Partitions,
-    /// Whether the brokers say at which offset a record is.
+/// The producer context, which receives delivery reports and errors from librdkafka.
+pub(super) struct DeliveryContext {
+    pub(super) partitions: OrderedPartitioner,
+    /// Whether the brokers return offsets for delivered records.
     has_offsets: AtomicBool,
     reports: Arc<Reports>,
-    complaints: Mutex<Complaints>,
-    /// The first topic a record was delivered to.
+    errors: Mutex<ClientErrors>,
+    /// The first topic to which a record was delivered.
     topic: OnceLock<String>,
-    login: Login,
-    /// The connector's, where log lines say whose they are.
+    auth: KafkaAuth,
+    /// The connector's span, which attributes log lines to the connector.
     span: Span,
 }
 
-/// What the client complained of.
+/// Recent errors reported by the client.
 #[derive(Default)]
-struct Complaints {
-    /// When an error with this code was last logged, so that a broker that is away for a week
-    /// does not fill the log.
-    logged: Vec<(RDKafkaErrorCode, Instant)>,
-    /// What was last said of one broker.
-    of_a_broker: Option<String>,
-    /// The same of each by its name, `host:port/id`, and when.
-    of_brokers: HashMap<String, (String, Instant)>,
-    /// Why there was no producer id, without which nothing is sent, and when.
-    of_producer_id: Option<(String, Instant)>,
+struct ClientErrors {
+    /// The time at which each error code was last logged, so that a long broker outage does not
+    /// flood the log.
+    last_logged: Vec<(RDKafkaErrorCode, Instant)>,
+    /// The most recent error for any broker.
+    last_broker_error: Option<String>,
+    /// The most recent error for each broker and when it occurred, keyed by `host:port/id`.
+    broker_errors: HashMap<String, (String, Instant)>,
+    /// The latest failure to acquire a producer ID (required for sending) and when it occurred.
+    producer_id_error: Option<(String, Instant)>,
 }
 
-/// A client that is refused a producer id asks again every half second; if it says nothing for
-/// this long it has one.
-const PRODUCER_ID_PAUSE: Duration = Duration::from_secs(5);
-/// The same error is logged again after this long.
-const REPEAT_ERROR_AFTER: Duration = Duration::from_secs(60);
+/// The time without errors after which the client is assumed to have a producer ID. The client
+/// retries a rejected request every 500 ms.
+const PRODUCER_ID_ERROR_EXPIRY: Duration = Duration::from_secs(5);
+/// The minimum interval between log lines for the same error.
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-impl Deliveries {
-    pub(super) fn new(reports: Arc<Reports>, login: Login) -> Self {
+impl DeliveryContext {
+    pub(super) fn new(reports: Arc<Reports>, auth: KafkaAuth) -> Self {
         Self {
-            partitions: Partitions::default(),
+            partitions: OrderedPartitioner::default(),
             has_offsets: AtomicBool::default(),
             reports,
-            login,
-            complaints: Mutex::default(),
+            auth,
+            errors: Mutex::default(),
             topic: OnceLock::new(),
             span: Span::current(),
         }
     }
 
-    /// A record without an offset is one that no broker acknowledged: the client concludes from a
-    /// later one that it must be there, which can be wrong. It goes again with another producer.
-    fn vouched_for(&self, offset: i64) -> Result<(), DeliveryFailure> {
+    /// Checks that a broker acknowledged the record. A missing offset means that the client
+    /// inferred delivery from a later record, which can be wrong, so a new producer resends it.
+    fn check_acknowledged(&self, offset: i64) -> Result<(), DeliveryFailure> {
         if offset >= 0 {
             self.has_offsets.store(true, Ordering::Relaxed);
         } else if self.has_offsets.load(Ordering::Relaxed) {
-            let why = "a record counts as delivered that no broker has acknowledged";
+            let reason = "the client reported delivery of a record that no broker has acknowledged";
             let code = RDKafkaErrorCode::Inconsistent;
-            return Err(DeliveryFailure::of_producer(code, why));
+            return Err(DeliveryFailure::from_producer_error(code, reason));
         }
         Ok(())
     }
 
-    /// What the client has had to say against a broker, named as `host:port/id`, since then.
-    pub(super) fn complaint_of(&self, broker: &str, since: Instant) -> Option<String> {
-        let complaints = self.complaints();
-        let (said, at) = complaints.of_brokers.get(broker)?;
-        (*at >= since).then(|| said.clone())
+    /// Returns the latest error for `broker` (`host:port/id`), unless it is older than `since`.
+    pub(super) fn broker_error(&self, broker: &str, since: Instant) -> Option<String> {
+        let errors = self.errors();
+        let (text, timestamp) = errors.broker_errors.get(broker)?;
+        (*timestamp >= since).then(|| text.clone())
     }
 
-    /// The last of what it has had to say against any of them since then.
-    pub(super) fn last_complaint(&self, since: Instant) -> Option<String> {
-        let complaints = self.complaints();
-        let last = complaints.of_brokers.values().max_by_key(|(_, at)| *at);
-        last.filter(|(_, at)| *at >= since)
-            .map(|(said, _)| said.clone())
+    /// Returns the latest error for any broker, unless it is older than `since`.
+    pub(super) fn last_error(&self, since: Instant) -> Option<String> {
+        let errors = self.errors();
+        let last = errors
+            .broker_errors
+            .values()
+            .max_by_key(|(_, timestamp)| *timestamp);
+        last.filter(|(_, timestamp)| *timestamp >= since)
+            .map(|(text, _)| text.clone())
     }
 
-    /// Why the client is refused a producer id at present.
-    pub(super) fn no_producer_id(&self) -> Option<String> {
-        let complaints = self.complaints();
-        let (said, at) = complaints.of_producer_id.as_ref()?;
-        (at.elapsed() < PRODUCER_ID_PAUSE).then(|| said.clone())
+    /// Returns the error that currently prevents the client from acquiring a producer ID.
+    pub(super) fn producer_id_error(&self) -> Option<String> {
+        let errors = self.errors();
+        let (text, timestamp) = errors.producer_id_error.as_ref()?;
+        (timestamp.elapsed() < PRODUCER_ID_ERROR_EXPIRY).then(|| text.clone())
     }
 
-    fn complaints(&self) -> MutexGuard<'_, Complaints> {
-        let complaints = self.complaints.lock();
-        complaints.unwrap_or_else(PoisonError::into_inner)
+    fn errors(&self) -> MutexGuard<'_, ClientErrors> {
+        let errors = self.errors.lock();
+        errors.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A topic that is known to be there.
+    /// Returns a topic that is known to exist.
     pub(super) fn topic(&self) -> Option<&str> {
         self.topic.get().map(String::as_str)
     }
 }
 
-impl Complaints {
-    /// Something was said of a broker.
-    fn heard(&mut self, reason: &str) {
+impl ClientErrors {
+    /// Records an error message if it refers to a broker.
+    fn record_broker_error(&mut self, reason: &str) {
         if let Some(broker) = broker(reason) {
-            let said = (reason.to_owned(), Instant::now());
-            self.of_brokers.insert(broker.to_owned(), said);
-            self.of_a_broker = Some(reason.to_owned());
+            let text = (reason.to_owned(), Instant::now());
+            self.broker_errors.insert(broker.to_owned(), text);
+            self.last_broker_error = Some(reason.to_owned());
         }
     }
 
-    /// Whether an error with this code is to be logged now.
-    fn is_due(&mut self, code: RDKafkaErrorCode, now: Instant) -> bool {
-        match self.logged.iter_mut().find(|(logged, _)| *logged == code) {
-            Some((_, at)) if now.saturating_duration_since(*at) < REPEAT_ERROR_AFTER => false,
-            Some((_, at)) => {
-                *at = now;
+    /// Returns `true` if an error with this code should be logged now.
+    fn should_log(&mut self, code: RDKafkaErrorCode, now: Instant) -> bool {
+        match self
+            .last_logged
+            .iter_mut()
+            .find(|(logged_code, _)| *logged_code == code)
+        {
+            Some((_, timestamp))
+                if now.saturating_duration_since(*timestamp) < ERROR_LOG_INTERVAL =>
+            {
+                false
+            }
+            Some((_, timestamp)) => {
+                *timestamp = now;
                 true
             }
             None => {
-                self.logged.push((code, now));
+                self.last_logged.push((code, now));
                 true
             }
         }
     }
 }
 
-/// The reason without what is different each time: how long the attempt took, and how many like
-/// it were not reported (`rd_kafka_broker_set_error`).
-fn stable(reason: &str) -> &str {
+/// Strips the variable suffix of an error message: the duration of the attempt and the number of
+/// suppressed identical errors (`rd_kafka_broker_set_error`).
+fn strip_attempt_details(reason: &str) -> &str {
     reason
         .split_once(" (after ")
-        .map_or(reason, |(stable, _)| stable)
+        .map_or(reason, |(prefix, _)| prefix)
 }
 
-/// The name of the broker that a complaint is about (`rd_kafka_mk_brokername`).
+/// Extracts the broker name from an error message (`rd_kafka_mk_brokername`).
 fn broker(reason: &str) -> Option<&str> {
     let (name, _) = reason.split_once(": ")?;
     let broker = name.rsplit_once("://").map_or(name, |(_, broker)| broker);
     broker.contains('/').then_some(broker)
 }
 
-impl ProducerContext<Partitions> for Deliveries {
-    /// The sequence number itself, not a pointer to it: nothing to allocate or to free.
+impl ProducerContext<OrderedPartitioner> for DeliveryContext {
+    /// The sequence number, stored by value so that no allocation is needed.
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, opaque: usize) {
@@ -161,24 +174,26 @@ impl ProducerContext<Partitions> for Deliveries {
             Ok(message) => {
                 self.topic.get_or_init(|| message.topic().to_owned());
                 let partition = message.partition();
-                self.partitions.delivered(message.topic(), partition);
-                self.vouched_for(message.offset())
+                self.partitions.on_delivered(message.topic(), partition);
+                self.check_acknowledged(message.offset())
             }
-            Err((error, message)) => Err(DeliveryFailure::of_record(error, message.topic())),
+            Err((error, message)) => {
+                Err(DeliveryFailure::from_record_error(error, message.topic()))
+            }
         };
-        self.reports.put(Report {
+        self.reports.put(DeliveryReport {
             sequence: from_opaque(opaque),
             outcome,
         });
     }
 
-    fn get_custom_partitioner(&self) -> Option<&Partitions> {
+    fn get_custom_partitioner(&self) -> Option<&OrderedPartitioner> {
         Some(&self.partitions)
     }
 }
 
-/// What of the client's statistics is kept.
-fn chosen(statistics: &Statistics) -> ClientStatistics {
+/// Extracts the relevant fields from librdkafka's statistics.
+fn convert_statistics(statistics: &Statistics) -> ClientStatistics {
     let broker = |broker: &rdkafka::statistics::Broker| BrokerStatistics {
         name: broker.name.clone(),
         state: broker.state.clone(),
@@ -199,44 +214,46 @@ fn chosen(statistics: &Statistics) -> ClientStatistics {
         queued_records: statistics.msg_cnt,
         queued_bytes: statistics.msg_size,
         sent_records: statistics.txmsgs,
-        batch_records: mean(statistics, |topic| &topic.batchcnt),
-        batch_bytes: mean(statistics, |topic| &topic.batchsize),
+        batch_records: window_mean(statistics, |topic| &topic.batchcnt),
+        batch_bytes: window_mean(statistics, |topic| &topic.batchsize),
         cluster_id: None,
         brokers: statistics.brokers.values().map(broker).collect(),
     }
 }
 
-/// The mean over all topics' batches of the last seconds.
-fn mean(statistics: &Statistics, of: impl Fn(&Topic) -> &Window) -> Option<f64> {
-    let windows = || statistics.topics.values().map(&of);
+/// Returns the mean over the batches of all topics in the latest statistics window.
+fn window_mean(statistics: &Statistics, select_window: impl Fn(&Topic) -> &Window) -> Option<f64> {
+    let windows = || statistics.topics.values().map(&select_window);
     let count: i64 = windows().map(|window| window.cnt).sum();
     let sum: i64 = windows().map(|window| window.sum).sum();
     (count > 0).then(|| sum as f64 / count as f64)
 }
 
-impl ClientContext for Deliveries {
+impl ClientContext for DeliveryContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(
         &self,
         _: Option<&str>,
     ) -> Result<OAuthToken, Box<dyn std::error::Error>> {
-        self.login.token()
+        self.auth.token()
     }
 
     fn stats(&self, statistics: Statistics) {
-        self.reports.set_statistics(chosen(&statistics));
+        self.reports.set_statistics(convert_statistics(&statistics));
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        let _whose = self.span.enter();
-        let (_thread, said) = message.split_once("]: ").unwrap_or_default();
+        let _guard = self.span.enter();
+        let (_thread, text) = message.split_once("]: ").unwrap_or_default();
         match facility {
-            // Neither is always an error.
-            "FAIL" => self.complaints().heard(stable(said)),
+            // These two conditions are not always reported to the error callback.
+            "FAIL" => self
+                .errors()
+                .record_broker_error(strip_attempt_details(text)),
             "GETPID" => {
-                let said = said.trim_end_matches(": retrying").to_owned();
-                self.complaints().of_producer_id = Some((said, Instant::now()));
+                let text = text.trim_end_matches(": retrying").to_owned();
+                self.errors().producer_id_error = Some((text, Instant::now()));
             }
             _ => {}
         }
@@ -246,47 +263,47 @@ impl ClientContext for Deliveries {
             | RDKafkaLogLevel::Critical
             | RDKafkaLogLevel::Error
             | RDKafkaLogLevel::Warning => {
-                // Said by `error` too, there without repetition.
+                // The `error` callback also logs these, with rate limiting.
                 tracing::debug!(facility, "Kafka client: {message}");
             }
             _ => tracing::trace!(facility, "Kafka client: {message}"),
         }
     }
 
-    /// Errors are for information, the client goes on trying; all but the one by which it gives
-    /// up (`rd_kafka_conf_set_error_cb`). Which one that is cannot be seen here: as an event it
-    /// comes with the code of its cause.
+    /// Handles a client error (`rd_kafka_conf_set_error_cb`). The client keeps retrying unless the
+    /// error is fatal. A fatal error cannot be recognised here, because its event carries the code
+    /// of the underlying cause.
     ///
-    /// Logged as information, since one broker of several may be away without harm; where it does
-    /// harm, the relay warns.
+    /// Errors are logged at info level, because one unavailable broker may be harmless. The relay
+    /// logs a warning if delivery is affected.
     fn error(&self, error: KafkaError, reason: &str) {
-        let _whose = self.span.enter();
+        let _guard = self.span.enter();
         let code = error
             .rdkafka_error_code()
             .unwrap_or(RDKafkaErrorCode::Unknown);
-        self.login.met(code, reason);
-        let reason = stable(reason);
-        let mut complaints = self.complaints();
-        complaints.heard(reason);
+        self.auth.record_error(code, reason);
+        let reason = strip_attempt_details(reason);
+        let mut errors = self.errors();
+        errors.record_broker_error(reason);
         match code {
-            // Why the last one is down says more than the number, which is often wrong besides
+            // The last broker's error is more useful than the count, which is also often wrong
             // ("0/1 brokers are down").
             RDKafkaErrorCode::AllBrokersDown => {
-                let why = complaints.of_a_broker.as_deref().unwrap_or(reason);
-                self.reports.set_trouble(why.to_owned());
+                let cause = errors.last_broker_error.as_deref().unwrap_or(reason);
+                self.reports.set_connection_error(cause.to_owned());
             }
             RDKafkaErrorCode::Authentication
             | RDKafkaErrorCode::SaslAuthenticationFailed
             | RDKafkaErrorCode::SSL
             | RDKafkaErrorCode::Resolve => {
-                self.reports.set_trouble(reason.to_owned());
-                complaints.of_a_broker = Some(reason.to_owned());
+                self.reports.set_connection_error(reason.to_owned());
+                errors.last_broker_error = Some(reason.to_owned());
             }
-            _ => complaints.of_a_broker = Some(reason.to_owned()),
+            _ => errors.last_broker_error = Some(reason.to_owned()),
         }
-        self.reports.suspect();
-        if code != RDKafkaErrorCode::AllBrokersDown && complaints.is_due(code, Instant::now()) {
-            tracing::info!(error = %code, "The Kafka client has trouble: {reason}. It keeps trying.");
+        self.reports.request_fatal_error_check();
+        if code != RDKafkaErrorCode::AllBrokersDown && errors.should_log(code, Instant::now()) {
+            tracing::info!(error = %code, "Kafka client error: {reason}. Retrying.");
         }
     }
 }
@@ -296,52 +313,52 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_of_error_is_logged_once_a_minute_however_they_alternate() {
+    fn alternating_errors_are_each_logged_once_per_minute() {
         use RDKafkaErrorCode::{BrokerTransportFailure, Resolve};
         let start = Instant::now();
-        let mut complaints = Complaints::default();
-        let mut logged = 0;
+        let mut errors = ClientErrors::default();
+        let mut log_count = 0;
         for second in 0..120 {
             for code in [BrokerTransportFailure, Resolve] {
                 let now = start + Duration::from_secs(second);
-                logged += usize::from(complaints.is_due(code, now));
+                log_count += usize::from(errors.should_log(code, now));
             }
         }
-        assert_eq!(logged, 4);
+        assert_eq!(log_count, 4);
     }
 
     #[test]
-    fn what_was_said_last_of_a_broker_is_known_by_its_name() {
-        let deliveries = Deliveries::new(Arc::default(), Login::default());
+    fn latest_error_is_tracked_per_broker() {
+        let context = DeliveryContext::new(Arc::default(), KafkaAuth::default());
         let before = Instant::now();
-        deliveries.log(
+        context.log(
             RDKafkaLogLevel::Info,
             "FAIL",
             "[thrd:sasl_ssl://a:1/7]: sasl_ssl://a:1/7: Disconnected (after 5ms in state UP)",
         );
-        let said = deliveries.complaint_of("a:1/7", before);
-        assert_eq!(said.as_deref(), Some("sasl_ssl://a:1/7: Disconnected"));
-        assert_eq!(deliveries.last_complaint(before), said);
-        assert_eq!(deliveries.complaint_of("a:1/8", before), None);
-        assert_eq!(deliveries.complaint_of("a:1/7", Instant::now()), None);
+        let text = context.broker_error("a:1/7", before);
+        assert_eq!(text.as_deref(), Some("sasl_ssl://a:1/7: Disconnected"));
+        assert_eq!(context.last_error(before), text);
+        assert_eq!(context.broker_error("a:1/8", before), None);
+        assert_eq!(context.broker_error("a:1/7", Instant::now()), None);
     }
 
     #[test]
-    fn all_brokers_down_is_told_by_why_the_last_one_is() {
+    fn all_brokers_down_reports_the_last_broker_error() {
         let reports = Arc::new(Reports::default());
-        let deliveries = Deliveries::new(Arc::clone(&reports), Login::default());
-        let say = |code, reason: &str| deliveries.error(KafkaError::Global(code), reason);
-        for (took, number) in [(0, "1/1"), (3, "0/1")] {
-            say(
+        let context = DeliveryContext::new(Arc::clone(&reports), KafkaAuth::default());
+        let report = |code, reason: &str| context.error(KafkaError::Global(code), reason);
+        for (elapsed, number) in [(0, "1/1"), (3, "0/1")] {
+            report(
                 RDKafkaErrorCode::BrokerTransportFailure,
-                &format!("a:1: Connection refused (after {took}ms in state CONNECT)"),
+                &format!("a:1: Connection refused (after {elapsed}ms in state CONNECT)"),
             );
-            say(
+            report(
                 RDKafkaErrorCode::AllBrokersDown,
                 &format!("{number} brokers are down"),
             );
             assert_eq!(
-                reports.trouble().as_deref(),
+                reports.connection_error().as_deref(),
                 Some("a:1: Connection refused")
             );
         }

@@ -1,40 +1,42 @@
+//! Settings for automatic topic creation.
+
 use crate::model::JavaPattern;
 
-/// How topics that are missing are made before their first record (Kafka Connect's
+/// Rules for creating a missing topic before its first record is sent (Kafka Connect's
 /// `topic.creation.*`, KIP-158).
 #[derive(Debug, Clone)]
 pub struct TopicCreation {
-    /// The first group that a topic belongs to decides (`topic.creation.groups`).
+    /// The topic groups (`topic.creation.groups`). The first matching group applies.
     pub groups: Vec<TopicGroup>,
-    /// For topics of no group (`topic.creation.default.*`).
+    /// The settings for topics that match no group (`topic.creation.default.*`).
     pub default: TopicSettings,
 }
 
-/// Topics that are made alike.
+/// A group of topics that are created with the same settings.
 #[derive(Debug, Clone)]
 pub struct TopicGroup {
-    /// Which topics belong to it (`include`).
+    /// The pattern for topics in the group (`include`).
     pub include: JavaPattern,
-    /// And which of these do not (`exclude`).
+    /// The pattern for topics to exclude from the group (`exclude`).
     pub exclude: Option<JavaPattern>,
-    /// How they are made.
+    /// The settings for topics in the group.
     pub settings: TopicSettings,
 }
 
-/// What a topic is made with.
+/// The settings for a new topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSettings {
-    /// How many partitions (`partitions`); -1 leaves it to the broker.
+    /// The number of partitions (`partitions`), or -1 for the broker's default.
     pub partitions: i32,
-    /// On how many brokers (`replication.factor`); -1 leaves it to the broker.
+    /// The replication factor (`replication.factor`), or -1 for the broker's default.
     pub replication_factor: i32,
-    /// Further settings, by the broker's names for topics.
+    /// Additional topic-level configuration properties.
     pub config: Vec<(String, String)>,
 }
 
 impl TopicCreation {
-    /// What this topic is made with (`TopicCreationGroup.matches`). A pattern that gives up on the
-    /// name does not match it.
+    /// Returns the settings for `topic` (`TopicCreationGroup.matches`). A pattern that fails to
+    /// evaluate is treated as not matching.
     pub fn settings(&self, topic: &str) -> &TopicSettings {
         let matches = |pattern: &JavaPattern| pattern.matches(topic).unwrap_or(false);
         let group = self

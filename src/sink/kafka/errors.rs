@@ -1,133 +1,140 @@
+//! Classification of librdkafka error codes (rule R9).
+
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use crate::model::ErrorClass;
-use crate::sink::failure::{DeliveryFailure, Pause, Rank};
+use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
 impl DeliveryFailure {
-    /// A record was refused.
-    pub(super) fn of_record(error: &KafkaError, topic: &str) -> Self {
-        let what = format!("a record for topic {topic} was not delivered");
+    /// Creates a failure for a rejected record.
+    pub(super) fn from_record_error(error: &KafkaError, topic: &str) -> Self {
+        let summary = format!("could not deliver a record to topic {topic}");
         let (code, reason) = match error.rdkafka_error_code() {
             Some(code) => (code, code.to_string()),
             None => (RDKafkaErrorCode::Unknown, error.to_string()),
         };
         let is_too_large = code == RDKafkaErrorCode::MessageSizeTooLarge;
         Self {
-            too_large_for: is_too_large.then(|| topic.to_owned()),
-            ..Self::judged(code, what, reason)
+            size_limited_topic: is_too_large.then(|| topic.to_owned()),
+            ..Self::from_code(code, summary, reason)
         }
     }
 
-    /// Records for this topic wait, for this reason.
-    pub(super) fn of_topic(code: RDKafkaErrorCode, topic: &str, reason: String) -> Self {
-        let what = format!("records for topic {topic} are not delivered");
-        Self::judged(code, what, reason)
+    /// Creates a failure for a topic whose records are blocked.
+    pub(super) fn from_topic_error(code: RDKafkaErrorCode, topic: &str, reason: String) -> Self {
+        let summary = format!("records for topic {topic} are not being delivered");
+        Self::from_code(code, summary, reason)
     }
 
-    /// The client gave up, whatever records it holds (`rd_kafka_fatal_error`).
-    pub(super) fn of_producer(code: RDKafkaErrorCode, reason: &str) -> Self {
-        let what = "the Kafka producer cannot go on".to_owned();
+    /// Creates a failure for a fatal client error, regardless of any pending records
+    /// (`rd_kafka_fatal_error`).
+    pub(super) fn from_producer_error(code: RDKafkaErrorCode, reason: &str) -> Self {
+        let summary = "the Kafka producer cannot continue".to_owned();
         Self {
-            // It is not about one event, and a new producer is what helps.
+            // The error is not specific to an event, and recovery requires a new producer.
             class: ErrorClass::Rewind,
-            rank: Rank::Producer,
-            ..Self::judged(code, what, reason.to_owned())
+            rank: FailureRank::Producer,
+            ..Self::from_code(code, summary, reason.to_owned())
         }
     }
 
-    fn judged(code: RDKafkaErrorCode, what: String, reason: String) -> Self {
-        let Judgement {
+    fn from_code(code: RDKafkaErrorCode, summary: String, reason: String) -> Self {
+        let Classification {
             class,
-            is_of_the_event,
-            pause,
-            advice,
-        } = judge(code);
+            is_event_specific,
+            retry_delay,
+            hint,
+        } = classify(code);
         Self {
-            what,
+            summary,
             reason,
-            advice,
+            hint,
             class,
-            is_of_the_event,
-            pause,
+            is_event_specific,
+            pause: retry_delay,
             rank: rank(code),
-            too_large_for: None,
+            size_limited_topic: None,
         }
     }
 }
 
-struct Judgement {
+struct Classification {
     class: ErrorClass,
-    is_of_the_event: bool,
-    pause: Pause,
-    advice: &'static str,
+    is_event_specific: bool,
+    retry_delay: RetryDelay,
+    hint: &'static str,
 }
 
-/// Class of a code, and what a person can do. A code that is not listed means: go back to the
-/// confirmed position with a new producer, which loses nothing.
+/// Returns the error class and hint for an error code. For an unlisted code, the relay rewinds to
+/// the confirmed position with a new producer, which never loses events.
 ///
-/// The codes are those of `rd_kafka_resp_err_t` (librdkafka's rdkafka.h); which of them end a
-/// record's life is decided by `rd_kafka_handle_Produce_error` there. Many of those listed are
-/// retried by librdkafka itself and come here only by way of an older broker or a proxy.
-fn judge(code: RDKafkaErrorCode) -> Judgement {
+/// The codes come from `rd_kafka_resp_err_t` in librdkafka's rdkafka.h, and
+/// `rd_kafka_handle_Produce_error` determines which of them fail a record permanently. librdkafka
+/// retries many of the listed codes internally, so they only occur with older brokers or a proxy.
+fn classify(code: RDKafkaErrorCode) -> Classification {
     use RDKafkaErrorCode::*;
-    let wait = |advice| Judgement {
+    let retry_later = |hint| Classification {
         class: ErrorClass::Rewind,
-        is_of_the_event: false,
-        pause: Pause::Long,
-        advice,
+        is_event_specific: false,
+        retry_delay: RetryDelay::Long,
+        hint,
     };
-    // One record is refused, and no other is to go before it does.
-    let held = |advice| Judgement {
+    // The record is rejected, and later records must not overtake it.
+    let blocked = |hint| Classification {
         class: ErrorClass::Poison,
-        ..wait(advice)
+        ..retry_later(hint)
     };
-    let poison = |advice| Judgement {
-        is_of_the_event: true,
-        ..held(advice)
+    let poison = |hint| Classification {
+        is_event_specific: true,
+        ..blocked(hint)
     };
     match code {
-        // Poison: the event as it is.
+        // Poison: the event itself is invalid.
         MessageSizeTooLarge | InvalidMessageSize => poison(
-            "; raise message.max.bytes of the producer and max.message.bytes of the topic, or make the event smaller",
+            "; increase the producer's message.max.bytes and the topic's max.message.bytes, or reduce the size \
+             of the event",
         ),
         InvalidRecord => poison(
-            "; the broker refuses the record: a compacted topic (cleanup.policy) needs a key in every event",
+            "; the broker rejected the record: a compacted topic (cleanup.policy) requires a key in every event",
         ),
         InvalidTimestamp => poison(
-            "; the event's time is outside the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms",
+            "; the event's timestamp is outside the range allowed by the topic's \
+             message.timestamp.before.max.ms and message.timestamp.after.max.ms",
         ),
 
-        // The event's topic as it is. The client has looked for it for a while by then
+        // Problems with the event's topic. The client has already waited for the topic to appear
         // (topic.metadata.propagation.max.ms).
-        UnknownPartition => held(
-            "; the topic has no partition of this number: add partitions to it, or see the placement partition",
+        UnknownPartition => blocked(
+            "; the partition does not exist: add partitions to the topic, or check the partition placement",
         ),
         UnknownTopic | UnknownTopicOrPartition | UnknownTopicId => {
-            held("; create the topic, or let the broker create it (auto.create.topics.enable)")
+            blocked("; create the topic, or let the broker create it (auto.create.topics.enable)")
         }
-        // Names that no topic can have never come so far.
-        InvalidTopic => held(
-            "; the broker does not make a topic of this name: another may differ from it in . and _ alone, or a policy forbids it",
+        // Syntactically invalid names are rejected before they reach the client.
+        InvalidTopic => blocked(
+            "; the broker cannot create a topic with this name: it may collide with a topic that differs only \
+             in '.' and '_', or a policy may forbid it",
         ),
-        TopicAuthorizationFailed => held("; grant the client Write and Describe on the topic"),
+        TopicAuthorizationFailed => blocked("; grant the client Write and Describe on the topic"),
         MessageBatchTooLarge => {
-            held("; raise segment.bytes of the topic, or lower batch.size of the producer")
+            blocked("; increase the topic's segment.bytes or reduce the producer's batch.size")
         }
-        UnsupportedForMessageFormat => held(
-            "; idempotent producing with headers needs topics with message.format.version 0.11 or newer",
+        UnsupportedForMessageFormat => blocked(
+            "; idempotent producers and headers require a topic with message.format.version 0.11 or newer",
         ),
 
-        // Fatal: the configuration.
-        UnsupportedCompressionType => Judgement {
+        // Fatal configuration errors.
+        UnsupportedCompressionType => Classification {
             class: ErrorClass::Fatal,
-            ..wait("; the broker does not take this compression.type, choose another")
+            ..retry_later("; the broker does not support this compression.type; choose another")
         },
 
-        // Waiting for a person.
+        // Errors that an operator must fix.
         ClusterAuthorizationFailed
         | TransactionalIdAuthorizationFailed
-        | DelegationTokenAuthorizationFailed => wait(
-            "; grant the client IdempotentWrite on the cluster, which brokers older than Kafka 2.8 ask for; it is tried again",
+        | DelegationTokenAuthorizationFailed => retry_later(
+            "; grant the client IdempotentWrite on the cluster, which brokers older than Kafka 2.8 require; \
+             retrying",
         ),
         Authentication
         | SaslAuthenticationFailed
@@ -141,19 +148,19 @@ fn judge(code: RDKafkaErrorCode) -> Judgement {
         | DelegationTokenOwnerMismatch
         | DelegationTokenRequestNotAllowed
         | DelegationTokenExpired => {
-            wait("; check security.protocol, sasl.mechanism and the credentials; it is tried again")
+            retry_later("; check security.protocol, sasl.mechanism and the credentials; retrying")
         }
-        SSL => wait("; check security.protocol and ssl.ca.location; it is tried again"),
-        UnsupportedFeature | UnsupportedVersion => wait(
-            "; idempotent producing with headers needs brokers of Kafka 0.11 or newer; it is tried again",
+        SSL => retry_later("; check security.protocol and ssl.ca.location; retrying"),
+        UnsupportedFeature | UnsupportedVersion => {
+            retry_later("; idempotent producers and headers require Kafka 0.11 or newer; retrying")
+        }
+
+        // Throttling by the cluster.
+        PolicyViolation | ThrottlingQuotaExceeded => retry_later(
+            "; the broker is throttling this client or a policy rejected the request; retrying",
         ),
 
-        // Waiting for the cluster: throttled.
-        PolicyViolation | ThrottlingQuotaExceeded => wait(
-            "; the broker throttles this client or its policy refuses the request; it is tried again",
-        ),
-
-        // Waiting for the cluster: leaders and replicas.
+        // Transient leader and replica errors.
         LeaderNotAvailable
         | NotLeaderForPartition
         | FencedLeaderEpoch
@@ -166,17 +173,15 @@ fn judge(code: RDKafkaErrorCode) -> Judgement {
         | StaleControllerEpoch
         | StaleBrokerEpoch
         | ReassignmentInProgress
-        | RebootstrapRequired => {
-            wait("; the partition has no leader at the moment; it is tried again")
-        }
-        NotEnoughReplicas | NotEnoughReplicasAfterAppend | ISRInsufficient => wait(
-            "; fewer replicas are in sync than the topic's min.insync.replicas; it is tried again",
+        | RebootstrapRequired => retry_later("; the partition currently has no leader; retrying"),
+        NotEnoughReplicas | NotEnoughReplicasAfterAppend | ISRInsufficient => retry_later(
+            "; fewer replicas are in sync than the topic's min.insync.replicas; retrying",
         ),
         KafkaStorageError | LogDirNotFound => {
-            wait("; the broker cannot use its disk; it is tried again")
+            retry_later("; the broker cannot access its disk; retrying")
         }
 
-        // Waiting for the network.
+        // Network errors.
         BrokerTransportFailure
         | Resolve
         | AllBrokersDown
@@ -190,30 +195,30 @@ fn judge(code: RDKafkaErrorCode) -> Judgement {
         | WaitingForCoordinator
         | CoordinatorLoadInProgress
         | CoordinatorNotAvailable
-        | NotCoordinator => {
-            wait("; check bootstrap.servers and the network to the brokers; it is tried again")
-        }
+        | NotCoordinator => retry_later(
+            "; check bootstrap.servers and network connectivity to the brokers; retrying",
+        ),
 
-        // Our own machine is short of something.
+        // Local resource exhaustion.
         CriticalSystemResource | FileSystem => {
-            wait("; this machine is out of memory, threads or file descriptors; it is tried again")
+            retry_later("; this machine is out of memory, threads or file descriptors; retrying")
         }
 
-        _ => Judgement {
-            pause: Pause::Short,
-            ..wait("; it is tried again")
+        _ => Classification {
+            retry_delay: RetryDelay::Short,
+            ..retry_later("; retrying")
         },
     }
 }
 
-fn rank(code: RDKafkaErrorCode) -> Rank {
+fn rank(code: RDKafkaErrorCode) -> FailureRank {
     use RDKafkaErrorCode::{InvalidDifferentRecord, PurgeInflight, PurgeQueue};
     match code {
-        // What the client held when it gave up.
-        PurgeQueue | PurgeInflight => Rank::Consequence,
-        // Another record of the same batch was refused (KIP-467).
-        InvalidDifferentRecord => Rank::Consequence,
-        _ => Rank::Cause,
+        // Records that were purged after a fatal error.
+        PurgeQueue | PurgeInflight => FailureRank::Consequence,
+        // Another record in the same batch was rejected (KIP-467).
+        InvalidDifferentRecord => FailureRank::Consequence,
+        _ => FailureRank::Cause,
     }
 }
 

@@ -1,3 +1,5 @@
+//! Read-only inspection of a Kafka cluster's metadata and configuration.
+
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -11,76 +13,76 @@ use rdkafka::metadata::Metadata;
 use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
 
-use super::access::{Access, Login};
+use super::access::{KafkaAuth, KafkaClientSettings};
 use crate::sink::KafkaOptions;
 
-/// Between two looks at what the client's thread has met so far.
-const SLICE: Duration = Duration::from_millis(500);
+/// The interval between checks for errors reported by the client thread.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What the brokers say of themselves.
+/// Information about a Kafka cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BrokerFacts {
-    /// The cluster's brokers as `host:port`, as they name themselves.
+pub struct ClusterInfo {
+    /// The advertised addresses of the brokers, as `host:port`.
     pub brokers: Vec<String>,
-    /// The topics we may see, with their number of partitions.
+    /// The topics visible to the client, with their partition counts.
     pub topics: BTreeMap<String, usize>,
-    /// Whether a missing topic is made when it is written to (`auto.create.topics.enable`);
-    /// `None` when the broker does not tell.
+    /// Whether the broker creates a missing topic on first write (`auto.create.topics.enable`), or
+    /// `None` if the setting is unavailable.
     pub creates_topics: Option<bool>,
-    /// What the client met on the way, although it got there: a bootstrap server that is down.
+    /// Non-fatal errors that occurred while connecting, such as an unavailable bootstrap server.
     pub troubles: Vec<String>,
 }
 
-/// The brokers could not be asked.
+/// An error querying the brokers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reasons}")]
-pub struct BrokerTrouble {
-    /// Which part of the way it is about.
-    pub kind: BrokerTroubleKind,
-    /// The client's own words, without repetition.
+pub struct BrokerError {
+    /// The stage at which the request failed.
+    pub kind: BrokerErrorKind,
+    /// The client's error messages, deduplicated.
     pub reasons: String,
 }
 
-/// Why brokers could not be asked.
+/// The category of a [`BrokerError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BrokerTroubleKind {
-    /// The client does not take the settings.
+pub enum BrokerErrorKind {
+    /// The client rejected the settings.
     Settings,
-    /// A host name is unknown.
+    /// A host name could not be resolved.
     Name,
-    /// TLS did not come about.
+    /// The TLS handshake failed.
     Tls,
-    /// SASL did not let us in.
+    /// SASL authentication failed.
     Sasl,
-    /// Nobody answers.
+    /// No broker responded.
     Unreachable,
-    /// They answer, and refuse.
+    /// A broker rejected the request.
     Refused,
 }
 
-/// Asks the brokers, for at most `patience` and a little. Makes and changes nothing.
+/// Queries the cluster without modifying it. May take slightly longer than the given timeout.
 ///
 /// # Errors
-/// When no broker can be asked, with everything the client met.
+/// Returns all client errors if no broker could be queried.
 pub async fn inspect(
     options: &KafkaOptions,
-    patience: Duration,
-) -> Result<BrokerFacts, BrokerTrouble> {
-    let access = Access::of(options);
-    ready(&access).await?;
-    let asking = access.clone();
-    // The client's own calls block.
-    let asked = tokio::task::spawn_blocking(move || metadata(&asking, patience)).await;
-    let (metadata, troubles) = asked.map_err(|error| BrokerTrouble {
-        kind: BrokerTroubleKind::Refused,
+    timeout: Duration,
+) -> Result<ClusterInfo, BrokerError> {
+    let settings = KafkaClientSettings::load(options);
+    wait_for_token(&settings).await?;
+    let task_settings = settings.clone();
+    // librdkafka's calls are blocking.
+    let result = tokio::task::spawn_blocking(move || metadata(&task_settings, timeout)).await;
+    let (metadata, warnings) = result.map_err(|error| BrokerError {
+        kind: BrokerErrorKind::Refused,
         reasons: error.to_string(),
     })??;
-    let any = metadata.brokers().first().map(|broker| broker.id());
-    let creates_topics = match any {
-        Some(id) => creates_topics(&access, id, patience).await,
+    let first_broker = metadata.brokers().first().map(|broker| broker.id());
+    let creates_topics = match first_broker {
+        Some(id) => creates_topics(&settings, id, timeout).await,
         None => None,
     };
-    Ok(BrokerFacts {
+    Ok(ClusterInfo {
         brokers: metadata
             .brokers()
             .iter()
@@ -92,190 +94,195 @@ pub async fn inspect(
             .map(|topic| (topic.name().to_owned(), topic.partitions().len()))
             .collect(),
         creates_topics,
-        troubles,
+        troubles: warnings,
     })
 }
 
-/// Waits for the token, where one is used: the client does not.
-pub(super) async fn ready(access: &Access) -> Result<(), BrokerTrouble> {
-    let Some(tokens) = &access.tokens else {
+/// Waits for the access token, if one is used, because the client's callback must not block.
+pub(super) async fn wait_for_token(settings: &KafkaClientSettings) -> Result<(), BrokerError> {
+    let Some(tokens) = &settings.tokens else {
         return Ok(());
     };
     match tokens.get().await {
         Ok(_) => Ok(()),
-        Err(error) => Err(BrokerTrouble {
-            kind: BrokerTroubleKind::Sasl,
+        Err(error) => Err(BrokerError {
+            kind: BrokerErrorKind::Sasl,
             reasons: format!("outboxd.kafka.login: {error}"),
         }),
     }
 }
 
 pub(super) fn metadata(
-    access: &Access,
-    patience: Duration,
-) -> Result<(Metadata, Vec<String>), BrokerTrouble> {
-    let access = &access.renewed();
-    let troubles = Troubles {
-        met: Mutex::default(),
-        login: access.login(),
+    settings: &KafkaClientSettings,
+    timeout: Duration,
+) -> Result<(Metadata, Vec<String>), BrokerError> {
+    let settings = &settings.reload();
+    let collector = ErrorCollector {
+        errors: Mutex::default(),
+        auth: settings.auth(),
     };
-    let client =
-        ThreadedProducer::from_config_and_context(&access.config, troubles).map_err(|error| {
-            BrokerTrouble {
-                kind: BrokerTroubleKind::Settings,
-                reasons: error.to_string(),
-            }
-        })?;
-    let deadline = Instant::now() + patience;
+    let client = ThreadedProducer::from_config_and_context(&settings.config, collector).map_err(
+        |error| BrokerError {
+            kind: BrokerErrorKind::Settings,
+            reasons: error.to_string(),
+        },
+    )?;
+    let deadline = Instant::now() + timeout;
     loop {
-        let error = match client.client().fetch_metadata(None, SLICE) {
+        let error = match client.client().fetch_metadata(None, POLL_INTERVAL) {
             Ok(metadata) => return Ok((metadata, client.context().reasons())),
             Err(error) => error,
         };
-        if client.context().is_hopeless() || Instant::now() >= deadline {
-            let trouble = client.context().trouble(&error);
-            return Err(with_authorities(trouble, &access.config));
+        if client.context().has_permanent_error() || Instant::now() >= deadline {
+            let failure = client.context().to_broker_error(&error);
+            return Err(with_ca_source(failure, &settings.config));
         }
     }
 }
 
-/// Where a broker's certificate was not taken, it has to be known what it was compared with.
-fn with_authorities(mut trouble: BrokerTrouble, config: &ClientConfig) -> BrokerTrouble {
-    if trouble.kind == BrokerTroubleKind::Tls {
-        let trusted = match (config.get("ssl.ca.location"), config.get("ssl.ca.pem")) {
-            (Some(location), _) => format!("those in {location}"),
-            (None, Some(_)) => "those of ssl.ca.pem".to_owned(),
-            (None, None) => "the system's".to_owned(),
+/// Appends the source of the trusted CA certificates to a TLS error, to help diagnose a rejected
+/// broker certificate.
+fn with_ca_source(mut error: BrokerError, config: &ClientConfig) -> BrokerError {
+    if error.kind == BrokerErrorKind::Tls {
+        let ca_source = match (config.get("ssl.ca.location"), config.get("ssl.ca.pem")) {
+            (Some(location), _) => location.to_owned(),
+            (None, Some(_)) => "ssl.ca.pem".to_owned(),
+            (None, None) => "the system trust store".to_owned(),
         };
-        trouble.reasons += &format!("; the authorities trusted are {trusted}");
+        error.reasons += &format!("; trusted CA certificates were loaded from {ca_source}");
     }
-    trouble
+    error
 }
 
-/// `None` where the broker does not know the question (Event Hubs) or we may not ask it.
-async fn creates_topics(access: &Access, broker: i32, patience: Duration) -> Option<bool> {
-    let client = access.admin().ok()?;
-    let options = AdminOptions::new().request_timeout(Some(patience));
-    let described = client
+/// Reads `auto.create.topics.enable`. Returns `None` if the broker does not support the request
+/// (Event Hubs) or the client lacks permission.
+async fn creates_topics(
+    settings: &KafkaClientSettings,
+    broker: i32,
+    timeout: Duration,
+) -> Option<bool> {
+    let client = settings.admin_client().ok()?;
+    let options = AdminOptions::new().request_timeout(Some(timeout));
+    let results = client
         .describe_configs(&[ResourceSpecifier::Broker(broker)], &options)
         .await
         .ok()?;
-    let of_broker = described.into_iter().next()?.ok()?;
-    let entry = of_broker.get("auto.create.topics.enable")?;
+    let broker_config = results.into_iter().next()?.ok()?;
+    let entry = broker_config.get("auto.create.topics.enable")?;
     entry.value.as_ref()?.parse().ok()
 }
 
-/// One of a topic's settings; `None` where the brokers do not tell, or it is of another kind.
-pub(super) async fn setting<T: std::str::FromStr>(
-    access: &Access,
+/// Reads a topic setting. Returns `None` if it is unavailable or cannot be parsed as `T`.
+pub(super) async fn fetch_topic_setting<T: std::str::FromStr>(
+    settings: &KafkaClientSettings,
     topic: &str,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<T> {
-    let client = access.admin().ok()?;
-    let options = AdminOptions::new().request_timeout(Some(patience));
-    let described = client
+    let client = settings.admin_client().ok()?;
+    let options = AdminOptions::new().request_timeout(Some(timeout));
+    let results = client
         .describe_configs(&[ResourceSpecifier::Topic(topic)], &options)
         .await
         .ok()?;
-    let of_topic = described.into_iter().next()?.ok()?;
-    of_topic.get(name)?.value.as_ref()?.parse().ok()
+    let topic_config = results.into_iter().next()?.ok()?;
+    topic_config.get(name)?.value.as_ref()?.parse().ok()
 }
 
-/// Keeps what the client's thread complains of, each code once.
+/// A client context that collects the first error message for each error code.
 #[derive(Default)]
-struct Troubles {
-    met: Mutex<Vec<(RDKafkaErrorCode, String)>>,
-    login: Login,
+struct ErrorCollector {
+    errors: Mutex<Vec<(RDKafkaErrorCode, String)>>,
+    auth: KafkaAuth,
 }
 
-impl Troubles {
-    fn met(&self) -> Vec<(RDKafkaErrorCode, String)> {
-        self.met
+impl ErrorCollector {
+    fn errors(&self) -> Vec<(RDKafkaErrorCode, String)> {
+        self.errors
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
     fn reasons(&self) -> Vec<String> {
-        // That all of them are down is said once each of them has its own reason.
-        self.met()
+        // `AllBrokersDown` is redundant, because each broker has already reported its own error.
+        self.errors()
             .into_iter()
             .filter(|(code, _)| *code != RDKafkaErrorCode::AllBrokersDown)
             .map(|(_, reason)| reason)
             .collect()
     }
 
-    /// Whether waiting on changes nothing within a person's patience.
-    fn is_hopeless(&self) -> bool {
-        self.met().iter().any(|(code, reason)| {
+    /// Returns `true` if retrying is unlikely to succeed soon.
+    fn has_permanent_error(&self) -> bool {
+        self.errors().iter().any(|(code, reason)| {
             *code == RDKafkaErrorCode::AllBrokersDown
                 || matches!(
                     kind(*code, reason),
-                    BrokerTroubleKind::Tls | BrokerTroubleKind::Sasl
+                    BrokerErrorKind::Tls | BrokerErrorKind::Sasl
                 )
         })
     }
 
-    fn trouble(&self, last: &KafkaError) -> BrokerTrouble {
+    fn to_broker_error(&self, last_error: &KafkaError) -> BrokerError {
         let reasons = self.reasons();
-        // Of the reasons the one that lies farthest on the way.
-        let farthest = self
-            .met()
+        // Use the kind of the error that occurred at the latest stage of connecting.
+        let latest_stage = self
+            .errors()
             .iter()
             .map(|(code, reason)| kind(*code, reason))
             .max_by_key(|kind| match kind {
-                BrokerTroubleKind::Settings | BrokerTroubleKind::Unreachable => 0,
-                BrokerTroubleKind::Name => 1,
-                BrokerTroubleKind::Tls => 2,
-                BrokerTroubleKind::Sasl => 3,
-                BrokerTroubleKind::Refused => 4,
+                BrokerErrorKind::Settings | BrokerErrorKind::Unreachable => 0,
+                BrokerErrorKind::Name => 1,
+                BrokerErrorKind::Tls => 2,
+                BrokerErrorKind::Sasl => 3,
+                BrokerErrorKind::Refused => 4,
             });
-        BrokerTrouble {
-            kind: farthest.unwrap_or(BrokerTroubleKind::Unreachable),
+        BrokerError {
+            kind: latest_stage.unwrap_or(BrokerErrorKind::Unreachable),
             reasons: match reasons.as_slice() {
-                [] => last.to_string(),
+                [] => last_error.to_string(),
                 reasons => reasons.join("; "),
             },
         }
     }
 }
 
-fn kind(code: RDKafkaErrorCode, reason: &str) -> BrokerTroubleKind {
+fn kind(code: RDKafkaErrorCode, reason: &str) -> BrokerErrorKind {
     match code {
-        // A peer that hangs up says no more; where it did so does (rd_kafka_broker_state_names).
+        // A disconnect reports no cause, so use the connection state (`rd_kafka_broker_state_names`).
         RDKafkaErrorCode::BrokerTransportFailure if reason.contains("in state SSL_HANDSHAKE") => {
-            BrokerTroubleKind::Tls
+            BrokerErrorKind::Tls
         }
         RDKafkaErrorCode::BrokerTransportFailure if reason.contains("in state AUTH") => {
-            BrokerTroubleKind::Sasl
+            BrokerErrorKind::Sasl
         }
-        RDKafkaErrorCode::Resolve => BrokerTroubleKind::Name,
-        RDKafkaErrorCode::SSL => BrokerTroubleKind::Tls,
+        RDKafkaErrorCode::Resolve => BrokerErrorKind::Name,
+        RDKafkaErrorCode::SSL => BrokerErrorKind::Tls,
         RDKafkaErrorCode::Authentication
         | RDKafkaErrorCode::SaslAuthenticationFailed
-        | RDKafkaErrorCode::UnsupportedSASLMechanism => BrokerTroubleKind::Sasl,
+        | RDKafkaErrorCode::UnsupportedSASLMechanism => BrokerErrorKind::Sasl,
         RDKafkaErrorCode::BrokerTransportFailure
         | RDKafkaErrorCode::AllBrokersDown
-        | RDKafkaErrorCode::OperationTimedOut => BrokerTroubleKind::Unreachable,
-        _ => BrokerTroubleKind::Refused,
+        | RDKafkaErrorCode::OperationTimedOut => BrokerErrorKind::Unreachable,
+        _ => BrokerErrorKind::Refused,
     }
 }
 
-impl ProducerContext for Troubles {
+impl ProducerContext for ErrorCollector {
     type DeliveryOpaque = ();
 
     fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
 }
 
-impl ClientContext for Troubles {
+impl ClientContext for ErrorCollector {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(
         &self,
         _: Option<&str>,
     ) -> Result<OAuthToken, Box<dyn std::error::Error>> {
-        self.login.token()
+        self.auth.token()
     }
 
     fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
@@ -286,9 +293,9 @@ impl ClientContext for Troubles {
         let code = error
             .rdkafka_error_code()
             .unwrap_or(RDKafkaErrorCode::Unknown);
-        let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        if met.iter().all(|(seen, _)| *seen != code) {
-            met.push((code, reason.to_owned()));
+        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        if errors.iter().all(|(seen_code, _)| *seen_code != code) {
+            errors.push((code, reason.to_owned()));
         }
     }
 }
@@ -297,31 +304,37 @@ impl ClientContext for Troubles {
 mod tests {
     use super::*;
 
-    fn trouble(met: &[(RDKafkaErrorCode, &str)]) -> BrokerTrouble {
-        let troubles = Troubles::default();
-        for (code, reason) in met {
-            troubles.error(KafkaError::Global(*code), reason);
+    fn collect_errors(errors: &[(RDKafkaErrorCode, &str)]) -> BrokerError {
+        let collector = ErrorCollector::default();
+        for (code, reason) in errors {
+            collector.error(KafkaError::Global(*code), reason);
         }
-        troubles.trouble(&KafkaError::MetadataFetch(
+        collector.to_broker_error(&KafkaError::MetadataFetch(
             RDKafkaErrorCode::BrokerTransportFailure,
         ))
     }
 
     #[test]
-    fn the_reason_farthest_on_the_way_counts_and_all_are_told() {
+    fn latest_stage_sets_kind_and_all_errors_are_listed() {
         use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure, Resolve, SSL};
-        let mixed = trouble(&[
+        let combined_error = collect_errors(&[
             (BrokerTransportFailure, "a: refused"),
             (SSL, "b: unknown authority"),
             (SSL, "b: unknown authority, again"),
             (AllBrokersDown, "2/2 brokers are down"),
         ]);
-        assert_eq!(mixed.kind, BrokerTroubleKind::Tls);
-        assert_eq!(mixed.to_string(), "a: refused; b: unknown authority");
-        assert_eq!(trouble(&[(Resolve, "c")]).kind, BrokerTroubleKind::Name);
-        let hung_up = "Disconnected (after 228ms in state SSL_HANDSHAKE)";
-        let hung_up = trouble(&[(BrokerTransportFailure, hung_up)]);
-        assert_eq!(hung_up.kind, BrokerTroubleKind::Tls);
-        assert_eq!(trouble(&[]).kind, BrokerTroubleKind::Unreachable);
+        assert_eq!(combined_error.kind, BrokerErrorKind::Tls);
+        assert_eq!(
+            combined_error.to_string(),
+            "a: refused; b: unknown authority"
+        );
+        assert_eq!(
+            collect_errors(&[(Resolve, "c")]).kind,
+            BrokerErrorKind::Name
+        );
+        let disconnected = "Disconnected (after 228ms in state SSL_HANDSHAKE)";
+        let disconnected = collect_errors(&[(BrokerTransportFailure, disconnected)]);
+        assert_eq!(disconnected.kind, BrokerErrorKind::Tls);
+        assert_eq!(collect_errors(&[]).kind, BrokerErrorKind::Unreachable);
     }
 }

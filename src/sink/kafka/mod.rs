@@ -1,13 +1,14 @@
-//! The Kafka producer. The only place that knows rdkafka.
+//! The Kafka sink, which is the only module that depends on rdkafka.
 
 mod access;
 mod context;
 mod creation;
+mod diagnosis;
 mod errors;
-mod held_up;
 mod inspect;
 mod murmur2;
 mod partitions;
+mod pending;
 mod probe;
 mod ranges;
 mod read;
@@ -15,7 +16,6 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod topics;
-mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,58 +25,58 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, PurgeConfig};
 
-use access::Access;
-use context::Deliveries;
+use access::KafkaClientSettings;
+use context::DeliveryContext;
 pub use creation::{TopicCreation, TopicGroup, TopicSettings};
-pub use inspect::{BrokerFacts, BrokerTrouble, BrokerTroubleKind, inspect};
+pub use inspect::{BrokerError, BrokerErrorKind, ClusterInfo, inspect};
 pub use murmur2::partition_of;
-use partitions::Partitions;
+use partitions::OrderedPartitioner;
 pub use probe::KafkaProbe;
-pub use ranges::{Fit, fit};
-pub use read::{SeenRecord, TopicExtent, Window, last_values, read_topic};
+pub use ranges::{SettingValidity, validate_setting};
+pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
+pub(crate) use read::{Offsets, Span, read_span};
 
 use super::failure::DeliveryFailure;
-use super::{KafkaOptions, Placement, Report, Reports, SinkError};
+use super::{DeliveryReport, FixedPartition, KafkaOptions, Reports, SinkError};
 use crate::model::{OutgoingRecord, Sequence};
-use topics::Topics;
-use waiting::{Outgoing, Waiting};
+use pending::{KafkaRecord, PendingRecords};
+use topics::TopicCache;
 
-type Client = BaseProducer<Deliveries, Partitions>;
+type KafkaProducer = BaseProducer<DeliveryContext, OrderedPartitioner>;
 
-/// One producer generation. When a record fails for good the whole producer is dropped and
-/// another takes its place, since what was queued behind the record must not overtake it
-/// (rule R3).
+/// One generation of the Kafka producer. When a record fails permanently, the producer is dropped
+/// and replaced, because records queued after the failed one must not overtake it (rule R3).
 pub struct KafkaSink {
-    producer: Arc<Client>,
+    producer: Arc<KafkaProducer>,
     reports: Arc<Reports>,
-    access: Access,
-    /// Where something has to be known of a topic, or done, before its first record.
-    topics: Option<Box<Topics>>,
-    placement: Option<Placement>,
-    waiting: Waiting,
+    client_settings: KafkaClientSettings,
+    /// The topic cache, present if topics must be looked up or created before their first record.
+    topics: Option<Box<TopicCache>>,
+    fixed_partition: Option<FixedPartition>,
+    pending: PendingRecords,
 }
 
 impl KafkaSink {
     pub(super) fn open(options: &KafkaOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
-        let access = Access::of(options);
-        let max_message_bytes = access.config.get("message.max.bytes");
+        let client_settings = KafkaClientSettings::load(options);
+        let max_message_bytes = client_settings.config.get("message.max.bytes");
         let max_message_bytes = max_message_bytes.and_then(|bytes| bytes.parse().ok());
         let max_message_bytes = max_message_bytes.unwrap_or_default();
-        let context = Deliveries::new(Arc::clone(&reports), access.login());
-        let producer = Client::from_config_and_context(&access.config, context)
+        let context = DeliveryContext::new(Arc::clone(&reports), client_settings.auth());
+        let producer = KafkaProducer::from_config_and_context(&client_settings.config, context)
             .map_err(|error| SinkError::Settings(error.to_string()))?;
-        let by_key = matches!(options.placement, Some(Placement::Key(_)));
-        let topics = (by_key || options.creation.is_some()).then(|| {
+        let is_partitioned_by_key = matches!(options.placement, Some(FixedPartition::Key(_)));
+        let topics = (is_partitioned_by_key || options.creation.is_some()).then(|| {
             let (creation, reports) = (options.creation.clone(), Arc::clone(&reports));
-            Box::new(Topics::new(access.clone(), creation, reports))
+            Box::new(TopicCache::new(client_settings.clone(), creation, reports))
         });
         Ok(Self {
             producer: Arc::new(producer),
             reports,
-            access,
+            client_settings,
             topics,
-            placement: options.placement.clone(),
-            waiting: Waiting::new(max_message_bytes),
+            fixed_partition: options.placement.clone(),
+            pending: PendingRecords::new(max_message_bytes),
         })
     }
 
@@ -90,15 +90,15 @@ impl KafkaSink {
         }
         let mut count = 0;
         if let Some(topics) = &mut self.topics {
-            let Some(known) = topics.partitions(record.topic) else {
+            let Some(partition_count) = topics.partitions(record.topic) else {
                 return Err(SinkError::Full);
             };
-            count = known;
+            count = partition_count;
         }
-        let partition = record.partition.or_else(|| match &self.placement {
+        let partition = record.partition.or_else(|| match &self.fixed_partition {
             None => None,
-            Some(Placement::Partition(partition)) => Some(*partition),
-            Some(Placement::Key(key)) => {
+            Some(FixedPartition::Partition(partition)) => Some(*partition),
+            Some(FixedPartition::Key(key)) => {
                 let count = u32::try_from(count).unwrap_or_default();
                 i32::try_from(partition_of(key.as_bytes(), count)?).ok()
             }
@@ -115,26 +115,26 @@ impl KafkaSink {
             partition,
             payload: record.value,
             key: record.key,
-            // Without one it is set by the client when the record is handed over, as Debezium's
-            // `ts_ms`; it takes 0 for none.
+            // Without a timestamp, the client uses the enqueue time, like Debezium's `ts_ms`.
+            // librdkafka treats 0 as unset.
             timestamp: record.timestamp.map(|time| time.max(1)),
             headers: Some(headers),
             delivery_opaque: to_opaque(sequence),
         };
         let partitions = &self.producer.context().partitions;
-        match self.waiting.pass(outgoing, partitions)? {
+        match self.pending.admit_or_queue(outgoing, partitions)? {
             Some(outgoing) => send(&self.producer, outgoing),
             None => Ok(()),
         }
     }
 
-    /// Lets the client say what it has to say: delivery reports, errors, statistics.
-    pub(super) fn serve(&mut self) {
-        // One event a call; one event holds the reports of a whole batch.
+    /// Polls the client for delivery reports, errors and statistics.
+    pub(super) fn poll(&mut self) {
+        // Each poll handles one event, which contains the reports of an entire batch.
         loop {
-            let before = self.reports.waiting();
+            let previous_count = self.reports.pending_count();
             self.producer.poll(Duration::ZERO);
-            if self.reports.waiting() == before {
+            if self.reports.pending_count() == previous_count {
                 break;
             }
         }
@@ -143,12 +143,12 @@ impl KafkaSink {
         }
         let (producer, reports) = (&self.producer, &self.reports);
         let partitions = &producer.context().partitions;
-        self.waiting.release(partitions, |outgoing| {
+        self.pending.release(partitions, |outgoing| {
             let sequence = from_opaque(outgoing.delivery_opaque);
             match send(producer, outgoing) {
                 Err(SinkError::Refused(failure)) => {
                     let outcome = Err(failure);
-                    reports.put(Report { sequence, outcome });
+                    reports.put(DeliveryReport { sequence, outcome });
                     true
                 }
                 outcome => outcome.is_ok(),
@@ -156,30 +156,31 @@ impl KafkaSink {
         });
     }
 
-    /// Why this producer is finished, once that is known.
-    pub(super) fn verdict(&self) -> Option<DeliveryFailure> {
-        if self.access.has_another_login() {
-            self.reports.lost(DeliveryFailure::of_producer(
-                RDKafkaErrorCode::Inconsistent,
-                "the brokers refuse the login it was made with, and there is another one now",
-            ));
+    /// Returns the failure that terminated this producer, once it is known.
+    pub(super) fn terminal_failure(&self) -> Option<DeliveryFailure> {
+        if self.client_settings.has_new_credentials() {
+            self.reports
+                .fail_producer(DeliveryFailure::from_producer_error(
+                    RDKafkaErrorCode::Inconsistent,
+                    "the brokers rejected the current credentials, and new credentials are available",
+                ));
         }
-        if self.reports.take_suspicion()
+        if self.reports.take_fatal_error_check()
             && let Some((code, reason)) = self.producer.client().fatal_error()
         {
             self.reports
-                .lost(DeliveryFailure::of_producer(code, &reason));
+                .fail_producer(DeliveryFailure::from_producer_error(code, &reason));
         }
-        self.reports.verdict()
+        self.reports.terminal_failure()
     }
 
     pub(super) fn probe(&self) -> KafkaProbe {
-        KafkaProbe::new(&self.producer, &self.reports, &self.access)
+        KafkaProbe::new(&self.producer, &self.reports, &self.client_settings)
     }
 }
 
-/// Hands a record that was admitted to the client.
-fn send(producer: &Client, record: Outgoing<'_>) -> Result<(), SinkError> {
+/// Passes an admitted record to the client.
+fn send(producer: &KafkaProducer, record: KafkaRecord<'_>) -> Result<(), SinkError> {
     let (topic, partition, key) = (record.topic, record.partition, record.key);
     producer.send(record).map_err(|(error, _)| {
         producer
@@ -187,46 +188,52 @@ fn send(producer: &Client, record: Outgoing<'_>) -> Result<(), SinkError> {
             .partitions
             .withdraw(topic, partition, key);
         match error {
-            // The latter: it gave up, and its error callback is on its way.
+            // After a fatal error, the error callback reports the cause.
             KafkaError::MessageProduction(
                 RDKafkaErrorCode::QueueFull | RDKafkaErrorCode::Fatal,
             ) => SinkError::Full,
-            other => SinkError::Refused(DeliveryFailure::of_record(&other, topic)),
+            other => SinkError::Refused(DeliveryFailure::from_record_error(&other, topic)),
         }
     })
 }
 
 impl Drop for KafkaSink {
-    /// A probe under way can keep the client alive for a moment; what is queued must not be
-    /// sent in it, for the next producer sends it again (rule R3).
+    /// Purges queued records. A running probe can briefly keep the client alive, and the client
+    /// must not send records that the next producer will resend (rule R3).
     fn drop(&mut self) {
         self.producer
             .purge(PurgeConfig::default().queue().inflight());
     }
 }
 
-/// How long the brokers are asked for a topic's settings.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for reading a topic's settings.
+const DESCRIBE_CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where a batch was refused for its size, keeps batches below what its topic takes from the
-/// next producer on; the topic and that size, if they could be larger until now.
-pub(super) async fn fit_batches(
+/// Limits the batch size of future producers after a batch was rejected as too large. Returns the
+/// topic and its size limit if the batch size was reduced.
+pub(super) async fn reduce_batch_size(
     options: &mut KafkaOptions,
     failure: &DeliveryFailure,
 ) -> Option<(String, usize)> {
-    let topic = failure.too_large_for()?;
-    let access = Access::of(options);
-    let limit = inspect::setting(&access, topic, "max.message.bytes", PATIENCE).await?;
-    settings::keep_batches_below(options, limit).then(|| (topic.to_owned(), limit))
+    let topic = failure.size_limited_topic()?;
+    let client_settings = KafkaClientSettings::load(options);
+    let limit = inspect::fetch_topic_setting(
+        &client_settings,
+        topic,
+        "max.message.bytes",
+        DESCRIBE_CONFIG_TIMEOUT,
+    )
+    .await?;
+    settings::limit_batch_size(options, limit).then(|| (topic.to_owned(), limit))
 }
 
-/// The version of the bundled librdkafka, such as `2.12.1`.
+/// Returns the version of the bundled librdkafka, such as `2.12.1`.
 pub fn client_library_version() -> String {
     rdkafka::util::get_rdkafka_version().1
 }
 
 #[cfg(not(target_pointer_width = "64"))]
-compile_error!("a sequence number has to fit into the pointer that librdkafka hands back");
+compile_error!("a sequence number must fit in librdkafka's opaque pointer");
 
 fn to_opaque(sequence: Sequence) -> usize {
     sequence.0 as usize

@@ -1,7 +1,9 @@
-/// The partition that the Java client chooses for a key among so many: its murmur2
-/// (`org.apache.kafka.common.utils.Utils`), whose sign is cut off.
+//! Key-based partitioning that is compatible with the Java client.
+
+/// Returns the partition that the Java client selects for `key`: the murmur2 hash
+/// (`org.apache.kafka.common.utils.Utils`) without its sign bit, modulo `partitions`.
 ///
-/// A record without a key goes to any.
+/// Returns `None` if `partitions` is 0. A record without a key can be sent to any partition.
 pub fn partition_of(key: &[u8], partitions: u32) -> Option<u32> {
     (murmur2(key) & 0x7fff_ffff).checked_rem(partitions)
 }
@@ -16,7 +18,7 @@ fn murmur2(data: &[u8]) -> u32 {
         let word = word
             .iter()
             .rev()
-            .fold(0, |all, byte| all << 8 | u32::from(*byte));
+            .fold(0, |acc, byte| acc << 8 | u32::from(*byte));
         let mixed = word.wrapping_mul(M);
         let mixed = (mixed ^ (mixed >> 24)).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ mixed;
@@ -26,7 +28,7 @@ fn murmur2(data: &[u8]) -> u32 {
         let rest = rest
             .iter()
             .rev()
-            .fold(0, |all, byte| all << 8 | u32::from(*byte));
+            .fold(0, |acc, byte| acc << 8 | u32::from(*byte));
         hash = (hash ^ rest).wrapping_mul(M);
     }
     hash = (hash ^ (hash >> 13)).wrapping_mul(M);
@@ -43,25 +45,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_come_to_the_partitions_of_the_java_client() {
+    fn partitioning_matches_the_java_client() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/keys.csv");
         let text = std::fs::read_to_string(path).unwrap();
-        let mut compared = 0;
+        let mut key_count = 0;
         for line in text.lines() {
-            let mut cells = line.split(',');
-            let key = STANDARD.decode(cells.next().unwrap());
-            let (Ok(key), Some(Ok(of_7)), Some(Ok(of_64))) = (
+            let mut fields = line.split(',');
+            let key = STANDARD.decode(fields.next().unwrap());
+            let (Ok(key), Some(Ok(expected_7)), Some(Ok(expected_64))) = (
                 key,
-                cells.next().map(str::parse),
-                cells.next().map(str::parse),
+                fields.next().map(str::parse),
+                fields.next().map(str::parse),
             ) else {
                 continue;
             };
-            assert_eq!(partition_of(&key, 7), Some(of_7), "{line}");
-            assert_eq!(partition_of(&key, 64), Some(of_64), "{line}");
-            compared += 1;
+            assert_eq!(partition_of(&key, 7), Some(expected_7), "{line}");
+            assert_eq!(partition_of(&key, 64), Some(expected_64), "{line}");
+            key_count += 1;
         }
-        assert!(compared >= 2000, "{compared}");
+        assert!(key_count >= 2000, "{key_count}");
         assert_eq!(partition_of(b"key", 0), None);
     }
 }

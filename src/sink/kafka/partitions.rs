@@ -1,3 +1,5 @@
+//! Partition selection and admission control for the first record of each partition.
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use foldhash::HashMap;
@@ -5,88 +7,100 @@ use rdkafka::producer::Partitioner;
 
 use crate::sink::partition_of;
 
-/// Chooses partitions as the Java client does, and lets a producer's first record to each go alone
-/// (rule R3).
+/// A partitioner that matches the Java client and sends a producer's first record to each partition
+/// on its own (rule R3).
 ///
-/// A broker holds a producer's batches against their sequence only once it has one of them
-/// (`ProducerAppendInfo.checkSequence`; KAFKA-15591). Were two on their way to a partition that is
-/// new to the producer, and the first refused, for a moment as by a leader that does not know yet
-/// that it leads, or for good, the second would be taken: out of order, and the client would count
-/// the first as delivered, too (`rd_kafka_dr_implicit_ack`).
+/// A broker validates a producer's sequence numbers only after it has accepted one batch
+/// (`ProducerAppendInfo.checkSequence`; KAFKA-15591). If two batches were in flight to a partition
+/// that is new to the producer and the first was rejected, the broker would accept the second out
+/// of order. The client would then also count the first as delivered (`rd_kafka_dr_implicit_ack`).
+/// Even a transient rejection, such as from a newly elected leader, can cause this.
 #[derive(Debug, Default)]
-pub(super) struct Partitions(Mutex<HashMap<String, Topic>>);
+pub(super) struct OrderedPartitioner(Mutex<HashMap<String, TopicState>>);
 
 #[derive(Debug, Default)]
-struct Topic {
-    /// How many partitions there are, once the client knows.
-    count: Option<u32>,
-    /// Whether a record is on its way whose partition waits for that.
-    is_choosing: bool,
-    /// The partitions that were written to, and whether the broker has the first record.
-    written: HashMap<i32, bool>,
+struct TopicState {
+    /// The number of partitions, once the client has the topic's metadata.
+    partition_count: Option<u32>,
+    /// Whether an in-flight record is waiting for the partition count.
+    is_awaiting_metadata: bool,
+    /// For each partition that was written to, whether its first record has been acknowledged.
+    first_record_acked: HashMap<i32, bool>,
 }
 
-impl Partitions {
-    /// Whether a record may go now; if so, it has to, or to be [withdrawn](Self::withdraw).
-    /// Without `partition` the key says where it goes.
+impl OrderedPartitioner {
+    /// Returns `true` if the record may be sent now. An admitted record must be either sent or
+    /// [withdrawn](Self::withdraw). If `partition` is `None`, the key determines the partition.
     pub(super) fn admit(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) -> bool {
         let mut topics = self.topics();
         if let Some(topic) = topics.get_mut(topic) {
             return topic.admit(partition, key);
         }
-        let mut new = Topic::default();
-        let admitted = new.admit(partition, key);
-        topics.insert(topic.to_owned(), new);
-        admitted
+        let mut state = TopicState::default();
+        let is_admitted = state.admit(partition, key);
+        topics.insert(topic.to_owned(), state);
+        is_admitted
     }
 
-    /// A record that was admitted is not on its way after all.
+    /// Cancels the admission of a record that was not sent.
     pub(super) fn withdraw(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) {
         if let Some(topic) = self.topics().get_mut(topic) {
-            topic.is_choosing = false;
-            if let Some(partition) = partition.or_else(|| topic.partition_of(key?))
-                && topic.written.get(&partition) == Some(&false)
-            {
-                topic.written.remove(&partition);
+            topic.is_awaiting_metadata = false;
+            if let Some(partition) = partition.or_else(|| topic.partition_of(key?)) {
+                topic.release(partition);
             }
         }
     }
 
-    /// The broker has a record.
-    pub(super) fn delivered(&self, topic: &str, partition: i32) {
+    /// Records that the broker acknowledged a record for this partition.
+    pub(super) fn on_delivered(&self, topic: &str, partition: i32) {
         if let Some(topic) = self.topics().get_mut(topic) {
-            topic.is_choosing = false;
-            topic.written.insert(partition, true);
+            topic.is_awaiting_metadata = false;
+            topic.first_record_acked.insert(partition, true);
         }
     }
 
-    fn topics(&self) -> MutexGuard<'_, HashMap<String, Topic>> {
+    fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Topic {
+impl TopicState {
     fn admit(&mut self, partition: Option<i32>, key: Option<&[u8]>) -> bool {
         if let Some(partition) = partition.or_else(|| self.partition_of(key?)) {
-            return match self.written.get(&partition) {
-                Some(has_first) => *has_first,
-                None => self.written.insert(partition, false).is_none(),
+            return match self.first_record_acked.get(&partition) {
+                Some(is_acknowledged) => *is_acknowledged,
+                None => self.first_record_acked.insert(partition, false).is_none(),
             };
         }
-        // Without a key there is no order to keep.
-        let may_go = self.count.is_some() || !self.is_choosing;
-        self.is_choosing = self.count.is_none();
-        may_go
+        // The client chooses the partition, and could choose one whose first record is in flight.
+        if self.is_awaiting_metadata
+            || self
+                .first_record_acked
+                .values()
+                .any(|is_acknowledged| !is_acknowledged)
+        {
+            return false;
+        }
+        self.is_awaiting_metadata = self.partition_count.is_none();
+        true
+    }
+
+    /// Cancels the reservation of `partition` for a first record.
+    fn release(&mut self, partition: i32) {
+        if self.first_record_acked.get(&partition) == Some(&false) {
+            self.first_record_acked.remove(&partition);
+        }
     }
 
     fn partition_of(&self, key: &[u8]) -> Option<i32> {
-        i32::try_from(partition_of(key, self.count?)?).ok()
+        i32::try_from(partition_of(key, self.partition_count?)?).ok()
     }
 }
 
-impl Partitioner for Partitions {
-    /// Asked by the client for each record that names no partition, also later, when it has learnt
-    /// of the topic.
+impl Partitioner for OrderedPartitioner {
+    /// Selects the partition for a record that does not specify one. The client may defer this call
+    /// until it has the topic's metadata.
     fn partition(
         &self,
         topic: &str,
@@ -95,15 +109,24 @@ impl Partitioner for Partitions {
         _: impl Fn(i32) -> bool,
     ) -> i32 {
         let count = u32::try_from(count).unwrap_or_default().max(1);
-        let chosen = key.and_then(|key| partition_of(key, count));
-        let chosen = chosen.unwrap_or_else(|| fastrand::u32(..count));
-        let chosen = i32::try_from(chosen).unwrap_or_default();
+        let selected_partition = key.and_then(|key| partition_of(key, count));
+        let selected_partition = selected_partition.unwrap_or_else(|| fastrand::u32(..count));
+        let selected_partition = i32::try_from(selected_partition).unwrap_or_default();
         if let Some(topic) = self.topics().get_mut(topic) {
-            topic.count = Some(count);
-            topic.is_choosing = false;
-            topic.written.entry(chosen).or_insert(false);
+            // If partitions were added, `admit` reserved a partition that this record will not use.
+            if let Some(expected) = key.and_then(|key| topic.partition_of(key))
+                && expected != selected_partition
+            {
+                topic.release(expected);
+            }
+            topic.partition_count = Some(count);
+            topic.is_awaiting_metadata = false;
+            topic
+                .first_record_acked
+                .entry(selected_partition)
+                .or_insert(false);
         }
-        chosen
+        selected_partition
     }
 }
 
@@ -114,39 +137,70 @@ mod tests {
     const KEY: Option<&[u8]> = Some(b"k");
 
     #[test]
-    fn the_first_record_to_a_partition_goes_alone() {
-        let partitions = Partitions::default();
+    fn first_record_to_a_partition_is_sent_alone() {
+        let partitions = OrderedPartitioner::default();
         assert!(partitions.admit("t", None, KEY));
         assert!(
             !partitions.admit("t", None, KEY),
-            "nobody knows where it goes"
+            "the partition is not known yet"
         );
-        let its = partitions.partition("t", KEY, 3, |_| true);
-        assert!(!partitions.admit("t", None, KEY), "it is on its way");
-        let other = (its + 1) % 3;
+        let selected_partition = partitions.partition("t", KEY, 3, |_| true);
+        assert!(
+            !partitions.admit("t", None, KEY),
+            "the first record is in flight"
+        );
+        let other = (selected_partition + 1) % 3;
         assert!(partitions.admit("t", Some(other), None));
         assert!(!partitions.admit("t", Some(other), None));
         partitions.withdraw("t", Some(other), None);
         assert!(partitions.admit("t", Some(other), None));
-        partitions.delivered("t", its);
+        partitions.on_delivered("t", selected_partition);
         for _ in 0..2 {
             assert!(partitions.admit("t", None, KEY));
         }
         partitions.withdraw("t", None, KEY);
-        assert!(partitions.admit("t", None, KEY), "the broker has the first");
+        assert!(
+            partitions.admit("t", None, KEY),
+            "the first record was acknowledged"
+        );
     }
 
     #[test]
-    fn records_without_a_key_wait_for_nothing_but_the_topic() {
-        let partitions = Partitions::default();
+    fn keyless_records_wait_while_any_first_record_is_in_flight() {
+        let partitions = OrderedPartitioner::default();
         assert!(partitions.admit("t", None, None));
         assert!(!partitions.admit("t", None, None));
-        let its = partitions.partition("t", None, 3, |_| true);
-        assert!((0..3).contains(&its));
+        let selected_partition = partitions.partition("t", None, 3, |_| true);
+        assert!((0..3).contains(&selected_partition));
+        assert!(!partitions.admit("t", None, None));
+        partitions.on_delivered("t", selected_partition);
         assert!(partitions.admit("t", None, None));
-        // The client may choose without asking.
+        let other = (selected_partition + 1) % 3;
+        assert!(partitions.admit("t", Some(other), None));
+        assert!(!partitions.admit("t", None, None));
+        partitions.on_delivered("t", other);
+        assert!(partitions.admit("t", None, None));
+        // The client may select a partition without calling the partitioner.
         assert!(partitions.admit("u", None, None));
-        partitions.delivered("u", 1);
+        partitions.on_delivered("u", 1);
         assert!(partitions.admit("u", None, KEY));
+    }
+
+    #[test]
+    fn adding_partitions_leaves_no_partition_reserved() {
+        let partition = |key: u8, count| partition_of(&[key], count);
+        let key_for = |old, new| {
+            let matches = |key: &u8| (partition(*key, 2), partition(*key, 4)) == (old, new);
+            [(0..=u8::MAX).find(matches).unwrap()]
+        };
+        let (stable_key, moved_key) = (key_for(Some(0), Some(0)), key_for(Some(1), Some(3)));
+        let partitions = OrderedPartitioner::default();
+        for (key, count) in [(stable_key, 2), (moved_key, 4)] {
+            assert!(partitions.admit("t", None, Some(&key)));
+            let selected_partition = partitions.partition("t", Some(&key), count, |_| true);
+            partitions.on_delivered("t", selected_partition);
+        }
+        assert!(partitions.admit("t", None, None));
+        assert!(partitions.admit("t", Some(1), None));
     }
 }

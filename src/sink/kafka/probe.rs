@@ -1,3 +1,5 @@
+//! Health checks for the Kafka brokers.
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -6,59 +8,63 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::Producer;
 
-use super::access::Access;
-use super::{Client, DeliveryFailure, held_up, inspect};
+use super::access::KafkaClientSettings;
+use super::{DeliveryFailure, KafkaProducer, diagnosis, inspect};
 use crate::sink::Reports;
 
-/// A cluster with more topics and partitions than this is not asked for all of them again and
-/// again: its answer has more than 50 KB or so.
-const LARGE: usize = 1000;
+/// The number of topics and partitions above which the probe avoids requesting all metadata. At
+/// this size, the response is about 50 KB.
+const LARGE_CLUSTER_THRESHOLD: usize = 1000;
 
-/// What the client complained of so long ago may still be why nobody answers. It repeats itself
-/// every 30 s (`rd_kafka_broker_set_error`).
-const LATELY: Duration = Duration::from_secs(40);
+/// The maximum age of a client error that is reported as the cause of a failed probe. librdkafka
+/// reports a recurring error every 30 s (`rd_kafka_broker_set_error`).
+const MAX_ERROR_AGE: Duration = Duration::from_secs(40);
 
-/// Asks whether the brokers answer, while a producer is in use elsewhere. Without records to
-/// send, a client notices neither a broker that hangs nor a connection whose other end is gone.
+/// A broker health check that runs alongside a producer. An idle client detects neither an
+/// unresponsive broker nor a half-open connection.
 ///
 /// Does not keep the producer alive.
 #[derive(Clone)]
 pub struct KafkaProbe {
-    producer: Weak<Client>,
+    producer: Weak<KafkaProducer>,
     reports: Arc<Reports>,
-    /// Whether the cluster is [`LARGE`], as far as is known.
-    is_large: Arc<AtomicBool>,
-    access: Access,
+    /// Whether the cluster is known to exceed [`LARGE_CLUSTER_THRESHOLD`].
+    is_large_cluster: Arc<AtomicBool>,
+    settings: KafkaClientSettings,
 }
 
 impl KafkaProbe {
-    pub(super) fn new(producer: &Arc<Client>, reports: &Arc<Reports>, access: &Access) -> Self {
+    pub(super) fn new(
+        producer: &Arc<KafkaProducer>,
+        reports: &Arc<Reports>,
+        settings: &KafkaClientSettings,
+    ) -> Self {
         Self {
             producer: Arc::downgrade(producer),
             reports: Arc::clone(reports),
-            is_large: Arc::default(),
-            access: access.clone(),
+            is_large_cluster: Arc::default(),
+            settings: settings.clone(),
         }
     }
 
-    /// Whether a broker answers: one that took a record since the last time did, and otherwise
-    /// one is asked. Blocks for `timeout` at most.
+    /// Checks that a broker is reachable. A delivery since the previous check counts as success;
+    /// otherwise a request is sent. Blocks for at most `timeout`.
     ///
     /// # Errors
-    /// Why no broker answered, in words; also when the producer was closed meanwhile.
-    pub fn reachable(&self, timeout: Duration) -> Result<(), String> {
+    /// Returns a message if no broker responded or the producer has been closed.
+    pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
         let Some(producer) = self.producer.upgrade() else {
             return Err("the producer was closed".to_owned());
         };
         if self.reports.take_delivered() {
             return Ok(());
         }
-        match self.ask(&producer, timeout) {
+        match self.request_metadata(&producer, timeout) {
             Ok(()) => {
-                tracing::debug!("A broker answers.");
-                self.reports.clear_trouble();
-                // It came with the answer.
-                if !self.reports.knows_cluster()
+                tracing::debug!("A broker responded.");
+                self.reports.clear_connection_error();
+                // The metadata response included the cluster ID.
+                if !self.reports.has_cluster_id()
                     && let Some(id) = producer.client().fetch_cluster_id(Duration::ZERO)
                 {
                     self.reports.set_cluster(id);
@@ -66,80 +72,93 @@ impl KafkaProbe {
                 Ok(())
             }
             Err(error) => {
-                let lately = Instant::now().checked_sub(LATELY);
-                let complaint = || producer.context().last_complaint(lately?);
-                let because = match self.reports.trouble().or_else(complaint) {
-                    Some(trouble) => trouble,
+                let cutoff = Instant::now().checked_sub(MAX_ERROR_AGE);
+                let recent_error = || producer.context().last_error(cutoff?);
+                let reason = match self.reports.connection_error().or_else(recent_error) {
+                    Some(message) => message,
                     None => error
                         .rdkafka_error_code()
                         .map_or_else(|| error.to_string(), |code| code.to_string()),
                 };
-                tracing::debug!("No broker answers: {because}.");
-                Err(format!("no broker answered within {timeout:?}: {because}"))
+                tracing::debug!("No broker responded: {reason}.");
+                Err(format!("no broker responded within {timeout:?}: {reason}"))
             }
         }
     }
 
-    /// Why a record for this topic, handed over at `since`, is not acknowledged although brokers
-    /// answer, as far as they tell. Takes a few times `timeout` at most.
-    pub async fn held_up(&self, topic: &str, since: Instant, timeout: Duration) -> Option<String> {
+    /// Diagnoses why a record enqueued for `topic` at `since` is unacknowledged although the
+    /// brokers are reachable. Takes at most a small multiple of `timeout`.
+    pub async fn diagnose_delay(
+        &self,
+        topic: &str,
+        since: Instant,
+        timeout: Duration,
+    ) -> Option<String> {
         let producer = Weak::clone(&self.producer);
-        let why = held_up::why(producer, &self.access, topic, since, timeout).await;
-        why.map(|failure| failure.to_string())
+        let diagnosis = diagnosis::diagnose(producer, &self.settings, topic, since, timeout).await;
+        diagnosis.map(|failure| failure.to_string())
     }
 
-    /// Asks one of the brokers, over the producer's own connections, for metadata: the only
-    /// question the client offers that any broker answers, whatever our rights are, and that
-    /// takes no connection down when the answer is late.
+    /// Requests metadata over the producer's own connections. This is the only available request
+    /// that every broker serves regardless of permissions and that does not close the connection
+    /// when it times out.
     ///
-    /// Asking for one topic makes it, where brokers make topics: one that was deleted would be
-    /// back at once. Asking for all topics makes none, and costs little where they are few. For
-    /// a large cluster it is the other way round, so there a topic is asked for that a record
-    /// was delivered to.
-    fn ask(&self, producer: &Client, timeout: Duration) -> Result<(), rdkafka::error::KafkaError> {
+    /// A request for a single topic can auto-create it, which would recreate a deleted topic. A
+    /// request for all topics creates none and is cheap on a small cluster. On a large cluster it
+    /// is expensive, so the probe requests a single topic that has already received a record.
+    fn request_metadata(
+        &self,
+        producer: &KafkaProducer,
+        timeout: Duration,
+    ) -> Result<(), rdkafka::error::KafkaError> {
         let client = producer.client();
-        let topic = match self.is_large.load(Ordering::Relaxed) {
+        let topic = match self.is_large_cluster.load(Ordering::Relaxed) {
             true => client.context().topic(),
             false => None,
         };
-        let answer = client.fetch_metadata(topic, timeout)?;
+        let metadata = client.fetch_metadata(topic, timeout)?;
         if topic.is_none() {
-            self.is_large
-                .store(size(&answer) > LARGE, Ordering::Relaxed);
+            self.is_large_cluster.store(
+                count_topics_and_partitions(&metadata) > LARGE_CLUSTER_THRESHOLD,
+                Ordering::Relaxed,
+            );
         }
         Ok(())
     }
 
-    /// Whether the next question is one for all topics of a large cluster.
+    /// Returns `true` if the next check requests all topics of a large cluster.
     pub fn is_costly(&self) -> bool {
-        self.is_large.load(Ordering::Relaxed)
+        self.is_large_cluster.load(Ordering::Relaxed)
             && self
                 .producer
                 .upgrade()
                 .is_some_and(|producer| producer.client().context().topic().is_none())
     }
 
-    /// Asks the brokers by a client of its own, which knows no more than bootstrap.servers.
-    /// Blocks for `timeout` and a little at most, and not at all when the producer was closed:
-    /// whoever stops waits for this.
-    pub fn reachable_anew(&self, timeout: Duration) -> bool {
+    /// Checks whether a new client can reach the brokers through `bootstrap.servers`.
+    ///
+    /// May block for slightly longer than `timeout`. Returns immediately if the producer has been
+    /// closed, because shutdown waits for this call.
+    pub fn is_reachable_with_new_client(&self, timeout: Duration) -> bool {
         self.producer.strong_count() > 0
-            && inspect::metadata(&self.access, timeout)
+            && inspect::metadata(&self.settings, timeout)
                 .is_ok_and(|(metadata, _)| !metadata.brokers().is_empty())
     }
 
-    /// The brokers are there, and the producer does not find them: another has to take its place.
-    pub fn give_up(&self) {
-        self.reports.lost(DeliveryFailure::of_producer(
-            RDKafkaErrorCode::AllBrokersDown,
-            "it does not find the brokers any more, and a new client does",
-        ));
-        self.reports.suspect();
+    /// Fails the producer so that it is replaced. Used when only a new client can reach the
+    /// brokers.
+    pub fn abandon_producer(&self) {
+        self.reports
+            .fail_producer(DeliveryFailure::from_producer_error(
+                RDKafkaErrorCode::AllBrokersDown,
+                "the brokers are reachable only from a new client",
+            ));
+        self.reports.request_fatal_error_check();
     }
 }
 
-/// How many topics and partitions the answer names.
-fn size(metadata: &Metadata) -> usize {
+/// Returns the total number of topics and partitions in the metadata.
+fn count_topics_and_partitions(metadata: &Metadata) -> usize {
     let topics = metadata.topics().iter();
     topics.map(|topic| 1 + topic.partitions().len()).sum()
 }

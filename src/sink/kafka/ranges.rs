@@ -1,22 +1,23 @@
-//! What the client library takes for its settings. The Java client takes more: there 0 or -1 can
-//! mean never, and a time can be as long as one likes.
+//! Validation of setting values against librdkafka's limits.
+//!
+//! The Java client accepts wider ranges: 0 or -1 can mean "never", and durations are unbounded.
 
 use std::ops::RangeInclusive;
 
 use rdkafka::ClientConfig;
 
-/// What becomes of a value for one of the client library's settings.
+/// The result of validating a value for a librdkafka setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fit {
-    /// It is taken as it is.
+pub enum SettingValidity {
+    /// The value is valid.
     Good,
-    /// It is a number beyond what is taken; this one comes next to it.
+    /// The value is out of range. Contains the nearest valid value.
     Nearest(i64),
-    /// It is not taken.
+    /// The value is invalid.
     Bad,
 }
 
-/// Numbers that users may set (librdkafka's CONFIGURATION.md).
+/// The valid ranges of user-configurable numeric settings, from librdkafka's CONFIGURATION.md.
 const RANGES: [(&str, RangeInclusive<i64>); 29] = [
     ("api.version.request.timeout.ms", 1..=300_000),
     ("batch.num.messages", 1..=1_000_000),
@@ -52,20 +53,20 @@ const RANGES: [(&str, RangeInclusive<i64>); 29] = [
     ("topic.metadata.refresh.interval.ms", -1..=3_600_000),
 ];
 
-/// Whether the client library takes a value.
-pub fn fit(name: &str, value: &str) -> Fit {
-    let range = RANGES.iter().find(|(known, _)| *known == name);
+/// Checks whether librdkafka accepts `value` for the setting `name`.
+pub fn validate_setting(name: &str, value: &str) -> SettingValidity {
+    let range = RANGES.iter().find(|(setting, _)| *setting == name);
     let number = value.trim().parse::<i64>();
     if let (Some((_, range)), Ok(number)) = (range, number) {
         return match range.contains(&number) {
-            true => Fit::Good,
-            false => Fit::Nearest(number.clamp(*range.start(), *range.end())),
+            true => SettingValidity::Good,
+            false => SettingValidity::Nearest(number.clamp(*range.start(), *range.end())),
         };
     }
-    let alone = ClientConfig::new().set(name, value).create_native_config();
-    match alone {
-        Ok(_) => Fit::Good,
-        Err(_) => Fit::Bad,
+    let native_config = ClientConfig::new().set(name, value).create_native_config();
+    match native_config {
+        Ok(_) => SettingValidity::Good,
+        Err(_) => SettingValidity::Bad,
     }
 }
 
@@ -74,34 +75,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_those_of_the_client_library() {
-        let takes = |name: &str, number: i64| {
+    fn ranges_match_librdkafka() {
+        let accepts = |name: &str, number: i64| {
             let mut config = ClientConfig::new();
             config.set(name, number.to_string());
             config.create_native_config().is_ok()
         };
         for (name, range) in RANGES {
-            let (lowest, highest) = (*range.start(), *range.end());
-            assert!(takes(name, lowest) && takes(name, highest), "{name}");
-            // Beyond 32 bits it would take any number for another one.
-            let beyond = highest < i64::from(i32::MAX);
-            assert!(!takes(name, lowest - 1), "{name}: {lowest}");
-            assert!(!beyond || !takes(name, highest + 1), "{name}: {highest}");
+            let (min, max) = (*range.start(), *range.end());
+            assert!(accepts(name, min) && accepts(name, max), "{name}");
+            // librdkafka truncates values to 32 bits, so larger ones cannot be tested.
+            let can_exceed_max = max < i64::from(i32::MAX);
+            assert!(!accepts(name, min - 1), "{name}: {min}");
+            assert!(!can_exceed_max || !accepts(name, max + 1), "{name}: {max}");
         }
     }
 
     #[test]
-    fn a_value_is_taken_or_another_is_near_or_it_is_refused() {
-        assert_eq!(fit("linger.ms", "20"), Fit::Good);
-        assert_eq!(fit("linger.ms", "0.5"), Fit::Good);
+    fn values_are_accepted_clamped_or_rejected() {
+        assert_eq!(validate_setting("linger.ms", "20"), SettingValidity::Good);
+        assert_eq!(validate_setting("linger.ms", "0.5"), SettingValidity::Good);
         assert_eq!(
-            fit("linger.ms", &i64::MAX.to_string()),
-            Fit::Nearest(900_000)
+            validate_setting("linger.ms", &i64::MAX.to_string()),
+            SettingValidity::Nearest(900_000)
         );
-        assert_eq!(fit("retry.backoff.ms", "0"), Fit::Nearest(1));
-        assert_eq!(fit("compression.codec", "zstd"), Fit::Good);
+        assert_eq!(
+            validate_setting("retry.backoff.ms", "0"),
+            SettingValidity::Nearest(1)
+        );
+        assert_eq!(
+            validate_setting("compression.codec", "zstd"),
+            SettingValidity::Good
+        );
         for (name, value) in [("compression.codec", "brotli"), ("linger.ms", "soon")] {
-            assert_eq!(fit(name, value), Fit::Bad, "{name}");
+            assert_eq!(
+                validate_setting(name, value),
+                SettingValidity::Bad,
+                "{name}"
+            );
         }
     }
 }

@@ -1,3 +1,5 @@
+//! Reading records back from a Kafka topic.
+
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -8,20 +10,20 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::access::{Access, Quiet};
-use super::inspect::{metadata, ready, setting};
-use super::{BrokerTrouble, BrokerTroubleKind};
+use super::access::{KafkaClientSettings, QuietContext};
+use super::inspect::{fetch_topic_setting, metadata, wait_for_token};
+use super::{BrokerError, BrokerErrorKind};
 use crate::sink::KafkaOptions;
 
-/// One look for further records.
-const SLICE: Duration = Duration::from_millis(500);
-/// The client reads so much ahead of us.
-const KIBIBYTES_AHEAD: &str = "16384";
+/// The timeout of a single consumer poll.
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+/// The size of the consumer's prefetch queue, in KiB.
+const PREFETCH_KIB: &str = "16384";
 
-/// A record as consumers see it.
-pub struct SeenRecord<'r>(&'r BorrowedMessage<'r>);
+/// A record consumed from a topic.
+pub struct ConsumedRecord<'r>(&'r BorrowedMessage<'r>);
 
-impl SeenRecord<'_> {
+impl ConsumedRecord<'_> {
     pub fn partition(&self) -> i32 {
         self.0.partition()
     }
@@ -30,7 +32,7 @@ impl SeenRecord<'_> {
         self.0.offset()
     }
 
-    /// Milliseconds since 1970, where the broker has them.
+    /// Returns the timestamp in milliseconds since the Unix epoch, if the record has one.
     pub fn timestamp(&self) -> Option<i64> {
         self.0.timestamp().to_millis()
     }
@@ -43,307 +45,371 @@ impl SeenRecord<'_> {
         self.0.payload()
     }
 
-    /// The value of the first header of this name.
+    /// Returns the value of the first header with the given name.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         let mut headers = self.0.headers()?.iter();
         headers.find(|header| header.key == name)?.value
     }
+
+    /// Returns the names and values of all headers.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
+        let headers = self.0.headers().into_iter().flat_map(Headers::iter);
+        headers.map(|header| (header.key, header.value))
+    }
 }
 
-/// What a topic still has.
+/// The retention state of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicExtent {
-    /// For each partition the moment, in milliseconds since 1970, up to which records may have been
-    /// removed; `None` where nothing was that had been looked for.
+    /// For each partition, the time up to which records may have been deleted, in milliseconds
+    /// since the Unix epoch. `None` if no records in the requested range were deleted.
     pub removed_until: BTreeMap<i32, Option<i64>>,
-    /// Whether a record goes when a later one has its key.
+    /// Whether the topic is compacted.
     pub is_compacted: bool,
 }
 
-/// When the records were sent that are read, in milliseconds since 1970.
+/// The time range of the records to read, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Window {
-    /// From then on; without it from the topic's beginning.
+pub struct TimeWindow {
+    /// The inclusive start. `None` reads from the beginning of the topic.
     pub since: Option<i64>,
-    /// Before then; without it to where the topic ends now.
+    /// The exclusive end. `None` reads to the current end of the topic.
     pub until: Option<i64>,
-    /// Of each partition so many at most, the last ones.
+    /// The maximum number of records per partition, counted from the end.
     pub last: Option<i64>,
 }
 
-/// Reads a topic as consumers see it. `state` learns of each record, until it has enough; `None` where there
-/// is no such topic. Joins no group.
+/// An offset for each partition. A missing partition is treated as offset 0.
+pub(crate) type Offsets = BTreeMap<i32, i64>;
+
+/// The range of records to read from a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Span {
+    /// A range of timestamps.
+    Time(TimeWindow),
+    /// A range of offsets that includes `from` and excludes `to`.
+    Offsets { from: Offsets, to: Offsets },
+}
+
+/// Reads a topic without joining a consumer group, passing `state` and each committed record to the
+/// callback until it returns `Break`. The returned extent is `None` if the topic does not exist.
 ///
 /// # Errors
-/// When the brokers cannot be asked, or bring nothing for `patience`.
+/// Returns an error if the brokers cannot be queried or no records arrive within the timeout.
 pub async fn read_topic<S: Send + 'static>(
     options: &KafkaOptions,
     topic: &str,
-    window: Window,
-    patience: Duration,
+    window: TimeWindow,
+    timeout: Duration,
+    state: S,
+    visit: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
+) -> Result<(S, Option<TopicExtent>), BrokerError> {
+    let (state, result) =
+        read_span(options, topic, Span::Time(window), timeout, state, visit).await?;
+    Ok((state, result.map(|(extent, _)| extent)))
+}
+
+/// Reads a topic like [`read_topic`], and also returns the end offsets captured before the read.
+pub(crate) async fn read_span<S: Send + 'static>(
+    options: &KafkaOptions,
+    topic: &str,
+    span: Span,
+    timeout: Duration,
     mut state: S,
-    see: fn(&mut S, &SeenRecord<'_>) -> ControlFlow<()>,
-) -> Result<(S, Option<TopicExtent>), BrokerTrouble> {
-    let mut access = Access::of(options);
-    ready(&access).await?;
-    let admin = access.clone();
+    visit: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
+) -> Result<(S, Option<(TopicExtent, Offsets)>), BrokerError> {
+    let mut settings = KafkaClientSettings::load(options);
+    wait_for_token(&settings).await?;
+    let admin_settings = settings.clone();
     let name = topic.to_owned();
-    // The client's own calls block.
-    let reading = tokio::task::spawn_blocking(move || {
-        let (metadata, _) = metadata(&access, patience)?;
-        let found = metadata.topics().iter().find(|it| it.name() == name);
-        let partitions = found.map(|found| found.partitions().iter().map(|it| it.id()));
+    // librdkafka's calls are blocking.
+    let task = tokio::task::spawn_blocking(move || {
+        let (metadata, _) = metadata(&settings, timeout)?;
+        let found = metadata.topics().iter().find(|entry| entry.name() == name);
+        let partitions = found.map(|found| found.partitions().iter().map(|entry| entry.id()));
         let partitions: Vec<i32> = partitions.into_iter().flatten().collect();
         if partitions.is_empty() {
             return Ok((state, None));
         }
-        let config = &mut access.config;
+        let config = &mut settings.config;
         config.set("group.id", "outboxd");
         config.set("enable.auto.commit", "false");
         config.set("enable.partition.eof", "true");
-        config.set("queued.max.messages.kbytes", KIBIBYTES_AHEAD);
-        // Or it rests for a second each time that it is so far ahead.
+        config.set("queued.max.messages.kbytes", PREFETCH_KIB);
+        // By default, the client pauses for a second whenever the prefetch queue is full.
         config.set("fetch.queue.backoff.ms", "10");
-        let topic = Topic {
-            access,
+        let topic = TopicReader {
+            settings,
             name,
-            patience,
+            timeout,
         };
-        let mut tell = |record: &SeenRecord<'_>| see(&mut state, record);
-        let removed = topic.read(&partitions, window, &mut tell);
-        removed
-            .map(|removed| (state, Some(removed)))
-            .map_err(refused)
+        let mut on_record = |record: &ConsumedRecord<'_>| visit(&mut state, record);
+        let end_offsets = topic.end_offsets(&partitions).map_err(to_broker_error)?;
+        let deletion_cutoffs = topic.read(&end_offsets, span, &mut on_record);
+        deletion_cutoffs
+            .map(|deletion_cutoffs| (state, Some((deletion_cutoffs, end_offsets))))
+            .map_err(to_broker_error)
     });
-    let (state, removed_until) = reading.await.map_err(refused)??;
-    let Some(mut removed_until) = removed_until else {
+    let (state, found) = task.await.map_err(to_broker_error)??;
+    let Some((mut removed_until, end_offsets)) = found else {
         return Ok((state, None));
     };
     if removed_until.values().any(Option::is_some)
-        && let Some(kept) = kept_since(&admin, topic, patience).await
+        && let Some(cutoff) = retention_cutoff(&admin_settings, topic, timeout).await
     {
-        // The first record that is left can be much younger, on a quiet topic or after an outage.
+        // On an idle topic or after an outage, the oldest record can be far newer than the cutoff.
         for until in removed_until.values_mut().flatten() {
-            *until = kept.min(*until);
+            *until = cutoff.min(*until);
         }
     }
-    let policy: Option<String> = setting(&admin, topic, "cleanup.policy", patience).await;
+    let policy: Option<String> =
+        fetch_topic_setting(&admin_settings, topic, "cleanup.policy", timeout).await;
     let extent = TopicExtent {
         removed_until,
         is_compacted: policy.is_some_and(|policy| policy.contains("compact")),
     };
-    Ok((state, Some(extent)))
+    Ok((state, Some((extent, end_offsets))))
 }
 
-/// Retention has removed no record since this moment; `None` where it goes by size too, or is not told.
-async fn kept_since(access: &Access, topic: &str, patience: Duration) -> Option<i64> {
-    let bytes: i64 = setting(access, topic, "retention.bytes", patience).await?;
-    let millis: i64 = setting(access, topic, "retention.ms", patience).await?;
+/// Returns the retention cutoff; no newer record has been deleted. Returns `None` if size-based
+/// retention is enabled or the settings are unavailable.
+async fn retention_cutoff(
+    settings: &KafkaClientSettings,
+    topic: &str,
+    timeout: Duration,
+) -> Option<i64> {
+    let bytes: i64 = fetch_topic_setting(settings, topic, "retention.bytes", timeout).await?;
+    let millis: i64 = fetch_topic_setting(settings, topic, "retention.ms", timeout).await?;
     let now = i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
     (bytes < 0).then_some(if millis < 0 { 0 } else { now - millis })
 }
 
-/// Each key's last value in a topic that is a table, as compaction would leave it; `None` where
-/// there is no such topic.
+/// Returns the latest value of each key, as compaction would retain it, or `None` if the topic does
+/// not exist.
 ///
 /// # Errors
-/// As those of [`read_topic`].
+/// Returns the same errors as [`read_topic`].
 pub async fn last_values(
     options: &KafkaOptions,
     topic: &str,
-    patience: Duration,
-) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerTrouble> {
-    let last = HashMap::new();
-    let all = Window::default();
-    let reading = read_topic(options, topic, all, patience, last, |last, record| {
-        let key = record.key().unwrap_or_default().to_vec();
-        match record.value() {
-            Some(value) => last.insert(key, value.to_vec()),
-            None => last.remove(&key),
-        };
-        ControlFlow::Continue(())
-    });
-    let (last, extent) = reading.await?;
-    Ok(extent.map(|_| last))
+    timeout: Duration,
+) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
+    let latest_values = HashMap::new();
+    let full_range = TimeWindow::default();
+    let task = read_topic(
+        options,
+        topic,
+        full_range,
+        timeout,
+        latest_values,
+        |latest_values, record| {
+            let key = record.key().unwrap_or_default().to_vec();
+            match record.value() {
+                Some(value) => latest_values.insert(key, value.to_vec()),
+                None => latest_values.remove(&key),
+            };
+            ControlFlow::Continue(())
+        },
+    );
+    let (latest_values, extent) = task.await?;
+    Ok(extent.map(|_| latest_values))
 }
 
-fn refused(error: impl std::fmt::Display) -> BrokerTrouble {
-    BrokerTrouble {
-        kind: BrokerTroubleKind::Refused,
+fn to_broker_error(error: impl std::fmt::Display) -> BrokerError {
+    BrokerError {
+        kind: BrokerErrorKind::Refused,
         reasons: error.to_string(),
     }
 }
 
-impl ConsumerContext for Quiet {}
+impl ConsumerContext for QuietContext {}
 
-/// Why a topic was not read to its end.
+/// An error that prevents reading a topic to the end.
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
     #[error(transparent)]
     Client(#[from] KafkaError),
-    #[error("topic {0} was not read to its end in time")]
-    Late(String),
+    #[error("timed out reading topic {0}")]
+    Timeout(String),
     #[error(
-        "an open transaction of another producer hides the end of topic {topic}, partition {partition}, from all consumers; try again when it is over"
+        "cannot read to the end of topic {topic}, partition {partition}: another producer has an open \
+         transaction; try again after the transaction completes"
     )]
-    Hidden { topic: String, partition: i32 },
+    OpenTransaction { topic: String, partition: i32 },
 }
 
-struct Topic {
-    access: Access,
+struct TopicReader {
+    settings: KafkaClientSettings,
     name: String,
-    patience: Duration,
+    timeout: Duration,
 }
 
-impl Topic {
+impl TopicReader {
     fn read(
         &self,
-        partitions: &[i32],
-        window: Window,
-        see: &mut dyn FnMut(&SeenRecord<'_>) -> ControlFlow<()>,
+        end_offsets: &Offsets,
+        span: Span,
+        visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
     ) -> Result<BTreeMap<i32, Option<i64>>, ReadError> {
-        let mut open = self.ends(partitions)?;
+        let mut remaining = end_offsets.clone();
+        let partitions: Vec<i32> = end_offsets.keys().copied().collect();
         let consumer = self.consumer("read_committed")?;
-        let begins = self.first_since(&consumer, partitions, window.since)?;
-        let behind = self.first_since(&consumer, partitions, window.until)?;
-        let mut assignment = TopicPartitionList::new();
-        let mut removed = BTreeMap::new();
-        for partition in partitions {
-            let end = open.get(partition).copied().unwrap_or_default();
-            let first = self.wait_until_visible(&consumer, *partition, end)?;
-            let begin = begins.get(partition).copied().unwrap_or(first).max(first);
-            let end = behind.get(partition).copied().unwrap_or(end).min(end);
-            let begin = window.last.map_or(begin, |last| begin.max(end - last));
-            if begin < end {
-                assignment.add_partition_offset(&self.name, *partition, Offset::Offset(begin))?;
-                open.insert(*partition, end);
-            } else {
-                open.remove(partition);
+        let (start_offsets, stop_offsets, max_records) = match span {
+            Span::Time(window) => (
+                self.offsets_for_time(&consumer, &partitions, window.since)?,
+                self.offsets_for_time(&consumer, &partitions, window.until)?,
+                window.last,
+            ),
+            Span::Offsets { from, mut to } => {
+                for partition in &partitions {
+                    to.entry(*partition).or_default();
+                }
+                (from, to, None)
             }
-            // Until the first record that is left says when that was.
-            let is_cut = first > 0 && begin == first;
-            removed.insert(*partition, is_cut.then_some(i64::MAX));
+        };
+        let mut assignment = TopicPartitionList::new();
+        let mut deletion_cutoffs = BTreeMap::new();
+        for partition in &partitions {
+            let end = remaining.get(partition).copied().unwrap_or_default();
+            let low_watermark = self.wait_until_visible(&consumer, *partition, end)?;
+            let start = start_offsets
+                .get(partition)
+                .copied()
+                .unwrap_or(low_watermark)
+                .max(low_watermark);
+            let end = stop_offsets.get(partition).copied().unwrap_or(end).min(end);
+            let start = max_records.map_or(start, |max_records| start.max(end - max_records));
+            if start < end {
+                assignment.add_partition_offset(&self.name, *partition, Offset::Offset(start))?;
+                remaining.insert(*partition, end);
+            } else {
+                remaining.remove(partition);
+            }
+            // `i64::MAX` is a placeholder for the timestamp of the first remaining record.
+            let is_truncated = low_watermark > 0 && start == low_watermark;
+            deletion_cutoffs.insert(*partition, is_truncated.then_some(i64::MAX));
         }
         consumer.assign(&assignment)?;
-        let mut heard = Instant::now();
-        while !open.is_empty() {
-            match consumer.poll(SLICE) {
+        let mut last_activity = Instant::now();
+        while !remaining.is_empty() {
+            match consumer.poll(POLL_TIMEOUT) {
                 Some(Ok(record)) => {
-                    heard = Instant::now();
-                    let record = SeenRecord(&record);
+                    last_activity = Instant::now();
+                    let record = ConsumedRecord(&record);
                     let partition = record.partition();
-                    if let Some(Some(until)) = removed.get_mut(&partition)
+                    if let Some(Some(until)) = deletion_cutoffs.get_mut(&partition)
                         && *until == i64::MAX
                     {
                         *until = record.timestamp().unwrap_or(i64::MAX - 1);
                     }
-                    // Where others go on writing there is no end to come to.
-                    let end = open.get(&partition).copied().unwrap_or_default();
-                    if record.offset() < end && see(&record).is_break() {
-                        return Ok(removed);
+                    // Stop at the recorded end offset: an active partition may never reach EOF.
+                    let end = remaining.get(&partition).copied().unwrap_or_default();
+                    if record.offset() < end && visit(&record).is_break() {
+                        return Ok(deletion_cutoffs);
                     }
                     if end <= record.offset() + 1 {
-                        open.remove(&partition);
+                        remaining.remove(&partition);
                     }
                 }
-                Some(Err(KafkaError::PartitionEOF(ended))) => {
-                    heard = Instant::now();
-                    open.remove(&ended);
+                Some(Err(KafkaError::PartitionEOF(eof_partition))) => {
+                    last_activity = Instant::now();
+                    remaining.remove(&eof_partition);
                 }
-                // The client connects again by itself.
+                // The client reconnects automatically.
                 Some(Err(KafkaError::MessageConsumption(
                     RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::BrokerTransportFailure,
                 )))
                 | None => {
-                    if heard.elapsed() >= self.patience {
-                        return Err(ReadError::Late(self.name.clone()));
+                    if last_activity.elapsed() >= self.timeout {
+                        return Err(ReadError::Timeout(self.name.clone()));
                     }
                 }
                 Some(Err(error)) => return Err(error.into()),
             }
         }
-        Ok(removed)
+        Ok(deletion_cutoffs)
     }
 
-    fn consumer(&self, isolation: &str) -> Result<BaseConsumer<Quiet>, KafkaError> {
-        let mut config = self.access.config.clone();
+    fn consumer(&self, isolation: &str) -> Result<BaseConsumer<QuietContext>, KafkaError> {
+        let mut config = self.settings.config.clone();
         config.set("isolation.level", isolation);
-        BaseConsumer::from_config_and_context(&config, self.access.quiet())
+        BaseConsumer::from_config_and_context(&config, self.settings.quiet_context())
     }
 
-    /// Where the partitions end, whoever sees it.
-    fn ends(&self, partitions: &[i32]) -> Result<BTreeMap<i32, i64>, ReadError> {
+    /// Returns the end offsets of the partitions, including uncommitted records.
+    fn end_offsets(&self, partitions: &[i32]) -> Result<BTreeMap<i32, i64>, ReadError> {
         let consumer = self.consumer("read_uncommitted")?;
-        let mut ends = BTreeMap::new();
+        let mut end_offsets = BTreeMap::new();
         for partition in partitions {
             let (_, end) = self.watermarks(&consumer, *partition)?;
-            ends.insert(*partition, end);
+            end_offsets.insert(*partition, end);
         }
-        Ok(ends)
+        Ok(end_offsets)
     }
 
-    /// Waits until consumers see everything before `end`; the partition's first offset.
+    /// Waits until all records before `end` are visible to consumers. Returns the low watermark.
     fn wait_until_visible(
         &self,
-        consumer: &BaseConsumer<Quiet>,
+        consumer: &BaseConsumer<QuietContext>,
         partition: i32,
         end: i64,
     ) -> Result<i64, ReadError> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
-            let (first, visible) = self.watermarks(consumer, partition)?;
-            if visible >= end {
-                return Ok(first);
+            let (low_watermark, last_stable_offset) = self.watermarks(consumer, partition)?;
+            if last_stable_offset >= end {
+                return Ok(low_watermark);
             }
-            if begun.elapsed() >= self.patience {
-                return Err(ReadError::Hidden {
+            if started_at.elapsed() >= self.timeout {
+                return Err(ReadError::OpenTransaction {
                     topic: self.name.clone(),
                     partition,
                 });
             }
-            std::thread::sleep(SLICE);
+            std::thread::sleep(POLL_TIMEOUT);
         }
     }
 
-    /// Asks again while the client does not know the partition's leader.
+    /// Fetches the watermarks, retrying while the partition's leader is unknown.
     fn watermarks(
         &self,
-        consumer: &BaseConsumer<Quiet>,
+        consumer: &BaseConsumer<QuietContext>,
         partition: i32,
     ) -> Result<(i64, i64), KafkaError> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
-            match consumer.fetch_watermarks(&self.name, partition, self.patience) {
-                Err(error) if begun.elapsed() >= self.patience => return Err(error),
-                Err(_) => std::thread::sleep(SLICE / 10),
-                found => return found,
+            match consumer.fetch_watermarks(&self.name, partition, self.timeout) {
+                Err(error) if started_at.elapsed() >= self.timeout => return Err(error),
+                Err(_) => std::thread::sleep(POLL_TIMEOUT / 10),
+                result => return result,
             }
         }
     }
 
-    /// The first record of each partition that was sent since then, or its end.
-    fn first_since(
+    /// Returns each partition's first offset at or after `since`, or its end offset if there is no
+    /// such record.
+    fn offsets_for_time(
         &self,
-        consumer: &BaseConsumer<Quiet>,
+        consumer: &BaseConsumer<QuietContext>,
         partitions: &[i32],
         since: Option<i64>,
     ) -> Result<BTreeMap<i32, i64>, ReadError> {
         let Some(since) = since else {
             return Ok(BTreeMap::new());
         };
-        let mut wanted = TopicPartitionList::new();
+        let mut query = TopicPartitionList::new();
         for partition in partitions {
-            wanted.add_partition_offset(&self.name, *partition, Offset::Offset(since))?;
+            query.add_partition_offset(&self.name, *partition, Offset::Offset(since))?;
         }
-        let found = consumer.offsets_for_times(wanted, self.patience)?;
-        let mut begins = BTreeMap::new();
-        for element in found.elements() {
-            let begin = match element.offset() {
-                Offset::Offset(begin) => begin,
+        let offsets = consumer.offsets_for_times(query, self.timeout)?;
+        let mut start_offsets = BTreeMap::new();
+        for element in offsets.elements() {
+            let start = match element.offset() {
+                Offset::Offset(start) => start,
                 _ => self.watermarks(consumer, element.partition())?.1,
             };
-            begins.insert(element.partition(), begin);
+            start_offsets.insert(element.partition(), start);
         }
-        Ok(begins)
+        Ok(start_offsets)
     }
 }

@@ -1,14 +1,16 @@
+//! The librdkafka configuration of the producer.
+
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 
 use crate::sink::KafkaOptions;
 
-/// What a user may change, with our defaults.
+/// Defaults that users can override.
 const DEFAULTS: [(&str, &str); 6] = [
-    // The Java client's max.request.size: what came through Kafka Connect comes through here.
+    // The Java client's max.request.size, so that any record Kafka Connect accepted still fits.
     ("message.max.bytes", "1048576"),
     ("client.id", "outboxd"),
-    // What is to go together is read together (`relay/log/upstream/read_pause.rs`), and waits for no more here.
+    // Events are already batched when they are read (`relay/log/upstream/read_pause.rs`).
     ("linger.ms", "0"),
     ("socket.nagle.disable", "true"),
     ("socket.keepalive.enable", "true"),
@@ -16,59 +18,63 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("statistics.interval.ms", "10000"),
 ];
 
-/// What the delivery rules fix; set last, so that nothing can change it.
-const FIXED: [(&str, &str); 7] = [
-    // R1: acknowledged means safe.
+/// Settings that the delivery rules require. Applied last so that they cannot be overridden.
+const REQUIRED_SETTINGS: [(&str, &str); 7] = [
+    // R1: an acknowledged record is durable.
     ("acks", "all"),
-    // R3: retries keep the order and make no copies.
+    // R3: retries preserve order and do not create duplicates.
     ("enable.idempotence", "true"),
-    // R3: with these two a record that cannot be delivered stops the producer, instead of
-    // being left out while later ones go on.
+    // R3: these two settings make an undeliverable record stop the producer instead of being
+    // skipped while later records are sent.
     ("enable.gapless.guarantee", "true"),
     ("message.timeout.ms", "0"),
-    // R5: the relay bounds what is in flight; a second, smaller bound would only be in the way.
+    // R5: the relay limits in-flight records, so a second, smaller limit would only interfere.
     ("queue.buffering.max.messages", "0"),
     ("queue.buffering.max.kbytes", "2147483647"),
-    // Successes are needed as well as failures.
+    // The relay needs reports for successful deliveries too.
     ("delivery.report.only.error", "false"),
 ];
 
-/// `batch.size` where nobody sets it: the client library's default.
-const BATCH_SIZE: usize = 1_000_000;
-/// What a batch has beside its records.
+/// librdkafka's default for `batch.size`.
+const DEFAULT_BATCH_SIZE: usize = 1_000_000;
+/// The bytes reserved for batch overhead in addition to the records.
 const BATCH_OVERHEAD: usize = 128;
 
-/// Keeps batches below what a topic takes at once; whether they could be larger until now.
+/// Reduces `batch.size` to fit a topic's size limit. Returns `true` if the setting changed.
 ///
-/// The broker holds a whole batch, and not each record, against `max.message.bytes`; unlike the
-/// Java client, librdkafka does not send a batch that was refused in parts.
-pub(super) fn keep_batches_below(options: &mut KafkaOptions, max_message_bytes: usize) -> bool {
-    let set = |(name, value): &(String, String)| {
+/// The broker applies `max.message.bytes` to the entire batch, not to each record. Unlike the Java
+/// client, librdkafka does not split and resend a rejected batch.
+pub(super) fn limit_batch_size(options: &mut KafkaOptions, max_message_bytes: usize) -> bool {
+    let parse_batch_size = |(name, value): &(String, String)| {
         (name == "batch.size").then(|| value.trim().parse::<usize>().ok())?
     };
-    let batch_size = options.properties.iter().rev().find_map(set);
-    let fits = max_message_bytes.saturating_sub(BATCH_OVERHEAD).max(1);
-    let is_larger = batch_size.unwrap_or(BATCH_SIZE) > fits;
-    if is_larger {
-        let property = ("batch.size".to_owned(), fits.to_string());
+    let batch_size = options.properties.iter().rev().find_map(parse_batch_size);
+    let max_batch_size = max_message_bytes.saturating_sub(BATCH_OVERHEAD).max(1);
+    let exceeds_limit = batch_size.unwrap_or(DEFAULT_BATCH_SIZE) > max_batch_size;
+    if exceeds_limit {
+        let property = ("batch.size".to_owned(), max_batch_size.to_string());
         options.properties.push(property);
     }
-    is_larger
+    exceeds_limit
 }
 
-/// The producer's whole configuration.
+/// Builds the complete producer configuration.
 pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
     let mut config = ClientConfig::new();
-    let own = options
+    let overrides = options
         .properties
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()));
-    for (name, value) in DEFAULTS.into_iter().chain(own).chain(FIXED) {
+    for (name, value) in DEFAULTS
+        .into_iter()
+        .chain(overrides)
+        .chain(REQUIRED_SETTINGS)
+    {
         config.set(name, value);
     }
     config.set("bootstrap.servers", &options.bootstrap_servers);
     if (config.log_level as i32) < RDKafkaLogLevel::Info as i32 {
-        // Some of what the client is refused it says nowhere else.
+        // librdkafka reports some rejections only in its info-level log.
         config.set_log_level(RDKafkaLogLevel::Info);
     }
     if options.tokens.is_some() {
@@ -81,7 +87,7 @@ pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
 mod tests {
     use super::*;
 
-    fn with(properties: &[(&str, &str)]) -> ClientConfig {
+    fn config_with(properties: &[(&str, &str)]) -> ClientConfig {
         client_config(&KafkaOptions {
             bootstrap_servers: "localhost:9092".to_owned(),
             properties: properties
@@ -96,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn the_delivery_rules_cannot_be_changed() {
-        let config = with(&[
+    fn fixed_settings_cannot_be_overridden() {
+        let config = config_with(&[
             ("acks", "1"),
             ("message.timeout.ms", "1000"),
             ("linger.ms", "20"),
@@ -108,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_kept_below_what_a_topic_takes() {
+    fn batch_size_is_reduced_to_the_topic_limit() {
         let mut options = KafkaOptions {
             bootstrap_servers: "localhost:9092".to_owned(),
             properties: Vec::new(),
@@ -117,17 +123,17 @@ mod tests {
             placement: None,
             renewal: None,
         };
-        assert!(!keep_batches_below(&mut options, 1_048_588));
-        assert!(keep_batches_below(&mut options, 3000));
-        assert!(!keep_batches_below(&mut options, 3000));
-        assert!(!keep_batches_below(&mut options, 5000));
+        assert!(!limit_batch_size(&mut options, 1_048_588));
+        assert!(limit_batch_size(&mut options, 3000));
+        assert!(!limit_batch_size(&mut options, 3000));
+        assert!(!limit_batch_size(&mut options, 5000));
         assert_eq!(client_config(&options).get("batch.size"), Some("2872"));
     }
 
     #[test]
-    fn the_client_library_accepts_every_setting() {
-        with(&[])
+    fn librdkafka_accepts_every_setting() {
+        config_with(&[])
             .create_native_config()
-            .expect("all names and values are known");
+            .expect("librdkafka should accept all settings");
     }
 }

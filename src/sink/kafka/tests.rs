@@ -1,5 +1,4 @@
-//! What only the client library's own mock cluster can bring about: chosen error codes, and a
-//! producer that gives up.
+//! Tests that use librdkafka's mock cluster to inject error codes and fatal producer errors.
 
 use std::time::Duration;
 
@@ -13,25 +12,25 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
 use super::*;
 use crate::model::ErrorClass;
-use crate::sink::Pause;
-use crate::sink::Report;
+use crate::sink::DeliveryReport;
+use crate::sink::RetryDelay;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Fixture {
     cluster: MockCluster<'static, DefaultProducerContext>,
     reports: Arc<Reports>,
     sink: KafkaSink,
-    reported: Vec<Report>,
+    reported: Vec<DeliveryReport>,
 }
 
 impl Fixture {
-    /// A cluster of one broker with the topic `t`; `prepare` sees it before the producer does.
+    /// Starts a single-broker cluster with topic `t` and runs `prepare` before the producer starts.
     fn new(prepare: impl FnOnce(&MockCluster<'static, DefaultProducerContext>)) -> Self {
-        Self::with(&[], prepare)
+        Self::with_properties(&[], prepare)
     }
 
-    fn with(
+    fn with_properties(
         properties: &[(&str, &str)],
         prepare: impl FnOnce(&MockCluster<'static, DefaultProducerContext>),
     ) -> Self {
@@ -77,58 +76,58 @@ impl Fixture {
         )
     }
 
-    async fn verdict(&mut self) -> DeliveryFailure {
-        let waiting = async {
+    async fn wait_for_failure(&mut self) -> DeliveryFailure {
+        let wait = async {
             loop {
-                if let Some(failure) = self.sink.verdict() {
+                if let Some(failure) = self.sink.terminal_failure() {
                     return failure;
                 }
-                self.take().await;
+                self.collect_reports().await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting)
+        tokio::time::timeout(TEST_TIMEOUT, wait)
             .await
-            .expect("a verdict")
+            .expect("the producer should fail")
     }
 
-    /// Waits until so many records are reported.
+    /// Waits for `count` delivery reports.
     async fn reported(&mut self, count: usize) {
-        let waiting = async {
+        let wait = async {
             while self.reported.len() < count {
-                self.take().await;
+                self.collect_reports().await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting)
+        tokio::time::timeout(TEST_TIMEOUT, wait)
             .await
-            .expect("reports");
+            .expect("delivery reports should arrive");
     }
 
-    async fn take(&mut self) {
+    async fn collect_reports(&mut self) {
         tokio::time::sleep(Duration::from_millis(1)).await;
-        self.sink.serve();
-        let mut taken = Vec::new();
-        self.reports.take(&mut taken);
-        self.reported.append(&mut taken);
+        self.sink.poll();
+        let mut batch = Vec::new();
+        self.reports.take(&mut batch);
+        self.reported.append(&mut batch);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_that_gives_up_with_nothing_in_flight_is_noticed() {
+async fn fatal_error_is_detected_with_no_records_in_flight() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(
             RDKafkaApiKey::InitProducerId,
             &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED; 8],
         );
     });
-    let failure = fixture.verdict().await;
+    let failure = fixture.wait_for_failure().await;
     assert_eq!(failure.class(), ErrorClass::Rewind);
-    assert_eq!(failure.pause(), Pause::Long);
+    assert_eq!(failure.pause(), RetryDelay::Long);
     assert!(failure.to_string().contains("IdempotentWrite"), "{failure}");
     assert!(matches!(fixture.enqueue(1), Err(SinkError::Full)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_that_was_refused_is_told_and_not_what_followed_from_it() {
+async fn rejected_record_is_reported_as_the_root_cause() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(
             RDKafkaApiKey::Produce,
@@ -141,13 +140,13 @@ async fn the_record_that_was_refused_is_told_and_not_what_followed_from_it() {
     for sequence in 0..=3 {
         fixture.enqueue(sequence).unwrap();
     }
-    // It makes the client give up as a whole, which is said by its error callback as well.
-    let failure = fixture.verdict().await;
+    // The rejection is also a fatal client error, which the error callback reports as well.
+    let failure = fixture.wait_for_failure().await;
     assert_eq!(failure.class(), ErrorClass::Poison, "{failure}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttled_producer_waits() {
+async fn throttled_producer_backs_off() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(
             RDKafkaApiKey::Produce,
@@ -155,15 +154,15 @@ async fn a_throttled_producer_waits() {
         );
     });
     fixture.enqueue(1).unwrap();
-    let failure = fixture.verdict().await;
+    let failure = fixture.wait_for_failure().await;
     assert_eq!(
         (failure.class(), failure.pause()),
-        (ErrorClass::Rewind, Pause::Long)
+        (ErrorClass::Rewind, RetryDelay::Long)
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_out_of_step_with_the_broker_is_replaced() {
+async fn out_of_order_sequence_replaces_the_producer() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(
             RDKafkaApiKey::Produce,
@@ -171,12 +170,12 @@ async fn a_producer_out_of_step_with_the_broker_is_replaced() {
         );
     });
     fixture.enqueue(1).unwrap();
-    let failure = fixture.verdict().await;
+    let failure = fixture.wait_for_failure().await;
     assert_eq!(failure.class(), ErrorClass::Rewind, "{failure}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_changes_are_the_clients_own_business() {
+async fn leader_changes_are_retried_by_the_client() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(
             RDKafkaApiKey::Produce,
@@ -190,15 +189,14 @@ async fn leader_changes_are_the_clients_own_business() {
     fixture.enqueue(1).unwrap();
     fixture.reported(1).await;
     assert!(fixture.reported[0].outcome.is_ok());
-    assert_eq!(fixture.sink.verdict(), None);
+    assert_eq!(fixture.sink.terminal_failure(), None);
 }
 
-/// Some requests fail for a while: what is tried again must not come behind what followed it
-/// (rule R3).
+/// Retried records must not be reordered with later records after transient failures (rule R3).
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_are_tried_again_keep_their_order_and_make_no_copies() {
+async fn retries_preserve_order_without_duplicates() {
     use RDKafkaRespErr::*;
-    let answers = [
+    let responses = [
         RD_KAFKA_RESP_ERR_NO_ERROR,
         RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT,
         RD_KAFKA_RESP_ERR_NO_ERROR,
@@ -206,39 +204,43 @@ async fn requests_that_are_tried_again_keep_their_order_and_make_no_copies() {
         RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
         RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
     ];
-    assert!(arrive_in_order("10", &answers).await > 0);
+    assert!(assert_delivered_in_order("10", &responses).await > 0);
 }
 
-/// A broker takes any batch of a producer that it has nothing of, also one behind a gap
-/// (KAFKA-15591). The client sends the next while few records are on their way.
+/// A broker accepts any batch from an unknown producer, even after a sequence gap (KAFKA-15591).
+/// The client sends the next batch as long as few records are in flight.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_request_that_is_tried_again_is_not_lost_and_not_overtaken() {
-    let answers = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION];
-    assert_eq!(arrive_in_order("1", &answers).await as u64, RECORDS);
+async fn retried_first_request_is_not_lost_or_reordered() {
+    let responses = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION];
+    assert_eq!(
+        assert_delivered_in_order("1", &responses).await as u64,
+        RECORD_COUNT
+    );
 }
 
-const RECORDS: u64 = 1000;
+const RECORD_COUNT: u64 = 1000;
 
-/// Sends records, so many in a request, to a broker that answers the first requests so.
-/// How many of them are delivered before one that is known not to be.
-async fn arrive_in_order(batch: &str, answers: &[RDKafkaRespErr]) -> usize {
-    let mut fixture = Fixture::with(
+/// Sends records in batches of `batch` to a broker that returns the given codes for the first
+/// requests. Returns the number of records delivered before the first failure.
+async fn assert_delivered_in_order(batch: &str, responses: &[RDKafkaRespErr]) -> usize {
+    let mut fixture = Fixture::with_properties(
         &[("batch.num.messages", batch), ("retry.backoff.ms", "10")],
-        |cluster| cluster.request_errors(RDKafkaApiKey::Produce, answers),
+        |cluster| cluster.request_errors(RDKafkaApiKey::Produce, responses),
     );
-    for sequence in 0..RECORDS {
+    for sequence in 0..RECORD_COUNT {
         fixture
             .enqueue_value(sequence, &sequence.to_be_bytes())
             .unwrap();
     }
     fixture.reported(1000).await;
     let outcomes = || fixture.reported.iter().map(|report| &report.outcome);
-    let delivered = outcomes().take_while(|outcome| outcome.is_ok()).count();
-    if let Some(Err(failure)) = outcomes().nth(delivered) {
-        // Unlike a real one, this broker takes what follows a gap, and the client concludes from it
-        // that the record in the gap is there. It is known not to be, and goes again with all behind.
-        let why = "no broker has acknowledged";
-        assert!(failure.to_string().contains(why), "{failure}");
+    let delivered_count = outcomes().take_while(|outcome| outcome.is_ok()).count();
+    if let Some(Err(failure)) = outcomes().nth(delivered_count) {
+        // Unlike a real broker, the mock accepts records after a gap, so the client infers that the
+        // missing record was delivered. The sink detects this so that all records from the gap
+        // onwards are resent.
+        let message = "no broker has acknowledged";
+        assert!(failure.to_string().contains(message), "{failure}");
     }
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", fixture.cluster.bootstrap_servers())
@@ -250,92 +252,97 @@ async fn arrive_in_order(batch: &str, answers: &[RDKafkaRespErr]) -> usize {
         .add_partition_offset("t", 0, Offset::Beginning)
         .unwrap();
     consumer.assign(&assignment).unwrap();
-    let (_, end) = consumer.fetch_watermarks("t", 0, PATIENCE).unwrap();
-    let found: Vec<Vec<u8>> = (0..end)
+    let (_, end) = consumer.fetch_watermarks("t", 0, TEST_TIMEOUT).unwrap();
+    let values: Vec<Vec<u8>> = (0..end)
         .map(|_| {
-            let message = consumer.poll(PATIENCE).expect("a record").unwrap();
+            let message = consumer.poll(TEST_TIMEOUT).expect("a record").unwrap();
             message.payload().unwrap().to_vec()
         })
         .collect();
-    let expected: Vec<Vec<u8>> = (0..RECORDS).map(|n| n.to_be_bytes().to_vec()).collect();
-    assert!(found.starts_with(&expected[..delivered]), "{delivered}");
-    assert!(found.len() <= expected.len(), "{} records", found.len());
-    delivered
+    let expected: Vec<Vec<u8>> = (0..RECORD_COUNT)
+        .map(|n| n.to_be_bytes().to_vec())
+        .collect();
+    assert!(
+        values.starts_with(&expected[..delivered_count]),
+        "{delivered_count}"
+    );
+    assert!(values.len() <= expected.len(), "{} records", values.len());
+    delivered_count
 }
 
-/// Versions before 2.12 make a producer unusable, or end the process, in cases that this relay
-/// meets.
+/// In librdkafka before 2.12, errors that the relay can encounter leave the producer unusable or
+/// abort the process.
 #[test]
-fn the_client_library_is_recent() {
+fn librdkafka_version_is_at_least_2_12() {
     let (number, text) = rdkafka::util::get_rdkafka_version();
     assert!(number >= 0x020c_0000, "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_probe_sees_a_broker_go_and_come_back_without_any_record() {
+async fn probe_detects_outage_and_recovery_while_idle() {
     let fixture = Fixture::new(|_| {});
     let probe = fixture.sink.probe();
-    let ask = |timeout| {
+    let check = |timeout| {
         let probe = probe.clone();
-        tokio::task::spawn_blocking(move || probe.reachable(timeout))
+        tokio::task::spawn_blocking(move || probe.check_reachable(timeout))
     };
-    assert_eq!(ask(PATIENCE).await.unwrap(), Ok(()));
+    assert_eq!(check(TEST_TIMEOUT).await.unwrap(), Ok(()));
     fixture.cluster.broker_down(1).unwrap();
-    let why = ask(Duration::from_secs(2)).await.unwrap().unwrap_err();
-    assert!(why.contains("no broker answered"), "{why}");
+    let message = check(Duration::from_secs(2)).await.unwrap().unwrap_err();
+    assert!(message.contains("no broker responded"), "{message}");
     fixture.cluster.broker_up(1).unwrap();
-    assert_eq!(ask(PATIENCE).await.unwrap(), Ok(()));
-    assert_eq!(fixture.reports.trouble(), None);
+    assert_eq!(check(TEST_TIMEOUT).await.unwrap(), Ok(()));
+    assert_eq!(fixture.reports.connection_error(), None);
 }
 
-/// Asking for all topics is costly in a large cluster, and asking for one makes it.
+/// Requesting all topics is expensive on a large cluster, but requesting one may create it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_cluster_is_asked_for_one_topic_as_soon_as_one_is_known() {
+async fn large_cluster_probe_requests_one_known_topic() {
     let mut fixture = Fixture::new(|cluster| cluster.create_topic("many", 2000, 1).unwrap());
     let probe = fixture.sink.probe();
-    let ask = || {
+    let check = || {
         let probe = probe.clone();
-        tokio::task::spawn_blocking(move || probe.reachable(PATIENCE))
+        tokio::task::spawn_blocking(move || probe.check_reachable(TEST_TIMEOUT))
     };
     assert!(!probe.is_costly());
-    assert_eq!(ask().await.unwrap(), Ok(()));
+    assert_eq!(check().await.unwrap(), Ok(()));
     assert!(probe.is_costly());
     fixture.enqueue(1).unwrap();
     fixture.reported(1).await;
     assert!(!probe.is_costly());
-    // The first is answered by the delivery.
+    // The delivery satisfies the first check.
     for _ in 0..2 {
-        assert_eq!(ask().await.unwrap(), Ok(()));
+        assert_eq!(check().await.unwrap(), Ok(()));
         assert!(!probe.is_costly());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_was_delivered_is_answer_enough_once() {
+async fn delivery_satisfies_exactly_one_probe() {
     let mut fixture = Fixture::new(|_| {});
     fixture.enqueue(1).unwrap();
     fixture.reported(1).await;
     fixture.cluster.broker_down(1).unwrap();
     let probe = fixture.sink.probe();
-    let ask = || {
+    let check = || {
         let probe = probe.clone();
-        tokio::task::spawn_blocking(move || probe.reachable(Duration::from_secs(2)))
+        tokio::task::spawn_blocking(move || probe.check_reachable(Duration::from_secs(2)))
     };
-    assert_eq!(ask().await.unwrap(), Ok(()));
-    assert!(ask().await.unwrap().is_err());
+    assert_eq!(check().await.unwrap(), Ok(()));
+    assert!(check().await.unwrap().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_probe_does_not_outlive_its_producer() {
+async fn probe_fails_after_producer_is_dropped() {
     let fixture = Fixture::new(|_| {});
     let probe = fixture.sink.probe();
     drop(fixture.sink);
-    assert!(probe.reachable(PATIENCE).is_err());
+    assert!(probe.check_reachable(TEST_TIMEOUT).is_err());
 }
 
-/// The client says it in its log alone, and goes on trying.
+/// The client only logs this error and keeps retrying.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_gives_no_producer_id_is_told() {
+async fn producer_id_failure_is_diagnosed() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(
             RDKafkaApiKey::InitProducerId,
@@ -344,14 +351,17 @@ async fn a_coordinator_that_gives_no_producer_id_is_told() {
     });
     let since = std::time::Instant::now();
     let probe = fixture.sink.probe();
-    let asking = async {
+    let diagnosis = async {
         loop {
-            match probe.held_up("t", since, PATIENCE).await {
-                Some(why) => return why,
-                None => fixture.take().await,
+            match probe.diagnose_delay("t", since, TEST_TIMEOUT).await {
+                Some(message) => return message,
+                None => fixture.collect_reports().await,
             }
         }
     };
-    let why = tokio::time::timeout(PATIENCE, asking).await.unwrap();
-    assert!(why.contains("Coordinator load in progress"), "{why}");
+    let message = tokio::time::timeout(TEST_TIMEOUT, diagnosis).await.unwrap();
+    assert!(
+        message.contains("Coordinator load in progress"),
+        "{message}"
+    );
 }

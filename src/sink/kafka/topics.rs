@@ -1,3 +1,5 @@
+//! Background lookup and creation of topics before their first record is sent.
+
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -7,71 +9,71 @@ use rdkafka::error::RDKafkaErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::access::Access;
+use super::access::KafkaClientSettings;
 use super::inspect::metadata;
 use crate::sink::{Reports, TopicCreation};
 
-/// How long the brokers may take to answer a question.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// While they do not, they are asked again after this long.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The timeout for metadata and topic creation requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before retrying a failed request.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is known of the topics before their first record: that they are there, made if that is
-/// wanted, and how many partitions they have. Asked in the background; the first record of a
-/// topic waits.
-pub(super) struct Topics {
-    access: Access,
+/// A cache of partition counts that also creates missing topics if configured. Lookups run in the
+/// background, and the first record of a topic waits for the result.
+pub(super) struct TopicCache {
+    client_settings: KafkaClientSettings,
     creation: Option<Arc<TopicCreation>>,
     reports: Arc<Reports>,
-    /// Partitions by topic; 0 of one that is missing.
-    known: HashMap<String, i32>,
-    asked: HashSet<String>,
-    /// What was found since this was last looked at.
-    found: Arc<Mutex<Vec<(String, i32)>>>,
-    /// Ends with the producer.
-    asking: JoinSet<()>,
+    /// The partition count of each topic, or 0 if the topic is missing.
+    partition_counts: HashMap<String, i32>,
+    requested_topics: HashSet<String>,
+    /// Lookup results that have not been merged into the cache yet.
+    results: Arc<Mutex<Vec<(String, i32)>>>,
+    /// The lookup tasks, which are aborted when the producer is dropped.
+    tasks: JoinSet<()>,
 }
 
-impl Topics {
+impl TopicCache {
     pub(super) fn new(
-        access: Access,
+        client_settings: KafkaClientSettings,
         creation: Option<Arc<TopicCreation>>,
         reports: Arc<Reports>,
     ) -> Self {
         Self {
-            access,
+            client_settings,
             creation,
             reports,
-            known: HashMap::new(),
-            asked: HashSet::new(),
-            found: Arc::default(),
-            asking: JoinSet::new(),
+            partition_counts: HashMap::new(),
+            requested_topics: HashSet::new(),
+            results: Arc::default(),
+            tasks: JoinSet::new(),
         }
     }
 
-    /// How many partitions the topic has, 0 where it is missing; `None` while that is not known.
-    /// The relay is woken once it is.
+    /// Returns the topic's partition count, 0 if it is missing, or `None` if the lookup is pending.
+    /// The relay is woken when the lookup completes.
     pub(super) fn partitions(&mut self, topic: &str) -> Option<i32> {
-        if let Some(count) = self.known.get(topic) {
+        if let Some(count) = self.partition_counts.get(topic) {
             return Some(*count);
         }
-        while self.asking.try_join_next().is_some() {}
-        let found = std::mem::take(&mut *self.found.lock().unwrap_or_else(PoisonError::into_inner));
-        self.known.extend(found);
-        if let Some(count) = self.known.get(topic) {
+        while self.tasks.try_join_next().is_some() {}
+        let results =
+            std::mem::take(&mut *self.results.lock().unwrap_or_else(PoisonError::into_inner));
+        self.partition_counts.extend(results);
+        if let Some(count) = self.partition_counts.get(topic) {
             return Some(*count);
         }
-        if self.asked.insert(topic.to_owned()) {
-            let question = Question {
+        if self.requested_topics.insert(topic.to_owned()) {
+            let lookup = TopicLookup {
                 topic: topic.to_owned(),
-                access: self.access.clone(),
+                client_settings: self.client_settings.clone(),
                 creation: self.creation.clone(),
             };
-            let (found, reports) = (Arc::clone(&self.found), Arc::clone(&self.reports));
-            self.asking.spawn(async move {
-                let answer = question.answer().await;
-                let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
-                found.extend(answer);
+            let (results, reports) = (Arc::clone(&self.results), Arc::clone(&self.reports));
+            self.tasks.spawn(async move {
+                let counts = lookup.run().await;
+                let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+                results.extend(counts);
                 reports.wake();
             });
         }
@@ -79,72 +81,76 @@ impl Topics {
     }
 }
 
-struct Question {
+struct TopicLookup {
     topic: String,
-    access: Access,
+    client_settings: KafkaClientSettings,
     creation: Option<Arc<TopicCreation>>,
 }
 
-impl Question {
-    /// All topics there are, by their partitions, and this one in any case.
-    async fn answer(self) -> HashMap<String, i32> {
+impl TopicLookup {
+    /// Returns the partition counts of all topics. The result always includes the requested topic.
+    async fn run(self) -> HashMap<String, i32> {
         loop {
-            let access = self.access.clone();
-            // All of them: a producer that asks for one has the broker make it.
-            let asked = tokio::task::spawn_blocking(move || metadata(&access, PATIENCE)).await;
-            // Why they do not answer is said by whoever watches them.
-            let Ok(Ok((metadata, _))) = asked else {
-                sleep(PAUSE).await;
+            let client_settings = self.client_settings.clone();
+            // Request all topics, because a producer's request for one topic can auto-create it.
+            let result =
+                tokio::task::spawn_blocking(move || metadata(&client_settings, REQUEST_TIMEOUT))
+                    .await;
+            // The broker health check reports the error.
+            let Ok(Ok((metadata, _))) = result else {
+                sleep(RETRY_INTERVAL).await;
                 continue;
             };
             let topics = metadata.topics().iter();
-            let mut there: HashMap<String, i32> = topics
+            let mut counts: HashMap<String, i32> = topics
                 .map(|topic| {
                     let count = i32::try_from(topic.partitions().len()).unwrap_or(i32::MAX);
                     (topic.name().to_owned(), count)
                 })
                 .collect();
             drop(metadata);
-            if there.get(&self.topic).is_none_or(|count| *count == 0) {
-                let made = match &self.creation {
-                    Some(creation) => self.make(creation).await,
+            if counts.get(&self.topic).is_none_or(|count| *count == 0) {
+                let partition_count = match &self.creation {
+                    Some(creation) => self.create_topic(creation).await,
                     None => Some(0),
                 };
-                let Some(made) = made else {
-                    sleep(PAUSE).await;
+                let Some(partition_count) = partition_count else {
+                    sleep(RETRY_INTERVAL).await;
                     continue;
                 };
-                there.insert(self.topic, made);
+                counts.insert(self.topic, partition_count);
             }
-            return there;
+            return counts;
         }
     }
 
-    /// Makes the topic; `None` where nobody answered.
-    async fn make(&self, creation: &TopicCreation) -> Option<i32> {
+    /// Creates the topic and returns its partition count, or `None` if no broker responded.
+    async fn create_topic(&self, creation: &TopicCreation) -> Option<i32> {
         let settings = creation.settings(&self.topic);
         let replication = TopicReplication::Fixed(settings.replication_factor);
         let mut topic = NewTopic::new(&self.topic, settings.partitions, replication);
         for (name, value) in &settings.config {
             topic = topic.set(name, value);
         }
-        let client = self.access.admin().ok()?;
-        let options = AdminOptions::new().request_timeout(Some(PATIENCE));
-        let made = client.create_topics(&[topic], &options).await.ok()?;
-        match made.into_iter().next()? {
+        let client = self.client_settings.admin_client().ok()?;
+        let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
+        let results = client.create_topics(&[topic], &options).await.ok()?;
+        match results.into_iter().next()? {
             Ok(_) => tracing::info!(
                 "Created topic {} ({}).",
                 self.topic,
                 match settings.partitions {
                     1 => "1 partition".to_owned(),
-                    -1 => "as many partitions as the broker makes".to_owned(),
+                    -1 => "the broker's default number of partitions".to_owned(),
                     count => format!("{count} partitions"),
                 }
             ),
-            // Somebody else was quicker.
+            // Another client created the topic first.
             Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => {}
             Err((_, code)) => tracing::warn!(
-                "Topic {} is missing and cannot be created as topic.creation.* says: {code}. If the broker does not make it by itself, its events wait; create it, or grant the right to.",
+                "Topic {} does not exist and could not be created with the topic.creation.* settings: {code}. \
+                 Events for this topic will be blocked unless the broker creates it automatically; create it \
+                 manually, or grant the client permission to create it.",
                 self.topic
             ),
         }

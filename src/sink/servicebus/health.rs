@@ -1,75 +1,82 @@
+//! Health state of a Service Bus namespace and its queues and topics.
+
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::trouble::{Kind, Trouble};
+use super::error::{ServiceBusError, ServiceBusErrorKind};
 
-/// How things stand with the service, for those who ask while others send.
+/// The health of the service, updated by the senders and read by the probe.
 #[derive(Default)]
-pub(super) struct ServiceHealth(Mutex<State>);
+pub(super) struct ServiceHealth(Mutex<NamespaceHealthState>);
 
 #[derive(Default)]
-struct State {
-    answered: Option<Instant>,
-    /// What each queue or topic waits for; of one that takes events, nothing.
-    entities: BTreeMap<String, Option<Trouble>>,
+struct NamespaceHealthState {
+    last_response: Option<Instant>,
+    /// The current error of each queue or topic, or `None` if it accepts events.
+    entities: BTreeMap<String, Option<ServiceBusError>>,
 }
 
-/// So long an answer shows that the service is there.
-const LATELY: Duration = Duration::from_secs(10);
+/// The period for which a response counts as evidence that the service is available.
+const RESPONSE_TTL: Duration = Duration::from_secs(10);
 
 impl ServiceHealth {
-    /// The service answered, whatever it said.
-    pub(super) fn answered(&self) {
-        self.state().answered = Some(Instant::now());
+    /// Records that the service responded, even if with an error.
+    pub(super) fn record_response(&self) {
+        self.state().last_response = Some(Instant::now());
     }
 
-    pub(super) fn has_answered_lately(&self) -> bool {
-        let answered = self.state().answered;
-        answered.is_some_and(|at| at.elapsed() < LATELY)
+    pub(super) fn has_recent_response(&self) -> bool {
+        let last_response = self.state().last_response;
+        last_response.is_some_and(|timestamp| timestamp.elapsed() < RESPONSE_TTL)
     }
 
-    /// The queue or topic takes events.
-    pub(super) fn takes(&self, entity: &str) {
+    /// Records that the queue or topic accepts events.
+    pub(super) fn mark_healthy(&self, entity: &str) {
         let mut state = self.state();
-        state.answered = Some(Instant::now());
+        state.last_response = Some(Instant::now());
         if state.entities.get(entity) != Some(&None) {
             state.entities.insert(entity.to_owned(), None);
         }
     }
 
-    /// It does not.
-    pub(super) fn waits(&self, entity: &str, trouble: Trouble) {
-        self.state()
-            .entities
-            .insert(entity.to_owned(), Some(trouble));
+    /// Records the error that blocks the queue or topic.
+    pub(super) fn mark_blocked(&self, entity: &str, error: ServiceBusError) {
+        self.state().entities.insert(entity.to_owned(), Some(error));
     }
 
-    /// What events for the queue or topic wait for.
-    pub(super) fn of(&self, entity: &str) -> Option<String> {
+    /// Returns the error that blocks events for the queue or topic.
+    pub(super) fn entity_error(&self, entity: &str) -> Option<String> {
         let state = self.state();
-        let trouble = state.entities.get(entity)?.as_ref()?;
-        Some(trouble.what.clone())
+        let error = state.entities.get(entity)?.as_ref()?;
+        Some(error.message.clone())
     }
 
-    /// What does not go by by itself, or keeps us from the service.
-    pub(super) fn problem(&self) -> Option<String> {
+    /// Returns the first configuration or connectivity error of any queue or topic.
+    pub(super) fn persistent_error(&self) -> Option<String> {
         let state = self.state();
-        let mut troubles = state.entities.values().flatten();
-        let lasts = |it: &&Trouble| matches!(it.kind, Kind::Configuration | Kind::Unreachable);
-        troubles.find(lasts).map(|trouble| trouble.what.clone())
+        let mut errors = state.entities.values().flatten();
+        let is_persistent = |error: &&ServiceBusError| {
+            matches!(
+                error.kind,
+                ServiceBusErrorKind::Configuration | ServiceBusErrorKind::Unreachable
+            )
+        };
+        errors
+            .find(is_persistent)
+            .map(|error| error.message.clone())
     }
 
-    /// One that events went to.
-    pub(super) fn some_entity(&self) -> Option<String> {
+    /// Returns any queue or topic that has accepted events.
+    pub(super) fn any_healthy_entity(&self) -> Option<String> {
         let state = self.state();
         let mut entities = state.entities.iter();
         entities
-            .find(|(_, trouble)| trouble.is_none())
+            .find(|(_, error)| error.is_none())
             .map(|(entity, _)| entity.clone())
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, NamespaceHealthState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,58 +1,62 @@
+//! Read-only inspection of Service Bus queues and topics.
+
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::error::ServiceBusErrorKind;
 use super::health::ServiceHealth;
-use super::namespace::Namespace;
+use super::namespace::NamespaceClient;
 use super::options::ServiceBusOptions;
 use super::settings::EntitySettings;
-use super::trouble::Kind;
 
-/// What a namespace says of a queue or topic when somebody wants to send to it.
+/// The result of attaching a sender link to a queue or topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EntityState {
-    /// It takes messages of at most so many bytes.
+    /// The entity accepts messages.
     Open {
-        /// The size of a message.
+        /// The maximum message size in bytes.
         most_bytes: usize,
-        /// Its settings, or why they are not known.
+        /// The entity's settings, or the reason they could not be read.
         settings: Result<EntitySettings, String>,
     },
-    /// It does not, for this reason.
+    /// The link was rejected for the given reason.
     Refused(String),
 }
 
-/// Tries to get in, and to each of these queues and topics. Sends nothing.
+/// Connects to the namespace and attaches to each queue or topic without sending any messages.
 ///
 /// # Errors
-/// Why the namespace cannot be reached, in words.
+/// Returns a message if the namespace is unreachable.
 pub async fn inspect(
     options: &ServiceBusOptions,
     entities: &[String],
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<(String, EntityState)>, String> {
     let options = ServiceBusOptions {
-        timeout: patience,
+        timeout,
         ..options.clone()
     };
-    let namespace = Namespace::new(options.clone(), Arc::new(ServiceHealth::default()));
-    let mut found = Vec::new();
-    let reached = namespace.look().await;
-    let unreachable = reached.err().filter(|it| it.kind == Kind::Unreachable);
-    if unreachable.is_none() {
+    let namespace = NamespaceClient::new(options.clone(), Arc::new(ServiceHealth::default()));
+    let mut states = Vec::new();
+    let connection = namespace.check_health().await;
+    let connect_error = connection
+        .err()
+        .filter(|error| error.kind == ServiceBusErrorKind::Unreachable);
+    if connect_error.is_none() {
         for entity in entities {
             let state = match namespace.attach(entity).await {
                 Ok(link) => EntityState::Open {
-                    most_bytes: link.most_message_bytes(),
+                    most_bytes: link.max_message_bytes(),
                     settings: EntitySettings::read(&options, entity).await,
                 },
-                Err(trouble) => EntityState::Refused(trouble.what),
+                Err(error) => EntityState::Refused(error.message),
             };
-            found.push((entity.clone(), state));
+            states.push((entity.clone(), state));
         }
     }
     namespace.close().await;
-    match unreachable {
-        Some(trouble) => Err(trouble.what),
-        None => Ok(found),
+    match connect_error {
+        Some(error) => Err(error.message),
+        None => Ok(states),
     }
 }

@@ -1,3 +1,5 @@
+//! Conversion of records to AMQP messages and batches.
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fe2o3_amqp::types::messaging::{
@@ -11,67 +13,77 @@ use serde_json::Value;
 use crate::model::OutgoingRecord;
 use crate::sink::failure::DeliveryFailure;
 
-/// A transfer with this format has messages as its data sections (Microsoft's clients,
+/// The format code of a transfer whose data sections are messages (in Microsoft's clients,
 /// `AmqpConstants.AmqpBatchedMessageFormat`).
 pub(super) const BATCH_FORMAT: u32 = 0x8001_3700;
-/// Letters that a message id, a session id and a partition key may have.
-const LONGEST_ID: usize = 128;
-/// What the properties of one's own may have together.
-const MOST_PROPERTY_BYTES: usize = 64 * 1024;
+/// The maximum length of a message ID, session ID or partition key, in characters.
+const MAX_ID_CHARS: usize = 128;
+/// The maximum total size of the application properties.
+const MAX_PROPERTY_BYTES: usize = 64 * 1024;
 const PARTITION_KEY: &str = "x-opt-partition-key";
-/// What the headers of a dead letter begin with, which says why it is one.
-const EXPLANATION: &str = "__outboxd.error.";
-const JSON: &str = "application/json";
+/// The prefix of the headers that describe why an event was dead-lettered.
+const ERROR_HEADER_PREFIX: &str = "__outboxd.error.";
+const JSON_CONTENT_TYPE: &str = "application/json";
 
-/// A record as Service Bus has it.
+/// A record converted to a Service Bus message.
 #[derive(Debug, Clone)]
-pub(super) struct Parcel {
+pub(super) struct AmqpMessage {
     pub(super) message: Message<Data>,
-    /// Its bytes on the wire.
+    /// The encoded size in bytes.
     pub(super) size: usize,
 }
 
-impl Parcel {
+impl AmqpMessage {
+    /// Converts a record to a message.
+    ///
     /// # Errors
-    /// What no queue or topic takes.
-    pub(super) fn of(record: &OutgoingRecord<'_>) -> Result<Self, DeliveryFailure> {
+    /// Returns an error if the record exceeds a limit that applies to all queues and topics.
+    pub(super) fn from_record(record: &OutgoingRecord<'_>) -> Result<Self, DeliveryFailure> {
         let mut properties = Properties::default();
-        let mut others = ApplicationProperties::builder();
-        let mut others_size = 0;
+        let mut app_properties = ApplicationProperties::builder();
+        let mut app_properties_size = 0;
         let headers = record.headers.iter();
-        let is_dead_letter = headers.clone().any(|it| it.name.starts_with(EXPLANATION));
-        // A dead letter has to go whatever the event has.
-        let fits = |text: &str| text.chars().count() <= LONGEST_ID;
-        let id = |what: &str, text: String| match fits(&text) {
+        let is_dead_letter = headers
+            .clone()
+            .any(|item| item.name.starts_with(ERROR_HEADER_PREFIX));
+        // A dead letter must be deliverable regardless of the event's content.
+        let is_within_limit = |text: &str| text.chars().count() <= MAX_ID_CHARS;
+        let check_id = |field: &str, text: String| match is_within_limit(&text) {
             true => Ok(Some(text)),
             false if is_dead_letter => Ok(None),
             false => {
                 let reason = format!(
-                    "its {what} has {} characters, and {LONGEST_ID} are allowed",
+                    "the message {field} has {} characters, but the limit is {MAX_ID_CHARS}",
                     text.chars().count()
                 );
-                Err(DeliveryFailure::of_message(record.topic, reason, false))
+                Err(DeliveryFailure::from_rejected_message(
+                    record.topic,
+                    reason,
+                    false,
+                ))
             }
         };
         for header in headers {
             let text = header.value.and_then(text);
-            match (place(header.name), text) {
-                (Place::Id, Some(text)) => {
-                    properties.message_id = id("id", text)?.map(Into::into);
+            match (classify_header(header.name), text) {
+                (HeaderTarget::Id, Some(text)) => {
+                    properties.message_id = check_id("id", text)?.map(Into::into);
                 }
-                (Place::Correlation, Some(text)) => {
-                    properties.correlation_id = id("correlation id", text)?.map(Into::into);
+                (HeaderTarget::Correlation, Some(text)) => {
+                    properties.correlation_id = check_id("correlation id", text)?.map(Into::into);
                 }
-                (Place::Subject, Some(text)) => properties.subject = Some(text),
-                (Place::ContentType, Some(text)) => properties.content_type = Some(Symbol(text)),
+                (HeaderTarget::Subject, Some(text)) => properties.subject = Some(text),
+                (HeaderTarget::ContentType, Some(text)) => {
+                    properties.content_type = Some(Symbol(text))
+                }
                 (_, text) => {
-                    others_size += header.name.len() + header.value.map_or(0, <[u8]>::len);
+                    app_properties_size += header.name.len() + header.value.map_or(0, <[u8]>::len);
                     let value = match (text, header.value) {
                         (Some(text), _) => SimpleValue::String(text),
                         (None, Some(bytes)) => SimpleValue::Binary(Binary::from(bytes)),
                         (None, None) => SimpleValue::Null,
                     };
-                    others = others.insert(header.name, value);
+                    app_properties = app_properties.insert(header.name, value);
                 }
             }
         }
@@ -79,22 +91,29 @@ impl Parcel {
             .key
             .map(|key| text(key).unwrap_or_else(|| STANDARD.encode(key)))
             .filter(|key| !key.is_empty());
-        if let Some(key) = key.as_ref().filter(|key| !fits(key)) {
-            others = others.insert(format!("{EXPLANATION}key"), key.as_str());
-            others_size += key.len();
+        if let Some(key) = key.as_ref().filter(|key| !is_within_limit(key)) {
+            app_properties =
+                app_properties.insert(format!("{ERROR_HEADER_PREFIX}key"), key.as_str());
+            app_properties_size += key.len();
         }
-        if others_size > MOST_PROPERTY_BYTES {
+        if app_properties_size > MAX_PROPERTY_BYTES {
             let reason = format!(
-                "its headers have {others_size} bytes, and {MOST_PROPERTY_BYTES} are allowed"
+                "the message headers total {app_properties_size} bytes, but the limit is {MAX_PROPERTY_BYTES}"
             );
-            return Err(DeliveryFailure::of_message(record.topic, reason, true));
+            return Err(DeliveryFailure::from_rejected_message(
+                record.topic,
+                reason,
+                true,
+            ));
         }
         let key = match key {
-            Some(key) => id("key", key)?,
+            Some(key) => check_id("key", key)?,
             None => None,
         };
-        properties.content_type.get_or_insert_with(|| JSON.into());
-        // Sessions go by the one, partitions by the other, and both have to be equal.
+        properties
+            .content_type
+            .get_or_insert_with(|| JSON_CONTENT_TYPE.into());
+        // Sessions use the group ID and partitioning uses the partition key. The two must be equal.
         properties.group_id.clone_from(&key);
         let annotations = key.map(|key| {
             MessageAnnotations::builder()
@@ -102,11 +121,12 @@ impl Parcel {
                 .build()
         });
         let message = Message {
-            header: Some(durable()),
+            header: Some(durable_header()),
             delivery_annotations: None,
             message_annotations: annotations,
             properties: Some(properties),
-            application_properties: Some(others.build()).filter(|others| !others.is_empty()),
+            application_properties: Some(app_properties.build())
+                .filter(|app_properties| !app_properties.is_empty()),
             body: Data::from(record.value.unwrap_or_default()),
             footer: None,
         };
@@ -114,12 +134,12 @@ impl Parcel {
         Ok(Self { message, size })
     }
 
-    /// What sessions and partitions go by.
+    /// Returns the key that is used as the session ID and partition key.
     pub(super) fn key(&self) -> Option<&str> {
         self.message.properties.as_ref()?.group_id.as_deref()
     }
 
-    fn encoded(&self) -> Data {
+    fn encode(&self) -> Data {
         let message = &self.message;
         let mut bytes = Vec::with_capacity(self.size);
         bytes.extend(section(message.header.as_ref()));
@@ -131,29 +151,32 @@ impl Parcel {
     }
 }
 
-/// Several messages as one, which the service takes as a whole or not at all. What places a message
-/// is that of the first.
-pub(super) fn batch<'p>(parcels: impl Iterator<Item = &'p Parcel> + Clone) -> Message<Batch<Data>> {
-    let first = parcels.clone().next().map(|parcel| &parcel.message);
-    let of_first = first.and_then(|message| message.properties.as_ref());
-    let properties = of_first.map(|properties| Properties {
+/// Combines messages into a batch, which the service accepts or rejects atomically. The batch uses
+/// the message ID, session ID and partition key of the first message.
+pub(super) fn build_batch<'p>(
+    messages: impl Iterator<Item = &'p AmqpMessage> + Clone,
+) -> Message<Batch<Data>> {
+    let first = messages.clone().next().map(|item| &item.message);
+    let first_properties = first.and_then(|message| message.properties.as_ref());
+    let properties = first_properties.map(|properties| Properties {
         message_id: properties.message_id.clone(),
         group_id: properties.group_id.clone(),
         ..Properties::default()
     });
     Message {
-        header: Some(durable()),
+        header: Some(durable_header()),
         delivery_annotations: None,
         message_annotations: first.and_then(|message| message.message_annotations.clone()),
         properties,
         application_properties: None,
-        body: parcels.map(Parcel::encoded).collect(),
+        body: messages.map(AmqpMessage::encode).collect(),
         footer: None,
     }
 }
 
-/// Service Bus keeps every message when it restarts, other brokers only those that say so.
-fn durable() -> Header {
+/// Returns a header that marks the message as durable. Service Bus persists all messages, but other
+/// brokers persist only durable ones.
+fn durable_header() -> Header {
     Header {
         durable: true,
         ..Header::default()
@@ -161,23 +184,25 @@ fn durable() -> Header {
 }
 
 fn size(message: &Message<Data>) -> usize {
-    fn of(section: Option<&impl Serialize>) -> usize {
-        section.map_or(0, |it| serialized_size(it).unwrap_or_default())
+    fn section_size(section: Option<&impl Serialize>) -> usize {
+        section.map_or(0, |item| serialized_size(item).unwrap_or_default())
     }
-    of(message.header.as_ref())
-        + of(message.message_annotations.as_ref())
-        + of(message.properties.as_ref())
-        + of(message.application_properties.as_ref())
-        + of(Some(&message.body))
+    section_size(message.header.as_ref())
+        + section_size(message.message_annotations.as_ref())
+        + section_size(message.properties.as_ref())
+        + section_size(message.application_properties.as_ref())
+        + section_size(Some(&message.body))
 }
 
-/// A message is its sections one after the other.
+/// Encodes one section. An encoded message is the concatenation of its sections.
 fn section(section: Option<&impl Serialize>) -> Vec<u8> {
-    section.and_then(|it| to_vec(it).ok()).unwrap_or_default()
+    section
+        .and_then(|item| to_vec(item).ok())
+        .unwrap_or_default()
 }
 
-/// Where a header goes.
-enum Place {
+/// The AMQP property that a record header maps to.
+enum HeaderTarget {
     Id,
     Subject,
     Correlation,
@@ -185,23 +210,23 @@ enum Place {
     Other,
 }
 
-/// By its name, however its words are joined.
-fn place(name: &str) -> Place {
-    let letters = name.chars().filter(|letter| !matches!(letter, '-' | '_'));
-    match letters.collect::<String>().to_ascii_lowercase().as_str() {
-        "id" => Place::Id,
-        "type" | "eventtype" => Place::Subject,
-        "correlationid" => Place::Correlation,
-        "contenttype" => Place::ContentType,
-        _ => Place::Other,
+/// Maps a header name to a property, ignoring case, hyphens and underscores.
+fn classify_header(name: &str) -> HeaderTarget {
+    let chars = name.chars().filter(|c| !matches!(c, '-' | '_'));
+    match chars.collect::<String>().to_ascii_lowercase().as_str() {
+        "id" => HeaderTarget::Id,
+        "type" | "eventtype" => HeaderTarget::Subject,
+        "correlationid" => HeaderTarget::Correlation,
+        "contenttype" => HeaderTarget::ContentType,
+        _ => HeaderTarget::Other,
     }
 }
 
-/// A key or header as people read it, without what Kafka's JSON converter puts around a text or a
-/// number; `None` where it is no text.
+/// Decodes a key or header as text, removing the quotes or schema envelope that JsonConverter adds
+/// to a string or number. Returns `None` if the bytes are not valid UTF-8.
 fn text(bytes: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(bytes).ok()?;
-    let plain = match text.as_bytes().first() {
+    let json_value = match text.as_bytes().first() {
         Some(b'"') => serde_json::from_str(text).ok(),
         Some(b'{') if text.contains("\"payload\"") && text.contains("\"schema\"") => {
             let value = serde_json::from_str::<Value>(text).ok();
@@ -209,7 +234,7 @@ fn text(bytes: &[u8]) -> Option<String> {
         }
         _ => None,
     };
-    Some(match plain {
+    Some(match json_value {
         Some(Value::String(text)) => text,
         Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
         _ => text.to_owned(),
@@ -221,7 +246,7 @@ mod tests {
     use super::*;
     use crate::model::Header as RecordHeader;
 
-    fn parcel(key: &[u8], headers: &[(&str, &str)]) -> Result<Parcel, DeliveryFailure> {
+    fn build_message(key: &[u8], headers: &[(&str, &str)]) -> Result<AmqpMessage, DeliveryFailure> {
         let headers: Vec<RecordHeader<'_>> = headers
             .iter()
             .map(|(name, value)| RecordHeader {
@@ -229,7 +254,7 @@ mod tests {
                 value: Some(value.as_bytes()),
             })
             .collect();
-        Parcel::of(&OutgoingRecord {
+        AmqpMessage::from_record(&OutgoingRecord {
             topic: "claims",
             partition: None,
             timestamp: None,
@@ -240,48 +265,51 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_the_same_whichever_converter_wrote_it() {
+    fn key_is_independent_of_the_converter() {
         let with_schema = br#"{"schema":{"type":"string","optional":false},"payload":"CLM-1"}"#;
         for key in [b"CLM-1".as_slice(), b"\"CLM-1\"", with_schema] {
-            assert_eq!(parcel(key, &[]).unwrap().key(), Some("CLM-1"));
+            assert_eq!(build_message(key, &[]).unwrap().key(), Some("CLM-1"));
         }
-        assert_eq!(parcel(b"{\"a\":1}", &[]).unwrap().key(), Some("{\"a\":1}"));
-        assert_eq!(parcel(b"17", &[]).unwrap().key(), Some("17"));
-        assert_eq!(parcel(&[0xff, 0], &[]).unwrap().key(), Some("/wA="));
+        assert_eq!(
+            build_message(b"{\"a\":1}", &[]).unwrap().key(),
+            Some("{\"a\":1}")
+        );
+        assert_eq!(build_message(b"17", &[]).unwrap().key(), Some("17"));
+        assert_eq!(build_message(&[0xff, 0], &[]).unwrap().key(), Some("/wA="));
     }
 
     #[test]
-    fn an_id_that_is_too_long_is_refused_unless_it_is_that_of_a_dead_letter() {
-        let long = "x".repeat(129);
-        for refused in [
-            parcel(long.as_bytes(), &[]),
-            parcel(b"k", &[("id", &long)]),
-            parcel(b"k", &[("correlation-id", &long)]),
+    fn overlong_id_is_rejected_except_for_dead_letters() {
+        let long_id = "x".repeat(129);
+        for result in [
+            build_message(long_id.as_bytes(), &[]),
+            build_message(b"k", &[("id", &long_id)]),
+            build_message(b"k", &[("correlation-id", &long_id)]),
         ] {
-            let said = refused.unwrap_err().to_string();
+            let message = result.unwrap_err().to_string();
             assert!(
-                said.contains("has 129 characters, and 128 are allowed"),
-                "{said}"
+                message.contains("has 129 characters, but the limit is 128"),
+                "{message}"
             );
         }
-        let explained = ("__outboxd.error.reason", "its key has 129 characters");
-        let letter = parcel(long.as_bytes(), &[explained]).unwrap();
-        assert_eq!(letter.key(), None);
-        let properties = letter.message.application_properties.unwrap();
-        assert_eq!(properties.get("__outboxd.error.key"), Some(&long.into()));
+        let error_header = ("__outboxd.error.reason", "its key has 129 characters");
+        let dead_letter = build_message(long_id.as_bytes(), &[error_header]).unwrap();
+        assert_eq!(dead_letter.key(), None);
+        let properties = dead_letter.message.application_properties.unwrap();
+        assert_eq!(properties.get("__outboxd.error.key"), Some(&long_id.into()));
         let umlauts = "ä".repeat(128);
         assert!(
-            parcel(umlauts.as_bytes(), &[]).is_ok(),
-            "letters count, not bytes"
+            build_message(umlauts.as_bytes(), &[]).is_ok(),
+            "the limit applies to characters, not bytes"
         );
     }
 
     #[test]
-    fn its_size_is_that_on_the_wire() {
+    fn size_matches_encoded_length() {
         for headers in [&[][..], &[("id", "1"), ("tenant", "north")]] {
-            let parcel = parcel(b"k", headers).unwrap();
-            let Data(bytes) = parcel.encoded();
-            assert_eq!(parcel.size, bytes.len());
+            let message = build_message(b"k", headers).unwrap();
+            let Data(bytes) = message.encode();
+            assert_eq!(message.size, bytes.len());
         }
     }
 }

@@ -1,21 +1,25 @@
-//! Azure Service Bus. The only place that speaks AMQP.
+//! The Azure Service Bus sink, which is the only module that uses AMQP.
 //!
-//! `mod` takes records and keeps the thread; a `lane` sends those of one queue or topic by what
-//! `waiting` puts together; `namespace` has the connection, `pass` the right to use it. `message`
-//! makes a message of a record. `trouble` judges what the service says, `health` remembers it for
-//! `probe`. `inspect` and `settings` are for `outboxd check`.
+//! This module accepts records and owns the sender thread. Its submodules are:
+//!
+//! - `message`: converts records to AMQP messages.
+//! - `pending`: groups messages into transfers.
+//! - `sender`: sends transfers to one queue or topic.
+//! - `namespace` and `auth`: manage the connection and its tokens.
+//! - `error`, `health` and `probe`: classify, record and report errors.
+//! - `inspect` and `settings`: support `outboxd check`.
 
+mod auth;
+mod error;
 mod health;
 mod inspect;
-mod lane;
 mod message;
 mod namespace;
 mod options;
-mod pass;
+mod pending;
 mod probe;
+mod sender;
 mod settings;
-mod trouble;
-mod waiting;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,31 +39,32 @@ use super::failure::DeliveryFailure;
 use super::{Reports, SinkError};
 use crate::model::{OutgoingRecord, Sequence};
 use health::ServiceHealth;
-use lane::Lane;
-use message::Parcel;
-use namespace::Namespace;
-use waiting::Outgoing;
+use message::AmqpMessage;
+use namespace::NamespaceClient;
+use pending::PendingMessage;
+use sender::EntitySender;
 
-/// Sends to a namespace from a thread of its own, since that of the relay sleeps between reads.
+/// A sink that sends to a Service Bus namespace. It uses a dedicated thread because the relay's
+/// thread sleeps between reads.
 pub struct ServiceBusSink {
     reports: Arc<Reports>,
-    namespace: Arc<Namespace>,
+    namespace: Arc<NamespaceClient>,
     health: Arc<ServiceHealth>,
-    lanes: HashMap<String, Entrance>,
-    room: Arc<Semaphore>,
+    senders: HashMap<String, SenderHandle>,
+    capacity: Arc<Semaphore>,
     runtime: Handle,
     thread: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
-/// Where messages for one queue or topic are taken in.
-struct Entrance {
-    lane: Sender<Outgoing>,
-    /// What a message may have, once that is known.
-    limit: Arc<AtomicUsize>,
+/// A handle to the sender task of one queue or topic.
+struct SenderHandle {
+    channel: Sender<PendingMessage>,
+    /// The maximum message size, once it is known.
+    max_message_bytes: Arc<AtomicUsize>,
 }
 
-/// How many messages may wait here. What waits before the sink is bounded too.
-const ROOM: usize = 5000;
+/// The maximum number of pending messages in the sink. The relay's own queue is also bounded.
+const MAX_PENDING_MESSAGES: usize = 5000;
 
 impl ServiceBusSink {
     pub(super) fn open(
@@ -70,18 +75,18 @@ impl ServiceBusSink {
         let runtime = runtime.map_err(SinkError::Thread)?;
         let handle = runtime.handle().clone();
         let health = Arc::new(ServiceHealth::default());
-        let namespace = Arc::new(Namespace::new(options.clone(), Arc::clone(&health)));
-        let (stop, stopped) = oneshot::channel();
-        let closing = Arc::clone(&namespace);
+        let namespace = Arc::new(NamespaceClient::new(options.clone(), Arc::clone(&health)));
+        let (stop_tx, stop_rx) = oneshot::channel();
+        let thread_namespace = Arc::clone(&namespace);
         let thread = std::thread::Builder::new()
             .name("servicebus".to_owned())
             .spawn(move || {
                 runtime.block_on(async {
-                    // Its sender says so by going, too.
-                    let _ = stopped.await;
-                    closing.close().await;
+                    // Dropping the sender also signals shutdown.
+                    let _ = stop_rx.await;
+                    thread_namespace.close().await;
                 });
-                // A name that is looked up can take long.
+                // Do not wait for DNS lookups, which can be slow.
                 runtime.shutdown_background();
             })
             .map_err(SinkError::Thread)?;
@@ -89,10 +94,10 @@ impl ServiceBusSink {
             reports,
             namespace,
             health,
-            lanes: HashMap::new(),
-            room: Arc::new(Semaphore::new(ROOM)),
+            senders: HashMap::new(),
+            capacity: Arc::new(Semaphore::new(MAX_PENDING_MESSAGES)),
             runtime: handle,
-            thread: Some((stop, thread)),
+            thread: Some((stop_tx, thread)),
         })
     }
 
@@ -104,55 +109,57 @@ impl ServiceBusSink {
         if self.reports.is_finished() {
             return Err(SinkError::Full);
         }
-        let Ok(room) = Arc::clone(&self.room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.capacity).try_acquire_owned() else {
             return Err(SinkError::Full);
         };
-        let parcel = Parcel::of(record)?;
-        let entrance = match self.lanes.get(record.topic) {
-            Some(entrance) => entrance,
+        let message = AmqpMessage::from_record(record)?;
+        let handle = match self.senders.get(record.topic) {
+            Some(handle) => handle,
             None => {
-                let entrance = self.entrance(record.topic);
-                self.lanes
+                let handle = self.spawn_sender(record.topic);
+                self.senders
                     .entry(record.topic.to_owned())
-                    .or_insert(entrance)
+                    .or_insert(handle)
             }
         };
-        let limit = entrance.limit.load(Ordering::Relaxed);
-        if parcel.size > limit {
-            return Err(DeliveryFailure::of_size(record.topic, parcel.size, limit).into());
+        let limit = handle.max_message_bytes.load(Ordering::Relaxed);
+        if message.size > limit {
+            return Err(
+                DeliveryFailure::from_oversized_message(record.topic, message.size, limit).into(),
+            );
         }
-        let outgoing = Outgoing {
+        let pending_message = PendingMessage {
             sequence,
-            parcel,
-            _room: Some(room),
+            message,
+            _permit: Some(permit),
         };
-        // A lane ends only after something was refused for good, which is reported.
-        entrance
-            .lane
-            .try_send(outgoing)
+        // A sender task only exits after a permanent rejection, which is reported separately.
+        handle
+            .channel
+            .try_send(pending_message)
             .map_err(|_| SinkError::Full)
     }
 
-    fn entrance(&self, entity: &str) -> Entrance {
-        let (sender, arriving) = channel(ROOM);
+    fn spawn_sender(&self, entity: &str) -> SenderHandle {
+        let (sender, incoming) = channel(MAX_PENDING_MESSAGES);
         let limit = Arc::new(AtomicUsize::new(usize::MAX));
-        let lane = Lane {
+        let task = EntitySender {
             entity: entity.to_owned(),
             namespace: Arc::clone(&self.namespace),
             health: Arc::clone(&self.health),
             reports: Arc::clone(&self.reports),
-            arriving,
-            limit: Arc::clone(&limit),
+            incoming,
+            max_message_bytes: Arc::clone(&limit),
         };
-        self.runtime.spawn(lane.run());
-        Entrance {
-            lane: sender,
-            limit,
+        self.runtime.spawn(task.run());
+        SenderHandle {
+            channel: sender,
+            max_message_bytes: limit,
         }
     }
 
-    pub(super) fn verdict(&self) -> Option<DeliveryFailure> {
-        self.reports.verdict()
+    pub(super) fn terminal_failure(&self) -> Option<DeliveryFailure> {
+        self.reports.terminal_failure()
     }
 
     pub(super) fn probe(&self) -> ServiceBusProbe {
@@ -165,13 +172,13 @@ impl ServiceBusSink {
 }
 
 impl Drop for ServiceBusSink {
-    /// Returns when nothing is sent any more, for the next sink sends it again (rule R3).
+    /// Waits until sending has stopped, because the next sink resends pending messages (rule R3).
     fn drop(&mut self) {
-        self.lanes.clear();
-        if let Some((stop, thread)) = self.thread.take() {
-            drop(stop);
+        self.senders.clear();
+        if let Some((stop_tx, thread)) = self.thread.take() {
+            drop(stop_tx);
             if thread.join().is_err() {
-                tracing::error!("The thread that sends to Service Bus failed.");
+                tracing::error!("The Service Bus sender thread panicked.");
             }
         }
     }

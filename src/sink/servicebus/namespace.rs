@@ -1,3 +1,5 @@
+//! The AMQP connection to a Service Bus namespace, including TLS and authentication.
+
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,238 +20,267 @@ use tokio::time::timeout;
 use tokio_openssl::SslStream;
 use uuid::Uuid;
 
+use super::auth::EntityToken;
+use super::error::{ServiceBusError, ServiceBusErrorKind};
 use super::health::ServiceHealth;
 use super::options::{ServiceBusCredential, ServiceBusOptions};
-use super::pass::Pass;
-use super::trouble::{Kind, Trouble};
 
-/// The connection to a namespace, made when it is needed, again and again.
-pub(super) struct Namespace {
+/// A connection to a namespace that is opened on demand and reopened after failures.
+pub(super) struct NamespaceClient {
     options: ServiceBusOptions,
     health: Arc<ServiceHealth>,
-    open: Mutex<Option<Open>>,
+    amqp_connection: Mutex<Option<AmqpConnection>>,
     is_closed: AtomicBool,
-    /// What lets us in now; it can be changed while we run.
+    /// The current credential, which can be reloaded at runtime.
     credential: std::sync::Mutex<ServiceBusCredential>,
 }
 
-struct Open {
+struct AmqpConnection {
     connection: ConnectionHandle<()>,
     session: SessionHandle<()>,
-    login: CbsClient,
+    cbs: CbsClient,
 }
 
-/// A way into one queue or topic.
+/// A sender link to one queue or topic.
 pub(super) struct Link {
     pub(super) sender: Sender,
-    /// When it needs a new token.
+    /// The time at which the link's token must be renewed.
     pub(super) renew_at: SystemTime,
-    /// What a batch may have.
-    pub(super) most_bytes: usize,
-    /// Whether it ended, or is in a state that nobody knows.
-    pub(super) is_over: bool,
+    /// The maximum size of a batch.
+    pub(super) max_batch_bytes: usize,
+    /// Whether the link is detached or in an unknown state.
+    pub(super) is_broken: bool,
 }
 
-/// The limit of a batch, where it is not said and a message may have more.
-const MOST_BATCH_BYTES: u64 = 1024 * 1024;
-/// How soon a connection is seen to be dead.
-const SILENCE: Duration = Duration::from_secs(60);
-/// How long a farewell may take.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// The batch size limit that applies if the link's maximum message size is unspecified or larger.
+const MAX_BATCH_BYTES: u64 = 1024 * 1024;
+/// The AMQP idle timeout, after which a silent connection is considered dead.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout for closing the connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Link {
-    /// What one message may have, as far as it is said.
-    pub(super) fn most_message_bytes(&self) -> usize {
-        let most = self.sender.max_message_size();
-        most.and_then(|most| usize::try_from(most).ok())
+    /// Returns the link's maximum message size, or `usize::MAX` if it is unspecified.
+    pub(super) fn max_message_bytes(&self) -> usize {
+        let max_size = self.sender.max_message_size();
+        max_size
+            .and_then(|max_size| usize::try_from(max_size).ok())
             .unwrap_or(usize::MAX)
     }
 }
 
-impl Namespace {
+impl NamespaceClient {
     pub(super) fn new(options: ServiceBusOptions, health: Arc<ServiceHealth>) -> Self {
         Self {
             credential: std::sync::Mutex::new(options.credential.clone()),
             options,
             health,
-            open: Mutex::default(),
+            amqp_connection: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
     }
 
-    /// How long the service may take to answer.
-    pub(super) fn patience(&self) -> Duration {
+    /// Returns the request timeout.
+    pub(super) fn request_timeout(&self) -> Duration {
         self.options.timeout
     }
 
-    /// A link to send by, with the right to use it.
-    pub(super) async fn attach(&self, entity: &str) -> Result<Link, Trouble> {
-        self.ask(async |open| {
-            let renew_at = self.log_in(open, entity).await?;
+    /// Authenticates for `entity` and attaches a sender link to it.
+    pub(super) async fn attach(&self, entity: &str) -> Result<Link, ServiceBusError> {
+        self.run_request(async |amqp_connection| {
+            let renew_at = self.authenticate(amqp_connection, entity).await?;
             let sender = Sender::builder()
                 .name(format!("outboxd-{}", Uuid::new_v4()))
                 .target(entity)
                 .sender_settle_mode(SenderSettleMode::Unsettled)
-                .attach(&mut open.session)
+                .attach(&mut amqp_connection.session)
                 .await
-                .map_err(|error| Trouble::of_attach(&error, entity))?;
-            let most = sender.max_message_size().unwrap_or(MOST_BATCH_BYTES);
+                .map_err(|error| ServiceBusError::from_attach_error(&error, entity))?;
+            let max_size = sender.max_message_size().unwrap_or(MAX_BATCH_BYTES);
             Ok(Link {
                 renew_at,
-                most_bytes: usize::try_from(most.min(MOST_BATCH_BYTES)).unwrap_or(usize::MAX),
+                max_batch_bytes: usize::try_from(max_size.min(MAX_BATCH_BYTES))
+                    .unwrap_or(usize::MAX),
                 sender,
-                is_over: false,
+                is_broken: false,
             })
         })
         .await
     }
 
-    /// Puts a new token for a link that is in use; when the next is due.
-    pub(super) async fn renew(&self, entity: &str) -> Result<SystemTime, Trouble> {
-        self.ask(async |open| self.log_in(open, entity).await).await
+    /// Renews the token of an attached link. Returns the time of the next renewal.
+    pub(super) async fn renew(&self, entity: &str) -> Result<SystemTime, ServiceBusError> {
+        self.run_request(async |amqp_connection| self.authenticate(amqp_connection, entity).await)
+            .await
     }
 
-    /// Whether the service answers, and takes our login.
-    pub(super) async fn look(&self) -> Result<(), Trouble> {
-        let entity = self.health.some_entity().or(self.options.entity.clone());
+    /// Checks that the service responds and accepts the credential.
+    pub(super) async fn check_health(&self) -> Result<(), ServiceBusError> {
+        let entity = self
+            .health
+            .any_healthy_entity()
+            .or(self.options.entity.clone());
         let Some(entity) = entity else {
-            // Which rights there are shows only where something is sent.
-            return self.ask(async |_| Ok(())).await;
+            // Permissions can only be checked against a specific queue or topic.
+            return self.run_request(async |_| Ok(())).await;
         };
         self.renew(&entity).await.map(drop)
     }
 
-    /// Ends the connection, and makes no other.
+    /// Closes the connection and prevents reconnection.
     pub(super) async fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        let closing = async {
-            if let Some(open) = self.open.lock().await.as_mut() {
-                // It is gone either way.
-                let _ = open.connection.close().await;
+        let close_future = async {
+            if let Some(amqp_connection) = self.amqp_connection.lock().await.as_mut() {
+                // The connection is unusable afterwards even if closing fails.
+                let _ = amqp_connection.connection.close().await;
             }
         };
-        let _ = timeout(FAREWELL, closing).await;
+        let _ = timeout(CLOSE_TIMEOUT, close_future).await;
     }
 
-    /// Asks the service something, on a connection that is there or is made. One that does not
-    /// answer in time is given up, since its next answer would be taken for that of another question.
-    async fn ask<T>(
+    /// Runs a request, connecting first if necessary. A timeout discards the connection, because a
+    /// late response would be mistaken for the response to the next request.
+    async fn run_request<T>(
         &self,
-        question: impl AsyncFnOnce(&mut Open) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
-        let mut slot = self.open.lock().await;
+        request: impl AsyncFnOnce(&mut AmqpConnection) -> Result<T, ServiceBusError>,
+    ) -> Result<T, ServiceBusError> {
+        let mut slot = self.amqp_connection.lock().await;
         if self.is_closed.load(Ordering::Acquire) {
-            return Err(Trouble::new(Kind::Ended, "the connection was closed"));
+            return Err(ServiceBusError::new(
+                ServiceBusErrorKind::Closed,
+                "the connection was closed",
+            ));
         }
         if slot
             .as_ref()
-            .is_some_and(|open| open.connection.is_closed())
+            .is_some_and(|amqp_connection| amqp_connection.connection.is_closed())
         {
             *slot = None;
         }
-        let patience = self.options.timeout;
-        let asking = async {
-            let open = match slot.as_mut() {
-                Some(open) => open,
+        let request_timeout = self.options.timeout;
+        let attempt = async {
+            let amqp_connection = match slot.as_mut() {
+                Some(amqp_connection) => amqp_connection,
                 None => slot.insert(self.connect().await?),
             };
-            question(open).await
+            request(amqp_connection).await
         };
-        let outcome = timeout(patience, Box::pin(asking))
+        let outcome = timeout(request_timeout, Box::pin(attempt))
             .await
             .unwrap_or_else(|_| {
-                let what = format!("{} does not answer within {patience:?}", self.address());
-                Err(Trouble::new(Kind::Unreachable, what))
+                let message = format!(
+                    "{} did not respond within {request_timeout:?}",
+                    self.address()
+                );
+                Err(ServiceBusError::new(
+                    ServiceBusErrorKind::Unreachable,
+                    message,
+                ))
             });
         match &outcome {
-            Ok(_) => self.health.answered(),
-            Err(trouble) if matches!(trouble.kind, Kind::Ended | Kind::Unreachable) => *slot = None,
-            Err(_) => self.health.answered(),
+            Ok(_) => self.health.record_response(),
+            Err(error)
+                if matches!(
+                    error.kind,
+                    ServiceBusErrorKind::Closed | ServiceBusErrorKind::Unreachable
+                ) =>
+            {
+                *slot = None
+            }
+            Err(_) => self.health.record_response(),
         }
         outcome
     }
 
-    async fn connect(&self) -> Result<Open, Trouble> {
-        let unreachable = |what: &str, error: &dyn std::fmt::Display| {
-            let what = format!("{what} {} failed: {error}", self.address());
-            Trouble::new(Kind::Unreachable, what)
+    async fn connect(&self) -> Result<AmqpConnection, ServiceBusError> {
+        let connect_error = |context: &str, error: &dyn std::fmt::Display| {
+            let context = format!("{context} {} failed: {error}", self.address());
+            ServiceBusError::new(ServiceBusErrorKind::Unreachable, context)
         };
         let options = &self.options;
         let socket = TcpStream::connect((options.host.as_str(), options.port))
             .await
-            .map_err(|error| unreachable("connecting to", &error))?;
-        // Transfers are written whole.
+            .map_err(|error| connect_error("connecting to", &error))?;
+        // Transfers are written in full, so Nagle's algorithm would only add latency.
         let _ = socket.set_nodelay(true);
         let builder = Connection::builder()
             .container_id(format!("outboxd-{}", Uuid::new_v4()))
             .hostname(options.host.as_str())
-            .idle_time_out(SILENCE.as_millis() as u32)
+            .idle_time_out(IDLE_TIMEOUT.as_millis() as u32)
             .sasl_profile(SaslProfile::Anonymous);
         let connection = match options.tls {
             true => {
                 let socket = self
-                    .encrypt(socket)
+                    .start_tls(socket)
                     .await
-                    .map_err(|error| unreachable("TLS with", &error))?;
+                    .map_err(|error| connect_error("TLS with", &error))?;
                 builder.open_with_stream(socket).await
             }
             false => builder.open_with_stream(socket).await,
         };
-        let mut connection = connection.map_err(|error| unreachable("AMQP with", &error))?;
+        let mut connection = connection.map_err(|error| connect_error("AMQP with", &error))?;
         let mut session = Session::begin(&mut connection)
             .await
-            .map_err(|error| unreachable("AMQP with", &error))?;
-        let login = CbsClient::attach(&mut session)
+            .map_err(|error| connect_error("AMQP with", &error))?;
+        let cbs = CbsClient::attach(&mut session)
             .await
-            .map_err(|error| unreachable("AMQP with", &error))?;
-        Ok(Open {
+            .map_err(|error| connect_error("AMQP with", &error))?;
+        Ok(AmqpConnection {
             connection,
             session,
-            login,
+            cbs,
         })
     }
 
-    /// Trusts whom this system trusts (`SSL_CERT_FILE`).
-    async fn encrypt(&self, socket: TcpStream) -> io::Result<SslStream<TcpStream>> {
-        let mut trusted = X509StoreBuilder::new()?;
+    /// Performs the TLS handshake using the system trust store (`SSL_CERT_FILE`).
+    async fn start_tls(&self, socket: TcpStream) -> io::Result<SslStream<TcpStream>> {
+        let mut trust_store = X509StoreBuilder::new()?;
         for certificate in crate::tls::system_roots() {
-            // One unusable certificate among the system's is no reason to stop.
-            let _ = trusted.add_cert(certificate);
+            // Skip system certificates that cannot be used.
+            let _ = trust_store.add_cert(certificate);
         }
         let mut builder = SslConnector::builder(SslMethod::tls_client())?;
         builder.set_min_proto_version(Some(SslVersion::TLS1_2))?;
-        builder.set_cert_store(trusted.build());
+        builder.set_cert_store(trust_store.build());
         let ssl = builder.build().configure()?.into_ssl(&self.options.host)?;
         let mut stream = SslStream::new(ssl, socket)?;
-        let shaken = Pin::new(&mut stream).connect().await;
-        shaken.map_err(|error| error.into_io_error().unwrap_or_else(io::Error::other))?;
+        let handshake = Pin::new(&mut stream).connect().await;
+        handshake.map_err(|error| error.into_io_error().unwrap_or_else(io::Error::other))?;
         Ok(stream)
     }
 
-    /// Puts a token for the queue or topic; when the next is due.
-    async fn log_in(&self, open: &mut Open, entity: &str) -> Result<SystemTime, Trouble> {
+    /// Sends a CBS token for the queue or topic. Returns the time of the next renewal.
+    async fn authenticate(
+        &self,
+        amqp_connection: &mut AmqpConnection,
+        entity: &str,
+    ) -> Result<SystemTime, ServiceBusError> {
         let credential = self.credential().clone();
         let address = format!("sb://{}/{entity}", self.options.host);
-        let pass = Pass::of(&credential, &address).await.map_err(|error| {
-            let what =
-                format!("there is no token for Service Bus (outboxd.servicebus.login): {error}");
-            Trouble::new(Kind::Configuration, what)
-        })?;
-        let put = open
-            .login
-            .put_token(address.as_str(), pass.as_token())
+        let token = EntityToken::acquire(&credential, &address)
+            .await
+            .map_err(|error| {
+                let message = format!(
+                    "cannot obtain a token for Service Bus (outboxd.servicebus.login): {error}"
+                );
+                ServiceBusError::new(ServiceBusErrorKind::Configuration, message)
+            })?;
+        let result = amqp_connection
+            .cbs
+            .put_token(address.as_str(), token.as_token())
             .await;
-        match put.map_err(|error| Trouble::of_token(&error, entity)) {
-            Ok(()) => Ok(pass.renew_at()),
-            Err(trouble) => {
+        match result.map_err(|error| ServiceBusError::from_cbs_error(&error, entity)) {
+            Ok(()) => Ok(token.renew_at()),
+            Err(error) => {
                 if let ServiceBusCredential::Tokens(tokens) = &credential {
-                    tokens.was_refused();
+                    tokens.mark_rejected();
                 } else if let Some(renewal) = &self.options.renewal
-                    && let Ok(renewed) = renewal.read(&credential)
+                    && let Ok(new_credential) = renewal.read(&credential)
                 {
-                    *self.credential() = renewed;
+                    *self.credential() = new_credential;
                 }
-                Err(trouble)
+                Err(error)
             }
         }
     }

@@ -1,3 +1,5 @@
+//! Service Bus connection options and credentials.
+
 use std::time::Duration;
 
 use secrecy::SecretString;
@@ -5,51 +7,51 @@ use secrecy::SecretString;
 use crate::model::Renewal;
 use crate::token::Tokens;
 
-/// The longest pause between two attempts to send.
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// The maximum backoff between send attempts.
+pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// How a namespace of Azure Service Bus is reached.
+/// The options for connecting to an Azure Service Bus namespace.
 #[derive(Debug, Clone)]
 pub struct ServiceBusOptions {
-    /// Its host name, such as `claims.servicebus.windows.net`.
+    /// The host name, such as `claims.servicebus.windows.net`.
     pub host: String,
-    /// Where AMQP is spoken.
+    /// The AMQP port.
     pub port: u16,
-    /// Where it tells the settings of queues and topics by HTTP, if that is known.
+    /// The port of the HTTP management API, which provides queue and topic settings, if known.
     pub management_port: Option<u16>,
-    /// Whether it speaks TLS; the emulator does not.
+    /// Whether to use TLS. The emulator does not support it.
     pub tls: bool,
-    /// What it lets us in by.
+    /// The credential used for authentication.
     pub credential: ServiceBusCredential,
-    /// What reads it again, from the files it stands in.
+    /// A callback that reloads the credential from its files.
     pub renewal: Option<Renewal<ServiceBusCredential>>,
-    /// The queue or topic that all events go to, where it is always the same.
+    /// The destination queue or topic, if it is the same for all events.
     pub entity: Option<String>,
-    /// How long it may take to answer.
+    /// The request timeout.
     pub timeout: Duration,
 }
 
-/// What the service lets a client in by.
+/// A credential for authenticating to Service Bus.
 #[derive(Debug, Clone)]
 pub enum ServiceBusCredential {
     /// A shared access policy and its key.
     Key {
         /// The policy's name.
         policy: String,
-        /// One of its two keys.
+        /// The policy's primary or secondary key.
         key: SecretString,
     },
-    /// Tokens of Microsoft Entra.
+    /// Microsoft Entra access tokens.
     Tokens(Tokens),
 }
 
 impl ServiceBusOptions {
-    /// After so long at most a message goes again whose answer was lost.
-    pub fn longest_retry(&self) -> Duration {
-        self.timeout + LONGEST_PAUSE
+    /// Returns the maximum delay before a message whose acknowledgement was lost is resent.
+    pub fn max_retry_delay(&self) -> Duration {
+        self.timeout + MAX_BACKOFF
     }
 
-    /// Where access tokens come from, if they are used.
+    /// Returns the source of access tokens, if any.
     pub(in crate::sink) fn tokens(&self) -> Option<&Tokens> {
         match &self.credential {
             ServiceBusCredential::Key { .. } => None,

@@ -1,47 +1,50 @@
+//! Health checks for Service Bus.
+
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
 use super::health::ServiceHealth;
-use super::namespace::Namespace;
+use super::namespace::NamespaceClient;
 
-/// Asks whether the service answers, while others send. Does not keep the connection open.
+/// A health check that runs alongside the sender tasks. It does not keep the connection open.
 #[derive(Clone)]
 pub struct ServiceBusProbe {
-    pub(super) namespace: Weak<Namespace>,
+    pub(super) namespace: Weak<NamespaceClient>,
     pub(super) health: Arc<ServiceHealth>,
     pub(super) runtime: Handle,
 }
 
 impl ServiceBusProbe {
-    /// Whether the service answers, and nothing keeps it from taking events that a person has to
-    /// mend. Blocks for `timeout` at most.
+    /// Checks that the service responds and that no error requires operator action. Blocks for at
+    /// most `timeout`.
     ///
     /// # Errors
-    /// What is in the way, in words.
-    pub fn reachable(&self, timeout: Duration) -> Result<(), String> {
-        if let Some(problem) = self.health.problem() {
+    /// Returns a message that describes the problem.
+    pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+        if let Some(problem) = self.health.persistent_error() {
             return Err(problem);
         }
-        if self.health.has_answered_lately() {
+        if self.health.has_recent_response() {
             return Ok(());
         }
         let Some(namespace) = self.namespace.upgrade() else {
             return Err("the connection to Service Bus was closed".to_owned());
         };
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         self.runtime.spawn(async move {
-            let outcome = namespace.look().await;
-            // Nobody may be waiting any more.
-            let _ = tell.send(outcome.map_err(|trouble| trouble.what));
+            let outcome = namespace.check_health().await;
+            // The caller may have timed out.
+            let _ = sender.send(outcome.map_err(|error| error.message));
         });
-        told.recv_timeout(timeout)
-            .unwrap_or_else(|_| Err(format!("Service Bus does not answer within {timeout:?}")))
+        receiver
+            .recv_timeout(timeout)
+            .unwrap_or_else(|_| Err(format!("Service Bus did not respond within {timeout:?}")))
     }
 
-    /// What events for this queue or topic wait for, as far as it is known.
-    pub fn held_up(&self, entity: &str) -> Option<String> {
-        self.health.of(entity)
+    /// Returns the error that blocks events for this queue or topic, if known.
+    pub fn diagnose_delay(&self, entity: &str) -> Option<String> {
+        self.health.entity_error(entity)
     }
 }

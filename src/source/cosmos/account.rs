@@ -1,3 +1,5 @@
+//! HTTP client for a Cosmos DB account, with request signing, retries and region failover.
+
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -9,34 +11,34 @@ use ureq::Agent;
 use ureq::http;
 
 use super::CosmosError;
-use super::answer::{Answer, Verdict};
 use super::request::Request;
-use super::session::Sessions;
-use super::signature::{self, Key};
-use crate::token::{Tokens, agent_for};
+use super::response::{CosmosResponse, ResponseClass};
+use super::session::SessionTokens;
+use super::signature::{self, AccountKey};
+use crate::token::{Tokens, build_agent};
 
-/// The version of the interface, which Microsoft's own clients ask for as well.
-const VERSION: &str = "2020-07-15";
-/// How long one answer may take.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How long a request is repeated altogether; then whoever asked decides. As Microsoft's clients do.
-const REPEATED_FOR: Duration = Duration::from_secs(30);
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// An answer's page has 4 MB at most.
-const LARGEST_ANSWER: u64 = 64 * 1024 * 1024;
+/// The REST API version. Microsoft's SDKs use the same version.
+const API_VERSION: &str = "2020-07-15";
+/// Timeout for a single request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum time spent retrying a request. Matches Microsoft's SDKs.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Response size limit. A page of query results is at most 4 MB.
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// How an account is entered.
+/// Credentials for a Cosmos DB account.
 #[derive(Clone)]
-pub enum Login {
-    /// One of its keys.
+pub enum CosmosCredentials {
+    /// An account key.
     Key(SecretString),
-    /// Microsoft Entra.
+    /// Microsoft Entra access tokens.
     Tokens(Tokens),
 }
 
-/// Shows no key.
-impl fmt::Debug for Login {
+/// Omits the key.
+impl fmt::Debug for CosmosCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Key(_) => "Key",
@@ -46,233 +48,249 @@ impl fmt::Debug for Login {
 }
 
 enum Signer {
-    Key(Key),
+    Key(AccountKey),
     Tokens(Tokens),
 }
 
-/// A Cosmos DB account. Cheap to clone; all clones share connections and what was learnt.
+/// A Cosmos DB account. Cloning is cheap: clones share connections and session state.
 #[derive(Clone)]
-pub struct Account(Arc<Shared>);
+pub struct Account(Arc<AccountInner>);
 
-struct Shared {
+struct AccountInner {
     agent: Agent,
     signer: Signer,
-    /// As configured.
+    /// The configured endpoint.
     endpoint: String,
-    /// Requests on their way, of which there may be so many at once.
-    slots: Semaphore,
-    learnt: Mutex<Learnt>,
+    /// Limits the number of requests in flight.
+    permits: Semaphore,
+    state: Mutex<AccountState>,
 }
 
-struct Learnt {
-    /// The region that takes writes.
+struct AccountState {
+    /// The endpoint of the current write region.
     endpoint: String,
-    sessions: Sessions,
-    /// Request units since this was last asked.
+    sessions: SessionTokens,
+    /// Request units consumed since the last call to `take_charge`.
     charge: f64,
-    /// How often the server had none left.
-    throttled: u64,
+    /// Number of throttled requests since the last call to `take_charge`.
+    throttled_requests: u64,
 }
 
 impl Account {
-    /// Requests that can be on their way at once.
-    pub const MOST_AT_ONCE: usize = 16;
+    /// Maximum number of requests in flight.
+    pub const MAX_CONCURRENT_REQUESTS: usize = 16;
 
-    /// Asks nothing yet.
+    /// Creates a client without sending a request.
     ///
     /// # Errors
-    /// When the key is none.
-    pub fn new(endpoint: &str, login: &Login) -> Result<Self, CosmosError> {
+    /// Fails if the account key is invalid.
+    pub fn new(endpoint: &str, credentials: &CosmosCredentials) -> Result<Self, CosmosError> {
         let endpoint = endpoint.trim_end_matches('/').to_owned();
-        let signer = match login {
-            Login::Key(text) => Signer::Key(Key::new(text).map_err(CosmosError::Key)?),
-            Login::Tokens(tokens) => Signer::Tokens(tokens.clone()),
+        let signer = match credentials {
+            CosmosCredentials::Key(key) => {
+                Signer::Key(AccountKey::new(key).map_err(CosmosError::Key)?)
+            }
+            CosmosCredentials::Tokens(tokens) => Signer::Tokens(tokens.clone()),
         };
-        Ok(Self(Arc::new(Shared {
-            agent: agent_for(PATIENCE, Self::MOST_AT_ONCE),
+        Ok(Self(Arc::new(AccountInner {
+            agent: build_agent(REQUEST_TIMEOUT, Self::MAX_CONCURRENT_REQUESTS),
             signer,
-            slots: Semaphore::new(Self::MOST_AT_ONCE),
-            learnt: Mutex::new(Learnt {
+            permits: Semaphore::new(Self::MAX_CONCURRENT_REQUESTS),
+            state: Mutex::new(AccountState {
                 endpoint: endpoint.clone(),
-                sessions: Sessions::default(),
+                sessions: SessionTokens::default(),
                 charge: 0.0,
-                throttled: 0,
+                throttled_requests: 0,
             }),
             endpoint,
         })))
     }
 
-    /// Where it is, as configured.
+    /// Returns the configured endpoint.
     pub fn endpoint(&self) -> &str {
         &self.0.endpoint
     }
 
-    /// Request units since this was last asked, and how often there were none left.
+    /// Returns the request units consumed and the number of throttled requests since the last call.
     pub fn take_charge(&self) -> (u64, u64) {
-        self.learnt(|learnt| {
-            // What is left over counts next time.
-            let whole = learnt.charge.floor();
-            learnt.charge -= whole;
+        self.with_state(|state| {
+            // Carry the fractional part over to the next call.
+            let whole_units = state.charge.floor();
+            state.charge -= whole_units;
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
-                reason = "it saturates"
+                reason = "the cast saturates"
             )]
-            let units = whole as u64;
-            (units, std::mem::take(&mut learnt.throttled))
+            let units = whole_units as u64;
+            (units, std::mem::take(&mut state.throttled_requests))
         })
     }
 
-    fn learnt<T>(&self, act: impl FnOnce(&mut Learnt) -> T) -> T {
-        // Nobody panics while he has it, and each field is good by itself.
-        act(&mut self.0.learnt.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with_state<T>(&self, f: impl FnOnce(&mut AccountState) -> T) -> T {
+        // Poisoning is harmless: nothing panics under the lock, and the fields are independent.
+        f(&mut self.0.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Asks until there is an answer: what is busy or away is asked again for half a minute. A request that was
-    /// repeated may have been carried out twice.
+    /// Sends a request, retrying for up to 30 seconds while the server is throttling or
+    /// unavailable. A retried request may be executed twice.
     ///
     /// # Errors
-    /// What only somebody else can decide; never that a document is missing or has changed.
-    pub(super) async fn ask(
+    /// Fails on a permanent error or when retries are exhausted. A missing or modified document is
+    /// not an error.
+    pub(super) async fn send(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         request: &Request,
-    ) -> Result<(Verdict, Answer), CosmosError> {
-        let begun = Instant::now();
-        let mut pause = FIRST_PAUSE;
-        let mut has_logged_in_again = false;
+    ) -> Result<(ResponseClass, CosmosResponse), CosmosError> {
+        let started_at = Instant::now();
+        let mut backoff = INITIAL_BACKOFF;
+        let mut has_reauthenticated = false;
         loop {
-            let outcome = self.once(request).await;
-            let (error, wait) = match outcome {
-                Ok(answer) => match answer.verdict() {
-                    verdict @ (Verdict::Answered
-                    | Verdict::Missing
-                    | Verdict::Changed
-                    | Verdict::TooLarge) => {
-                        return Ok((verdict, answer));
+            let outcome = self.send_once(request).await;
+            let (error, delay) = match outcome {
+                Ok(response) => match response.classify() {
+                    class @ (ResponseClass::Success
+                    | ResponseClass::NotFound
+                    | ResponseClass::Conflict
+                    | ResponseClass::TooLarge) => {
+                        return Ok((class, response));
                     }
-                    Verdict::Again(wait) => (answer.refusal(doing), wait),
-                    Verdict::AgainWithoutSession => {
-                        self.learnt(|learnt| learnt.sessions.forget());
-                        (answer.refusal(doing), None)
+                    ResponseClass::Retry(delay) => (response.to_error(operation), delay),
+                    ResponseClass::RetryWithoutSession => {
+                        self.with_state(|state| state.sessions.clear());
+                        (response.to_error(operation), None)
                     }
-                    Verdict::LogInAgain if !std::mem::replace(&mut has_logged_in_again, true) => {
+                    ResponseClass::Reauthenticate
+                        if !std::mem::replace(&mut has_reauthenticated, true) =>
+                    {
                         if let Signer::Tokens(tokens) = &self.0.signer {
-                            tokens.was_refused();
+                            tokens.mark_rejected();
                         }
                         continue;
                     }
-                    // The account says it a little later than the region that was left.
-                    Verdict::Elsewhere => {
-                        self.find_region().await?;
-                        (answer.refusal(doing), None)
+                    // The account metadata can lag behind the old write region's redirect.
+                    ResponseClass::WriteRegionChanged => {
+                        self.refresh_write_region().await?;
+                        (response.to_error(operation), None)
                     }
-                    // The server finds a single document by itself, if not at once.
-                    Verdict::Moved if request.range.is_none() => (answer.refusal(doing), None),
-                    _ => return Err(answer.refusal(doing)),
+                    // The server eventually routes single-document requests to the new range.
+                    ResponseClass::RangesChanged if request.range.is_none() => {
+                        (response.to_error(operation), None)
+                    }
+                    _ => return Err(response.to_error(operation)),
                 },
                 Err(error @ CosmosError::Unreachable { .. }) => {
-                    // That region may be gone, and the account's own address leads to another.
-                    self.learnt(|learnt| learnt.endpoint.clone_from(&self.0.endpoint));
+                    // The region may be down, so fall back to the configured account endpoint.
+                    self.with_state(|state| state.endpoint.clone_from(&self.0.endpoint));
                     (error, None)
                 }
                 Err(error) => return Err(error),
             };
-            let wait = wait.unwrap_or(pause);
-            if begun.elapsed() + wait > REPEATED_FOR {
+            let delay = delay.unwrap_or(backoff);
+            if started_at.elapsed() + delay > RETRY_TIMEOUT {
                 return Err(error);
             }
-            tokio::time::sleep(wait).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
+            tokio::time::sleep(delay).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 
-    /// Looks which region takes writes.
-    async fn find_region(&self) -> Result<(), CosmosError> {
-        const DOING: &str = "looking for the region that takes writes";
-        self.learnt(|learnt| learnt.endpoint.clone_from(&self.0.endpoint));
-        let answer = self.once(&Request::account()).await?;
-        if answer.verdict() != Verdict::Answered {
-            return Err(answer.refusal(DOING));
+    /// Looks up the current write region.
+    async fn refresh_write_region(&self) -> Result<(), CosmosError> {
+        const OPERATION: &str = "looking up the write region";
+        self.with_state(|state| state.endpoint.clone_from(&self.0.endpoint));
+        let response = self.send_once(&Request::account()).await?;
+        if response.classify() != ResponseClass::Success {
+            return Err(response.to_error(OPERATION));
         }
-        let account = answer.json(DOING)?;
+        let account = response.json(OPERATION)?;
         let region = account
             .pointer("/writableLocations/0/databaseAccountEndpoint")
             .and_then(Value::as_str);
         if let Some(region) = region {
             let region = region.trim_end_matches('/').to_owned();
-            self.learnt(|learnt| learnt.endpoint = region);
+            self.with_state(|state| state.endpoint = region);
         }
         Ok(())
     }
 
-    async fn once(&self, request: &Request) -> Result<Answer, CosmosError> {
-        let (endpoint, session) = self.learnt(|learnt| {
-            let session = request.range.as_ref().and_then(|it| learnt.sessions.of(it));
-            (learnt.endpoint.clone(), session.map(str::to_owned))
+    async fn send_once(&self, request: &Request) -> Result<CosmosResponse, CosmosError> {
+        let (endpoint, session) = self.with_state(|state| {
+            let session = request
+                .range
+                .as_ref()
+                .and_then(|range| state.sessions.get(range));
+            (state.endpoint.clone(), session.map(str::to_owned))
         });
         let date = httpdate::fmt_http_date(SystemTime::now());
         let Request {
-            verb, kind, link, ..
+            method,
+            resource_type,
+            link,
+            ..
         } = request;
         let authorization = match &self.0.signer {
             Signer::Key(key) => {
-                let signature = key.sign(verb, kind, link, &date);
-                signature::header("master", &signature.map_err(CosmosError::Key)?)
+                let signature = key.sign(method, resource_type, link, &date);
+                signature::authorization_header("master", &signature.map_err(CosmosError::Key)?)
             }
             Signer::Tokens(tokens) => {
                 let token = tokens.get().await?;
-                signature::header("aad", token.secret.expose_secret())
+                signature::authorization_header("aad", token.secret.expose_secret())
             }
         };
-        let mut message = http::Request::builder()
-            .method(*verb)
+        let mut http_request = http::Request::builder()
+            .method(*method)
             .uri(format!("{endpoint}{}", request.path))
             .header("authorization", authorization)
             .header("x-ms-date", date)
-            .header("x-ms-version", VERSION)
+            .header("x-ms-version", API_VERSION)
             .header("accept", "application/json");
         for (name, value) in &request.headers {
-            message = message.header(*name, value);
+            http_request = http_request.header(*name, value);
         }
         if let Some(session) = session {
-            message = message.header("x-ms-session-token", session);
+            http_request = http_request.header("x-ms-session-token", session);
         }
-        let unreachable = |why: String| CosmosError::Unreachable {
+        let unreachable = |reason: String| CosmosError::Unreachable {
             endpoint: endpoint.clone(),
-            why,
+            why: reason,
         };
-        let message = message.body(request.body.clone());
-        let message = message.map_err(|error| unreachable(error.to_string()))?;
+        let http_request = http_request.body(request.body.clone());
+        let http_request = http_request.map_err(|error| unreachable(error.to_string()))?;
         let agent = self.0.agent.clone();
-        // It is never closed.
-        let _slot = self.0.slots.acquire().await;
-        let answer = tokio::task::spawn_blocking(move || exchange(&agent, message)).await;
-        let answer = answer
+        // The semaphore is never closed.
+        let _permit = self.0.permits.acquire().await;
+        let response = tokio::task::spawn_blocking(move || execute(&agent, http_request)).await;
+        let response = response
             .map_err(|error| unreachable(error.to_string()))?
             .map_err(|error| unreachable(error.to_string()))?;
-        self.learnt(|learnt| {
-            learnt.charge += answer.charge;
-            learnt.throttled += u64::from(answer.status == 429);
-            if let Some(session) = &answer.session {
-                learnt.sessions.learn(session);
+        self.with_state(|state| {
+            state.charge += response.charge;
+            state.throttled_requests += u64::from(response.status == 429);
+            if let Some(session) = &response.session {
+                state.sessions.record(session);
             }
         });
-        Ok(answer)
+        Ok(response)
     }
 }
 
-fn exchange(agent: &Agent, message: http::Request<Option<String>>) -> Result<Answer, ureq::Error> {
-    let (parts, body) = message.into_parts();
-    let mut answer = match body {
+fn execute(
+    agent: &Agent,
+    request: http::Request<Option<String>>,
+) -> Result<CosmosResponse, ureq::Error> {
+    let (parts, body) = request.into_parts();
+    let mut response = match body {
         Some(body) => agent.run(http::Request::from_parts(parts, body))?,
         None => agent.run(http::Request::from_parts(parts, ()))?,
     };
-    let body = answer.body_mut().with_config().limit(LARGEST_ANSWER);
+    let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
     let body = body.read_to_string()?;
-    Ok(Answer::new(
-        answer.status().as_u16(),
-        answer.headers(),
+    Ok(CosmosResponse::new(
+        response.status().as_u16(),
+        response.headers(),
         body,
     ))
 }

@@ -1,3 +1,5 @@
+//! Container operations: queries, point reads, patches and document creation.
+
 use std::collections::HashSet;
 
 use serde::Deserialize;
@@ -5,67 +7,70 @@ use serde_json::{Map, Value, json};
 
 use super::CosmosError;
 use super::account::Account;
-use super::answer::{Answer, Verdict};
 use super::key::PartitionKey;
 use super::page::Page;
 use super::request::Request;
+use super::response::{CosmosResponse, ResponseClass};
 
-/// A container of documents.
+/// A Cosmos DB container.
 #[derive(Clone)]
 pub struct Container {
     account: Account,
     link: String,
 }
 
-/// One of the parts into which the server divides a container by the keys' hashes.
+/// A partition key range, which covers a contiguous range of partition key hashes in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Range {
+    /// The range ID.
     pub id: String,
 }
 
 #[derive(Deserialize)]
 struct RangeList {
     #[serde(rename = "PartitionKeyRanges")]
-    ranges: Vec<ListedRange>,
+    ranges: Vec<RangeEntry>,
 }
 
 #[derive(Deserialize)]
-struct ListedRange {
+struct RangeEntry {
     id: String,
     parents: Option<Vec<String>>,
 }
 
-/// A document.
+/// A document returned by a point read.
 #[derive(Debug)]
-pub struct Found {
+pub struct FetchedDocument {
+    /// The document's properties.
     pub document: Map<String, Value>,
-    /// When the server answered, in seconds since 1970.
+    /// The server time of the response, in seconds since the Unix epoch.
     pub asked: i64,
 }
 
-/// One change of a document's top-level properties.
+/// A patch operation on a top-level property of a document.
 #[derive(Debug, Clone)]
-pub enum Change<'c> {
-    /// It has to be there, with exactly this name.
+pub enum PatchOperation<'c> {
+    /// Replaces a property, which must exist with exactly this name.
     Replace(&'c str, Value),
-    /// It is made where it is missing.
+    /// Sets a property, creating it if necessary.
     Set(&'c str, Value),
 }
 
-/// What became of a change.
+/// The outcome of a patch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Patched {
-    /// With the ETag that it has now.
+pub enum PatchOutcome {
+    /// The patch was applied. Contains the new ETag.
     Done(String),
     /// The document has changed since it was read.
     Changed,
-    /// It is no longer there.
+    /// The document no longer exists.
     Gone,
-    /// With the change it would be larger than a document may be.
+    /// The patched document would exceed the size limit.
     TooLarge,
 }
 
 impl Container {
+    /// Creates a handle to a container without sending a request.
     pub fn new(account: Account, database: &str, container: &str) -> Self {
         Self {
             account,
@@ -73,193 +78,216 @@ impl Container {
         }
     }
 
+    /// Returns the account that the container belongs to.
     pub fn account(&self) -> &Account {
         &self.account
     }
 
-    /// Its settings, such as `partitionKey` and `defaultTtl`.
+    /// Returns the container's settings, such as `partitionKey` and `defaultTtl`.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
+    /// Fails if the server rejects the request or is unavailable.
     pub async fn settings(&self) -> Result<Value, CosmosError> {
-        const DOING: &str = "reading the container's settings";
-        let answer = self
-            .answer(DOING, &Request::of("GET", "colls", &self.link))
+        const OPERATION: &str = "reading the container's settings";
+        let response = self
+            .send_required(OPERATION, &Request::new("GET", "colls", &self.link))
             .await?;
-        answer.json(DOING)
+        response.json(OPERATION)
     }
 
-    /// The ranges that it consists of now.
+    /// Returns the current partition key ranges.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
+    /// Fails if the server rejects the request or is unavailable.
     pub async fn ranges(&self) -> Result<Vec<Range>, CosmosError> {
-        const DOING: &str = "looking for the container's partition key ranges";
-        let malformed = |why| CosmosError::Malformed { doing: DOING, why };
-        let (mut listed, mut next) = (Vec::new(), None);
+        const OPERATION: &str = "listing the container's partition key ranges";
+        let malformed = |reason| CosmosError::Malformed {
+            doing: OPERATION,
+            why: reason,
+        };
+        let (mut entries, mut continuation) = (Vec::new(), None);
         loop {
-            let mut request = Request::below("GET", "pkranges", &self.link);
-            if let Some(next) = next {
-                request = request.with("x-ms-continuation", next);
+            let mut request = Request::new_feed("GET", "pkranges", &self.link);
+            if let Some(continuation) = continuation {
+                request = request.with_header("x-ms-continuation", continuation);
             }
-            let answer = self.answer(DOING, &request).await?;
-            let page = serde_json::from_str::<RangeList>(&answer.body);
-            listed.extend(page.map_err(|error| malformed(error.to_string()))?.ranges);
-            next = answer.continuation;
-            if next.is_none() {
+            let response = self.send_required(OPERATION, &request).await?;
+            let page = serde_json::from_str::<RangeList>(&response.body);
+            entries.extend(page.map_err(|error| malformed(error.to_string()))?.ranges);
+            continuation = response.continuation;
+            if continuation.is_none() {
                 break;
             }
         }
-        // One that has just split can be listed beside its children.
-        let split: HashSet<&String> = listed
+        // A range that has just split can be listed alongside its children.
+        let parent_ids: HashSet<&String> = entries
             .iter()
-            .flat_map(|it| it.parents.iter().flatten())
+            .flat_map(|range| range.parents.iter().flatten())
             .collect();
-        let ranges = listed.iter().filter(|it| !split.contains(&it.id));
-        let ranges: Vec<Range> = ranges.map(|it| Range { id: it.id.clone() }).collect();
+        let ranges = entries
+            .iter()
+            .filter(|range| !parent_ids.contains(&range.id));
+        let ranges: Vec<Range> = ranges
+            .map(|range| Range {
+                id: range.id.clone(),
+            })
+            .collect();
         match ranges.is_empty() {
-            true => Err(malformed("it names no range".to_owned())),
+            true => Err(malformed("the list of ranges is empty".to_owned())),
             false => Ok(ranges),
         }
     }
 
-    /// A page of a query's documents in one range. `next` is where the page before it ended.
+    /// Returns one page of query results from a range. Pass the previous page's continuation token
+    /// to fetch the next page.
     ///
     /// # Errors
-    /// [`CosmosError::Moved`] when there is no such range any more; else what the server refuses, or that it is away.
+    /// Returns [`CosmosError::Moved`] if the range no longer exists. Also fails if the server
+    /// rejects the request or is unavailable.
     pub async fn query(
         &self,
         range: &Range,
         query: &Query,
-        most: usize,
-        next: Option<&str>,
+        max_items: usize,
+        continuation: Option<&str>,
     ) -> Result<Page, CosmosError> {
-        const DOING: &str = "reading documents";
-        let mut request = Request::below("POST", "docs", &self.link)
-            .with("content-type", "application/query+json")
-            .with("x-ms-documentdb-isquery", "True")
-            .with("x-ms-documentdb-query-enablecrosspartition", "True")
-            .with("x-ms-documentdb-partitionkeyrangeid", &range.id)
-            .with("x-ms-max-item-count", most.to_string())
+        const OPERATION: &str = "reading documents";
+        let mut request = Request::new_feed("POST", "docs", &self.link)
+            .with_header("content-type", "application/query+json")
+            .with_header("x-ms-documentdb-isquery", "True")
+            .with_header("x-ms-documentdb-query-enablecrosspartition", "True")
+            .with_header("x-ms-documentdb-partitionkeyrangeid", &range.id)
+            .with_header("x-ms-max-item-count", max_items.to_string())
             .with_body(&query.0);
         request.range = Some(range.id.clone());
-        if let Some(next) = next {
-            request = request.with("x-ms-continuation", next);
+        if let Some(continuation) = continuation {
+            request = request.with_header("x-ms-continuation", continuation);
         }
-        Ok(Page::of(self.answer(DOING, &request).await?))
+        Ok(Page::from_response(
+            self.send_required(OPERATION, &request).await?,
+        ))
     }
 
-    /// How many documents of one range a query counts (`SELECT VALUE COUNT(1)`).
+    /// Runs a `SELECT VALUE COUNT(1)` query against one range and returns the count.
     ///
     /// # Errors
-    /// As of [`Container::query`].
+    /// See [`Container::query`].
     pub async fn count(&self, range: &Range, query: &Query) -> Result<u64, CosmosError> {
-        let (mut count, mut next) = (0, None);
+        let (mut count, mut continuation) = (0, None);
         loop {
-            // Each page has the count of a part.
-            let page = self.query(range, query, 1, next.as_deref()).await?;
-            count += page.map(|it| it.as_u64())?.iter().sum::<u64>();
-            next = page.next;
-            if next.is_none() {
+            // Each page contains a partial count.
+            let page = self.query(range, query, 1, continuation.as_deref()).await?;
+            count += page.map(|value| value.as_u64())?.iter().sum::<u64>();
+            continuation = page.next;
+            if continuation.is_none() {
                 return Ok(count);
             }
         }
     }
 
-    /// A document as it is now.
+    /// Reads the current version of a document, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn read(&self, id: &str, key: &PartitionKey) -> Result<Option<Found>, CosmosError> {
-        const DOING: &str = "reading a document";
-        let request = Request::of("GET", "docs", &self.document(id)).within(key);
-        let (verdict, answer) = self.account.ask(DOING, &request).await?;
-        match (verdict, answer.json(DOING)) {
-            (Verdict::Missing, _) => Ok(None),
-            (_, Ok(Value::Object(document))) => Ok(Some(Found {
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn read(
+        &self,
+        id: &str,
+        key: &PartitionKey,
+    ) -> Result<Option<FetchedDocument>, CosmosError> {
+        const OPERATION: &str = "reading a document";
+        let request = Request::new("GET", "docs", &self.document_link(id)).with_partition_key(key);
+        let (class, response) = self.account.send(OPERATION, &request).await?;
+        match (class, response.json(OPERATION)) {
+            (ResponseClass::NotFound, _) => Ok(None),
+            (_, Ok(Value::Object(document))) => Ok(Some(FetchedDocument {
                 document,
-                asked: answer.date,
+                asked: response.date,
             })),
             (_, Ok(_)) => Err(CosmosError::Malformed {
-                doing: DOING,
-                why: "it is no document".to_owned(),
+                doing: OPERATION,
+                why: "the response is not a JSON object".to_owned(),
             }),
             (_, Err(error)) => Err(error),
         }
     }
 
-    /// Changes a document, all or nothing, if it still has this ETag.
+    /// Patches a document atomically if its ETag still matches.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away: then the change may have been made.
+    /// Fails if the server rejects the request or is unavailable. In the latter case the patch may
+    /// still have been applied.
     pub async fn patch(
         &self,
         id: &str,
         key: &PartitionKey,
         etag: &str,
-        changes: &[Change<'_>],
-    ) -> Result<Patched, CosmosError> {
-        const DOING: &str = "marking an event";
-        let operations: Vec<Value> = changes.iter().map(Change::operation).collect();
-        let request = Request::of("PATCH", "docs", &self.document(id))
-            .within(key)
-            .with("content-type", "application/json-patch+json")
-            .with("if-match", etag)
-            .with("prefer", "return=minimal")
+        updates: &[PatchOperation<'_>],
+    ) -> Result<PatchOutcome, CosmosError> {
+        const OPERATION: &str = "marking an event";
+        let operations: Vec<Value> = updates.iter().map(PatchOperation::to_json).collect();
+        let request = Request::new("PATCH", "docs", &self.document_link(id))
+            .with_partition_key(key)
+            .with_header("content-type", "application/json-patch+json")
+            .with_header("if-match", etag)
+            .with_header("prefer", "return=minimal")
             .with_body(&json!({ "operations": operations }));
-        let (verdict, answer) = self.account.ask(DOING, &request).await?;
-        Ok(match verdict {
-            Verdict::Missing => Patched::Gone,
-            Verdict::Changed => Patched::Changed,
-            Verdict::TooLarge => Patched::TooLarge,
-            // Without one the next change finds out by itself.
-            _ => Patched::Done(answer.etag.unwrap_or_default()),
+        let (class, response) = self.account.send(OPERATION, &request).await?;
+        Ok(match class {
+            ResponseClass::NotFound => PatchOutcome::Gone,
+            ResponseClass::Conflict => PatchOutcome::Changed,
+            ResponseClass::TooLarge => PatchOutcome::TooLarge,
+            // If the response has no ETag, the next patch detects the mismatch.
+            _ => PatchOutcome::Done(response.etag.unwrap_or_default()),
         })
     }
 
-    /// Makes a document; its ETag, or `None` if there is one with this id.
+    /// Creates a document and returns its ETag, or `None` if its ID is already in use.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
+    /// Fails if the server rejects the request or is unavailable.
     pub async fn create(
         &self,
         key: &PartitionKey,
         document: &Value,
     ) -> Result<Option<String>, CosmosError> {
-        let request = Request::below("POST", "docs", &self.link)
-            .within(key)
-            .with("content-type", "application/json")
+        let request = Request::new_feed("POST", "docs", &self.link)
+            .with_partition_key(key)
+            .with_header("content-type", "application/json")
             .with_body(document);
-        let (verdict, answer) = self.account.ask("making a document", &request).await?;
-        let is_made = verdict == Verdict::Answered;
-        Ok(is_made.then(|| answer.etag.unwrap_or_default()))
+        let (class, response) = self.account.send("creating a document", &request).await?;
+        let is_created = class == ResponseClass::Success;
+        Ok(is_created.then(|| response.etag.unwrap_or_default()))
     }
 
-    fn document(&self, id: &str) -> String {
+    fn document_link(&self, id: &str) -> String {
         format!("{}/docs/{id}", self.link)
     }
 
-    /// Of what has to be there.
-    async fn answer(&self, doing: &'static str, request: &Request) -> Result<Answer, CosmosError> {
-        match self.account.ask(doing, request).await? {
-            (Verdict::Answered, answer) => Ok(answer),
-            (Verdict::Missing, _) => Err(CosmosError::NoContainer {
+    /// Sends a request for a resource that must exist.
+    async fn send_required(
+        &self,
+        operation: &'static str,
+        request: &Request,
+    ) -> Result<CosmosResponse, CosmosError> {
+        match self.account.send(operation, request).await? {
+            (ResponseClass::Success, response) => Ok(response),
+            (ResponseClass::NotFound, _) => Err(CosmosError::NoContainer {
                 said: self.link.clone(),
             }),
-            (_, answer) => Err(answer.refusal(doing)),
+            (_, response) => Err(response.to_error(operation)),
         }
     }
 }
 
-impl Change<'_> {
-    fn operation(&self) -> Value {
-        let (what, name, value) = match self {
+impl PatchOperation<'_> {
+    fn to_json(&self) -> Value {
+        let (op, name, value) = match self {
             Self::Replace(name, value) => ("replace", name, value),
             Self::Set(name, value) => ("set", name, value),
         };
-        // A path's own letters (RFC 6901).
+        // Escape the name as a JSON Pointer (RFC 6901).
         let path = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
-        json!({ "op": what, "path": path, "value": value })
+        json!({ "op": op, "path": path, "value": value })
     }
 }
 
@@ -268,6 +296,7 @@ impl Change<'_> {
 pub struct Query(Value);
 
 impl Query {
+    /// Creates a query from SQL text and named parameters.
     pub fn new<'n>(sql: &str, parameters: impl IntoIterator<Item = (&'n str, Value)>) -> Self {
         let parameter = |(name, value)| json!({ "name": name, "value": value });
         let parameters: Vec<Value> = parameters.into_iter().map(parameter).collect();

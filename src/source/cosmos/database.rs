@@ -1,64 +1,63 @@
+//! Presents a Cosmos DB container as a polled table.
+
 use std::collections::HashSet;
-use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 
-use super::lease::KeptLease;
+use super::lease::AutoRenewedLease;
 use super::{
-    Account, Container, CosmosError, CosmosOptions, Event, KeyPaths, Lease, Outbox, WRITTEN,
-    Waiting,
+    Account, BacklogStats, CREATED_AT_COLUMN, Container, CosmosError, CosmosOptions, EventDocument,
+    KeyPaths, Lease, Outbox,
 };
-use crate::model::{Column, ColumnFacts, ColumnType, RelationId, TableFacts, TableName, TypeOid};
-use crate::source::postgres::{
-    Backlog, CapturedTable, DeliveredRows, Keep, Numbers, OutboxColumn, OutboxFacts, Queue,
-    QueueFacts, QueuedRow, RowCondition, RowSecurity, Share, Sharing, StoredRow, Taken, TimeColumn,
-    Wanted,
-};
+use crate::model::{Column, ColumnFacts, ColumnType, Relation, RelationId, TableName, TypeOid};
+use crate::source::poll::numbered::{QueryResult, QueuedRow, RowQuery};
+use crate::source::poll::{Backlog, Share, Sharing, TableMapping, TimeColumn};
+use crate::source::table::{DeliveredRows, RowCondition, StoredRow, Table};
 
-/// A container whose events are polled, as the relay of polled tables sees it: a table with a column for each
-/// property that is sent or routed by.
+/// A polled container, presented to the relay as a table with one column for each property that is
+/// sent or used for routing.
 pub struct Database {
     outbox: Outbox,
     options: CosmosOptions,
-    settings: Settings,
-    lease: KeptLease,
+    settings: ContainerSettings,
+    lease: AutoRenewedLease,
 }
 
-/// What a container says of itself.
+/// The settings of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Settings {
-    /// Where documents have their partition key.
+pub struct ContainerSettings {
+    /// The partition key paths.
     pub key: KeyPaths,
-    /// After how many seconds documents expire that do not say it themselves: never with -1. None expires without.
+    /// The default time to live, in seconds. A value of -1 means that only documents with their own
+    /// TTL expire, and `None` means that expiry is disabled.
     pub ttl: Option<i64>,
 }
 
-/// Each is marked by a request of its own, and what is not marked comes again after a crash.
-const MOST_AT_ONCE: usize = 300;
+/// Maximum events per read. Each event is marked by a separate request, and unmarked events are
+/// redelivered after a crash.
+const MAX_BATCH_EVENTS: usize = 300;
 
-/// There is one container, so any number tells it from others.
-const TABLE: RelationId = RelationId(1);
+/// The container's relation ID. The value is arbitrary, because there is only one container.
+const RELATION_ID: RelationId = RelationId(1);
 
 impl Database {
-    /// Logs in, and reads the container's settings.
+    /// Authenticates and reads the container's settings.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
+    /// Fails if the server rejects the request or is unavailable.
     pub async fn connect(options: &CosmosOptions) -> Result<Self, CosmosError> {
-        /// The same for all attempts of this process: it takes its own lease again.
-        static HOLDER: OnceLock<String> = OnceLock::new();
-        let login = match &options.renewal {
+        let credentials = match &options.renewal {
             Some(renewal) => renewal.read(&options.login).map_err(CosmosError::Key)?,
             None => options.login.clone(),
         };
-        let account = Account::new(&options.endpoint, &login)?;
+        let account = Account::new(&options.endpoint, &credentials)?;
         let container = Container::new(account, &options.database, &options.container);
-        let settings = Settings::of(&container.settings().await?)?;
-        let holder = HOLDER.get_or_init(|| uuid::Uuid::new_v4().to_string());
+        let settings = ContainerSettings::from_json(&container.settings().await?)?;
+        let holder = options.memory.lease_holder();
         let events = &options.outbox.names.events;
-        let lease = Lease::new(container.clone(), &settings.key, events, holder);
+        let lease = Lease::new(container.clone(), &settings.key, events, &holder);
         Ok(Self {
-            lease: KeptLease::new(lease),
+            lease: AutoRenewedLease::new(lease),
             outbox: Outbox::new(
                 container,
                 settings.key.clone(),
@@ -71,20 +70,22 @@ impl Database {
         })
     }
 
-    /// Where the account is.
+    /// Returns the account endpoint.
     pub fn server(&self) -> &str {
         &self.options.endpoint
     }
 
-    pub fn settings(&self) -> &Settings {
+    /// Returns the container's settings.
+    pub fn settings(&self) -> &ContainerSettings {
         &self.settings
     }
 
+    /// Returns the source options.
     pub fn options(&self) -> &CosmosOptions {
         &self.options
     }
 
-    pub(super) fn outbox(&self) -> &Outbox {
+    pub(crate) fn outbox(&self) -> &Outbox {
         &self.outbox
     }
 
@@ -92,180 +93,125 @@ impl Database {
         self.outbox.container()
     }
 
-    /// Whether events can be read in their order, which is only done when many wait.
+    /// Checks that events can be sorted by creation time. Sorting is needed only to read a large
+    /// backlog.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn sorts(&self) -> Result<(), CosmosError> {
-        self.outbox.sorts().await
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn check_sorting(&self) -> Result<(), CosmosError> {
+        self.outbox.check_sorting().await
     }
 
-    /// What one look for new events costs where there are none, in request units.
+    /// Returns the cost of a poll that finds no events, in request units.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn cost_of_a_look(&self) -> Result<f64, CosmosError> {
-        self.outbox.cost_of_a_look().await
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn poll_cost(&self) -> Result<f64, CosmosError> {
+        self.outbox.poll_cost().await
     }
 
-    /// Request units since this was last asked, and how often there were none left.
+    /// Returns the request units consumed and the number of throttled requests since the last call.
     pub fn take_charge(&self) -> (u64, u64) {
         self.container().account().take_charge()
     }
 
-    /// The container as a table.
-    pub fn table(&self) -> OutboxFacts {
-        let text = |name: &String| Column {
+    /// Returns the container as a table with one text column per property.
+    pub(crate) fn to_table(&self) -> Table {
+        let names = &self.options.columns;
+        let column = |name: &String| Column {
             name: name.clone(),
             type_oid: TypeOid::TEXT,
             type_modifier: -1,
             is_key: name == "id",
         };
-        let columns = self.options.columns.iter().map(|name| OutboxColumn {
-            column: text(name),
-            generated: None,
-            published: true,
-        });
-        let facts = self.options.columns.iter().map(|name| {
-            let of_column = ColumnFacts {
-                column_type: ColumnType::of(TypeOid::TEXT, -1),
-                not_null: false,
-                in_primary_key: name == "id",
-                constant_default: None,
-            };
-            (name.clone(), of_column)
-        });
-        OutboxFacts {
-            table: CapturedTable {
-                id: TABLE,
-                name: TableName {
+        let column_facts = |name: &String| ColumnFacts {
+            column_type: ColumnType::from_oid(TypeOid::TEXT, -1),
+            not_null: false,
+            in_primary_key: name == "id",
+            constant_default: None,
+        };
+        Table {
+            relation: Relation {
+                id: RELATION_ID,
+                table: TableName {
                     schema: self.options.database.clone(),
                     name: self.options.container.clone(),
                 },
-                usable_identity: true,
-                partitioned: false,
-                logged: true,
+                columns: names.iter().map(column).collect(),
             },
-            columns: columns.collect(),
-            facts: facts.collect::<TableFacts>(),
-            primary_key: true,
-            partitions: Vec::new(),
-            roots: Vec::new(),
-            children: Vec::new(),
-            identity: None,
-            may_use_schema: true,
-            may_select: true,
-            row_security: RowSecurity::Off,
-            owned: false,
+            facts: names
+                .iter()
+                .map(|name| (name.clone(), column_facts(name)))
+                .collect(),
+            is_partitioned: false,
         }
     }
 
-    /// How the container is polled.
-    pub fn queue(&self, table: &OutboxFacts, key: &str) -> Queue {
+    /// Returns the table mapping used to poll the container.
+    pub(crate) fn mapping(&self, table: Table, key: &str) -> TableMapping {
         let names = &self.options.outbox.names;
         let columns = &self.options.columns;
-        Queue {
-            table: table.table.clone(),
-            relation: table.relation(),
-            order: names.created.clone(),
-            order_index: 0,
-            key: key.to_owned(),
-            processed: None,
-            created: columns
-                .iter()
-                .position(|name| name == WRITTEN)
-                .map(|index| TimeColumn {
-                    name: names.created.clone(),
-                    index,
-                    is_utc: true,
-                }),
-            leased: None,
+        let created_index = columns.iter().position(|name| name == CREATED_AT_COLUMN);
+        TableMapping {
+            created: created_index.map(|index| TimeColumn {
+                name: names.created.clone(),
+                index,
+                is_utc: true,
+            }),
             attempts: Some(names.attempts.clone()),
-            error: None,
-            // Expired documents go by themselves.
-            keep: Keep::Forever,
-            max_attempts: self.options.outbox.max_attempts,
-            unread: Vec::new(),
-            numbering: String::new(),
+            ..TableMapping::without_sql(table, key, self.options.outbox.max_attempts)
         }
     }
 
-    /// The events that are marked as published.
+    /// Returns a condition that selects events marked as published.
     pub fn published(&self) -> RowCondition {
-        let published = json!(self.options.outbox.names.published);
-        RowCondition::Delivered(DeliveredRows(format!("c[{published}] = true")))
+        let property = json!(self.options.outbox.names.published);
+        RowCondition::Delivered(DeliveredRows(format!("c[{property}] = true")))
     }
 
-    /// Rights are seen when they are used, and an index on every property is there unless somebody removed it.
-    pub fn queue_facts() -> QueueFacts {
-        QueueFacts {
-            role: String::new(),
-            not_updatable: Vec::new(),
-            may_delete: true,
-            has_pending_index: true,
-            numbers: Numbers::Database,
-            notifies: false,
-        }
-    }
-
-    /// Reads the next events.
+    /// Reads the next batch of events.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn take(&self, wanted: Wanted<'_>) -> Result<Taken, CosmosError> {
-        let keys: HashSet<&str> = wanted.without_keys.into_iter().collect();
-        let numbers: HashSet<i64> = wanted.without.into_iter().collect();
-        // What is on its way comes again; behind it the outbox reads on page by page.
-        let taken = self.outbox.take(wanted.rows.min(MOST_AT_ONCE)).await?;
-        let may_go = |(number, event): &(i64, Event)| {
-            let is_held = *number <= wanted.after || numbers.contains(number);
-            !is_held && !keys.contains(event.key())
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn take(&self, request: RowQuery<'_>) -> Result<QueryResult, CosmosError> {
+        let excluded_keys: HashSet<&str> = request.without_keys.into_iter().collect();
+        let excluded_numbers: HashSet<i64> = request.without.into_iter().collect();
+        // In-flight events are re-read and filtered out; later reads resume from the next page.
+        let batch = self.outbox.take(request.rows.min(MAX_BATCH_EVENTS)).await?;
+        let is_ready = |(number, event): &(i64, EventDocument)| {
+            let is_excluded = *number <= request.after || excluded_numbers.contains(number);
+            !is_excluded && !excluded_keys.contains(event.key())
         };
-        let events = taken.events.into_iter().filter(may_go);
-        Ok(Taken {
+        let events = batch.events.into_iter().filter(is_ready);
+        Ok(QueryResult {
             rows: events
                 .map(|(number, event)| {
-                    QueuedRow::new(number, StoredRow::of_texts(event.into_values()))
+                    let version = event.version();
+                    QueuedRow::new(number, version, StoredRow::from_texts(event.into_values()))
                 })
                 .collect(),
-            is_full: taken.is_full,
+            is_full: batch.is_full,
             ended_below: 0,
             begun_below: u64::MAX,
         })
     }
 
-    /// Reads from the start again: events that were held back go before what follows them.
-    pub async fn start_again(&self) {
-        self.outbox.start_again().await;
+    /// Restarts reading from the beginning, so that blocked events are sent before later ones.
+    pub async fn restart(&self) {
+        self.outbox.restart().await;
     }
 
-    /// Marks events as published. Says how many were not yet.
+    /// Returns the current backlog.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn settle(&self, numbers: &[i64]) -> Result<u64, CosmosError> {
-        self.outbox.settle(numbers).await
-    }
-
-    /// Notes that an event was refused. Says how often by now.
-    ///
-    /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn refuse(&self, number: i64, reason: &str) -> Result<Option<i32>, CosmosError> {
-        self.outbox.refuse(number, reason).await
-    }
-
-    /// What waits.
-    ///
-    /// # Errors
-    /// When the lease was ours and is not any more; else what the server refuses, or that it is away.
+    /// Fails if the lease was lost, or if the server rejects the request or is unavailable.
     pub async fn backlog(&self) -> Result<Backlog, CosmosError> {
-        self.lease.is_not_lost().await?;
-        let Waiting {
+        self.lease.check_not_lost().await?;
+        let BacklogStats {
             pending,
             dead,
             oldest,
-        } = self.outbox.waiting().await?;
+        } = self.outbox.backlog().await?;
         Ok(Backlog {
             pending,
             dead,
@@ -273,33 +219,33 @@ impl Database {
         })
     }
 
-    /// Nothing of the container yet.
+    /// Returns an empty assignment, because the lease has not been acquired yet.
     pub fn join(table: RelationId) -> Share {
         Share::new(table, Sharing::One)
     }
 
-    /// Takes the container's lease if it is free.
+    /// Acquires the container's lease if it is available.
     ///
     /// # Errors
-    /// When it was ours and is not any more; else what the server refuses, or that it is away.
-    pub async fn take_share(&self, share: &mut Share) -> Result<(), CosmosError> {
-        if self.lease.hold().await? {
-            share.took([0]);
+    /// Fails if the lease was lost, or if the server rejects the request or is unavailable.
+    pub async fn take_share(&self, assignment: &mut Share) -> Result<(), CosmosError> {
+        if self.lease.try_acquire().await? {
+            assignment.add_parts([0]);
         }
         Ok(())
     }
 
-    /// Lets the next instance take over at once.
+    /// Releases the lease so that a standby can take over immediately.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
+    /// Fails if the server rejects the request or is unavailable.
     pub async fn leave(&self) -> Result<(), CosmosError> {
-        self.lease.give_back().await
+        self.lease.release().await
     }
 }
 
-impl Settings {
-    fn of(container: &Value) -> Result<Self, CosmosError> {
+impl ContainerSettings {
+    fn from_json(container: &Value) -> Result<Self, CosmosError> {
         let paths = container
             .pointer("/partitionKey/paths")
             .and_then(Value::as_array);
@@ -309,8 +255,8 @@ impl Settings {
             .filter_map(Value::as_str)
             .collect();
         if paths.is_empty() {
-            let why = "it has no partition key, as containers of the first years do";
-            return Err(CosmosError::Unusable(why.to_owned()));
+            let reason = "legacy containers without a partition key are not supported";
+            return Err(CosmosError::Unusable(reason.to_owned()));
         }
         Ok(Self {
             key: KeyPaths::new(paths),

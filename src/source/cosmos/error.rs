@@ -1,37 +1,51 @@
+//! Cosmos DB errors and their classification.
+
 use crate::model::ErrorClass;
+use crate::source::DatabaseError;
 use crate::token::TokenError;
 
-/// Why Cosmos DB does not do what it was asked. Never has a key or a document in it.
+/// A Cosmos DB error. Never contains an account key or document content.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CosmosError {
-    #[error("Cosmos DB at {endpoint} does not answer: {why}")]
+    /// The request did not receive a response.
+    #[error("Cosmos DB at {endpoint} is unreachable: {why}")]
     Unreachable { endpoint: String, why: String },
+    /// The request was throttled.
     #[error(
-        "Cosmos DB has no request units left for {doing}; raise the container's throughput if that goes on"
+        "Cosmos DB throttled the request while {doing} (out of request units); increase the container's throughput if this persists"
     )]
     Busy { doing: &'static str },
-    #[error("Cosmos DB cannot answer now, {doing} (status {status}): {said}")]
+    /// The server reported a transient failure.
+    #[error("Cosmos DB was unavailable while {doing} (status {status}): {said}")]
     Unavailable {
         doing: &'static str,
         status: u16,
         said: String,
     },
-    /// They are asked for anew.
-    #[error("the container's partition key ranges have changed, {doing}")]
+    /// The partition key ranges have changed and must be reloaded.
+    #[error("the container's partition key ranges changed while {doing}")]
     Moved { doing: &'static str },
+    /// Authentication failed.
     #[error(
-        "Cosmos DB refuses the login: {said}; correct azure.cosmos.account.key, or this machine's clock"
+        "authentication with Cosmos DB failed: {said}; check azure.cosmos.account.key and the system clock"
     )]
     Login { said: String },
+    /// The identity lacks a permission, or the firewall blocked the request.
     #[error(
-        "Cosmos DB forbids {doing}: {said}; the identity needs the role Cosmos DB Built-in Data Contributor on the container, and the account's firewall has to let this machine in"
+        "Cosmos DB denied access while {doing}: {said}; the identity needs the Cosmos DB Built-in Data Contributor \
+         role on the container, and the account's firewall must allow this host"
     )]
     Forbidden { doing: &'static str, said: String },
+    /// The database or container does not exist.
     #[error(
-        "there is no such database or container: {said}; correct azure.cosmos.source.database.name or azure.cosmos.source.containers.includedList"
+        "the database or container does not exist: {said}; check azure.cosmos.source.database.name and \
+         azure.cosmos.source.containers.includedList"
     )]
     NoContainer { said: String },
-    #[error("Cosmos DB refuses {doing} (status {status}/{substatus}, activity {activity}): {said}")]
+    /// The server rejected the request for another reason.
+    #[error(
+        "Cosmos DB rejected a request while {doing} (status {status}/{substatus}, activity {activity}): {said}"
+    )]
     Refused {
         doing: &'static str,
         status: u16,
@@ -39,25 +53,28 @@ pub enum CosmosError {
         said: String,
         activity: String,
     },
-    #[error("the answer of Cosmos DB cannot be read, {doing}: {why}")]
+    /// The response could not be parsed.
+    #[error("invalid response from Cosmos DB while {doing}: {why}")]
     Malformed { doing: &'static str, why: String },
-    /// The lease is not ours any more.
-    #[error("another instance may publish the container's events by now: {0}")]
+    /// The lease was lost.
+    #[error("another instance may have taken over the container: {0}")]
     TakenOver(String),
-    /// It can never be polled as it is.
+    /// The container cannot be polled in its current state.
     #[error("the container cannot be polled: {0}")]
     Unusable(String),
-    /// A command's arguments mean nothing here.
-    #[error("events of Cosmos DB cannot be chosen so: {0}")]
+    /// A command's selection arguments do not apply to Cosmos DB.
+    #[error("invalid event selection for Cosmos DB: {0}")]
     Choice(String),
-    #[error("no request can be signed: {0}")]
+    /// The account key is invalid or unavailable.
+    #[error("could not sign the request: {0}")]
     Key(String),
+    /// An access token could not be obtained.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
 
 impl CosmosError {
-    /// What to do about it.
+    /// Returns the error's class, which determines whether it is retried.
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Unreachable { .. }
@@ -75,5 +92,11 @@ impl CosmosError {
             | Self::Key(_) => ErrorClass::Fatal,
             Self::Token(error) => error.class(),
         }
+    }
+}
+
+impl From<CosmosError> for DatabaseError {
+    fn from(error: CosmosError) -> Self {
+        Self::new(error.class(), error)
     }
 }

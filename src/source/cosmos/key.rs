@@ -1,17 +1,19 @@
+//! Partition key paths and values.
+
 use std::fmt;
 
 use serde_json::{Map, Value, json};
 
-/// The properties that are a container's partition key: one, or up to three that lie one within the other.
+/// The partition key paths of a container: one path, or up to three for a hierarchical key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyPaths(Vec<Vec<String>>);
 
-/// The values under these paths, as a request's header has them.
+/// A partition key value, encoded for a request header.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct PartitionKey(String);
 
 impl KeyPaths {
-    /// As a container's settings have them: `/OrderId`, `/customer/id`, `/"my id"`.
+    /// Parses paths as they appear in container settings: `/OrderId`, `/customer/id`, `/"my id"`.
     pub fn new<'p>(paths: impl IntoIterator<Item = &'p str>) -> Self {
         let names = |path: &str| {
             let names = path.split('/').filter(|name| !name.is_empty());
@@ -25,28 +27,29 @@ impl KeyPaths {
     fn values<'d>(&self, document: &'d Value) -> Vec<Option<&'d Value>> {
         let value = |names: &Vec<String>| {
             let mut names = names.iter();
-            names.try_fold(document, |within, name| within.get(name))
+            names.try_fold(document, |parent, name| parent.get(name))
         };
         self.0.iter().map(value).collect()
     }
 
-    pub(super) fn of(&self, document: &Value) -> PartitionKey {
-        PartitionKey::of(&self.values(document))
+    pub(super) fn extract(&self, document: &Value) -> PartitionKey {
+        PartitionKey::from_values(&self.values(document))
     }
 
-    /// The same as one text, by which events are told apart and kept in order; none where the document has no value.
-    pub(super) fn text(&self, document: &Value) -> Option<String> {
+    /// Returns a document's partition key as the string used to group and order events, or `None`
+    /// if the document has no value for it.
+    pub(super) fn extract_text(&self, document: &Value) -> Option<String> {
         match self.values(document).as_slice() {
             [None | Some(Value::Null)] => None,
             [Some(Value::String(text))] => Some(text.clone()),
             [Some(other)] => Some(other.to_string()),
-            several if several.iter().all(Option::is_none) => None,
-            several => Some(json!(several).to_string()),
+            values if values.iter().all(Option::is_none) => None,
+            values => Some(json!(values).to_string()),
         }
     }
 
-    /// How a query names each of them.
-    pub(super) fn in_query(&self) -> Vec<String> {
+    /// Returns the query expression for each path.
+    pub(super) fn query_expressions(&self) -> Vec<String> {
         let path = |names: &Vec<String>| {
             let names = names.iter();
             names.fold("c".to_owned(), |path, name| {
@@ -56,26 +59,26 @@ impl KeyPaths {
         self.0.iter().map(path).collect()
     }
 
-    /// A document that has this value everywhere in its partition key.
-    pub(super) fn filled(&self, value: &str) -> (Map<String, Value>, PartitionKey) {
+    /// Builds a document with `value` at every partition key path, and returns it with its key.
+    pub(super) fn build_document(&self, value: &str) -> (Map<String, Value>, PartitionKey) {
         let mut document = Map::new();
         for names in &self.0 {
-            fill(&mut document, names, value);
+            insert_at_path(&mut document, names, value);
         }
         let value = json!(value);
-        let key = PartitionKey::of(&vec![Some(&value); self.0.len()]);
+        let key = PartitionKey::from_values(&vec![Some(&value); self.0.len()]);
         (document, key)
     }
 }
 
-fn fill(within: &mut Map<String, Value>, names: &[String], value: &str) {
+fn insert_at_path(parent: &mut Map<String, Value>, names: &[String], value: &str) {
     match names {
         [] => {}
-        [name] => drop(within.insert(name.clone(), json!(value))),
+        [name] => drop(parent.insert(name.clone(), json!(value))),
         [name, rest @ ..] => {
-            let inner = within.entry(name).or_insert_with(|| json!({}));
+            let inner = parent.entry(name).or_insert_with(|| json!({}));
             if let Some(inner) = inner.as_object_mut() {
-                fill(inner, rest, value);
+                insert_at_path(inner, rest, value);
             }
         }
     }
@@ -89,9 +92,9 @@ impl fmt::Display for KeyPaths {
 }
 
 impl PartitionKey {
-    fn of(values: &[Option<&Value>]) -> Self {
+    fn from_values(values: &[Option<&Value>]) -> Self {
         let values = values.iter().map(|value| match value {
-            Some(value) => ascii(&value.to_string()),
+            Some(value) => escape_non_ascii(&value.to_string()),
             None => "{}".to_owned(),
         });
         Self(format!("[{}]", values.collect::<Vec<_>>().join(",")))
@@ -102,15 +105,15 @@ impl PartitionKey {
     }
 }
 
-/// The same JSON in the letters that a header may have.
-fn ascii(json: &str) -> String {
+/// Escapes characters outside printable ASCII so that the JSON is a valid header value.
+fn escape_non_ascii(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
-    for letter in json.chars() {
-        if (' '..='~').contains(&letter) {
-            text.push(letter);
+    for ch in json.chars() {
+        if (' '..='~').contains(&ch) {
+            text.push(ch);
             continue;
         }
-        let units = letter.encode_utf16(&mut [0; 2]).to_vec();
+        let units = ch.encode_utf16(&mut [0; 2]).to_vec();
         text.extend(units.iter().map(|unit| format!("\\u{unit:04x}")));
     }
     text
@@ -121,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_any_value_and_depth_are_read_and_sent() {
+    fn extracts_and_encodes_keys_of_any_type_and_depth() {
         let document = json!({"OrderId": "O-1", "n": 17, "none": null, "city": "Köln \"1\" 😀",
                               "customer": {"id": "C-1"}});
         for (paths, header, text) in [
@@ -147,14 +150,14 @@ mod tests {
             ),
         ] {
             let paths = KeyPaths::new(paths.iter().copied());
-            assert_eq!(paths.of(&document).header(), header);
-            assert_eq!(paths.text(&document).as_deref(), text);
+            assert_eq!(paths.extract(&document).header(), header);
+            assert_eq!(paths.extract_text(&document).as_deref(), text);
         }
         let paths = KeyPaths::new(["/customer/id", "/customer/city", "/OrderId"]);
         assert_eq!(paths.to_string(), "customer/id, customer/city, OrderId");
-        let (filled, key) = paths.filled("x");
+        let (new_document, key) = paths.build_document("x");
         assert_eq!(
-            json!(filled),
+            json!(new_document),
             json!({"customer": {"id": "x", "city": "x"}, "OrderId": "x"})
         );
         assert_eq!(key.header(), r#"["x","x","x"]"#);

@@ -1,3 +1,5 @@
+//! A lease document that determines which instance publishes a container's events.
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -6,196 +8,223 @@ use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 
 use super::key::{KeyPaths, PartitionKey};
-use super::{Change, Container, CosmosError, Found, Patched};
+use super::{Container, CosmosError, FetchedDocument, PatchOperation, PatchOutcome};
 
-/// One of several instances publishes a container's events: the one that a document beside them names.
+/// An exclusive lease on a container's events, stored as a document in the same container.
 ///
-/// That keeps the order of each key, needs no second container and no further right, and costs a write every ten
-/// seconds. Times are the server's: `_ts` says when the holder last wrote.
+/// A single publisher preserves per-key order. The lease requires no second container or additional
+/// permission, and costs one write every ten seconds. Expiry uses the server's clock: `_ts` records
+/// the holder's last write.
+#[doc(hidden)] // public for tests
 pub struct Lease {
     container: Container,
     id: String,
-    /// The document as it is made, and its partition key.
+    /// The initial content of the lease document.
     document: Map<String, Value>,
     key: PartitionKey,
-    /// Who we are.
+    /// The identity of this instance.
     holder: String,
-    held: Option<Held>,
-    /// It was ours, and may be somebody else's by now.
-    lost: Option<CosmosError>,
-    looked: Option<Instant>,
+    state: Option<LeaseState>,
+    /// The error to report if the lease was lost and another instance may have acquired it.
+    loss_error: Option<CosmosError>,
+    last_attempt: Option<Instant>,
 }
 
-struct Held {
+struct LeaseState {
     etag: String,
-    renewed: Instant,
+    renewed_at: Instant,
 }
 
-const HOLDER: &str = "Holder";
-/// Whoever has not written for so long is gone.
-const LASTS: Duration = Duration::from_secs(30);
-/// The holder itself counts with less.
-const LASTS_SURELY: Duration = Duration::from_secs(25);
-pub(super) const RENEWED_AFTER: Duration = Duration::from_secs(10);
-/// How often somebody who waits looks.
-const LOOKED_AFTER: Duration = Duration::from_secs(5);
+const HOLDER_PROPERTY: &str = "Holder";
+/// The lease expires if it is not renewed within this time.
+const LEASE_DURATION: Duration = Duration::from_secs(30);
+/// The holder's deadline for renewal. It is shorter than the lease duration as a safety margin.
+const RENEW_DEADLINE: Duration = Duration::from_secs(25);
+pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval between a standby's attempts to acquire the lease.
+const ACQUIRE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Lease {
-    /// For the events that are called so.
+    /// Creates the lease for documents whose type value is `events`.
     pub fn new(container: Container, key: &KeyPaths, events: &str, holder: &str) -> Self {
         let id = format!(
             "outboxd-lease-{}",
             events.replace(['/', '\\', '?', '#'], "-")
         );
-        let (mut document, key) = key.filled(&id);
+        let (mut document, key) = key.build_document(&id);
         document.insert("id".to_owned(), json!(id));
         document.insert("Type".to_owned(), json!("OutboxdLease"));
-        document.insert(HOLDER.to_owned(), json!(holder));
+        document.insert(HOLDER_PROPERTY.to_owned(), json!(holder));
         Self {
             container,
             id,
             document,
             key,
             holder: holder.to_owned(),
-            held: None,
-            lost: None,
-            looked: None,
+            state: None,
+            loss_error: None,
+            last_attempt: None,
         }
     }
 
-    /// Takes it where it is free. Says whether we have it.
+    /// Acquires or renews the lease if possible. Returns whether this instance holds it.
     ///
     /// # Errors
-    /// When it was ours, and may be somebody else's by now. Else what the server refuses, or that it is away.
-    pub async fn hold(&mut self) -> Result<bool, CosmosError> {
+    /// Fails if the lease was lost, or if the server rejects the request or is unavailable.
+    pub async fn try_acquire(&mut self) -> Result<bool, CosmosError> {
         self.renew().await;
-        if let Some(why) = self.lost.take() {
-            return Err(why);
+        if let Some(error) = self.loss_error.take() {
+            return Err(error);
         }
-        if self.held.is_some() {
+        if self.state.is_some() {
             return Ok(true);
         }
         let now = Instant::now();
         if self
-            .looked
-            .is_some_and(|looked| now - looked < LOOKED_AFTER)
+            .last_attempt
+            .is_some_and(|last_attempt| now - last_attempt < ACQUIRE_INTERVAL)
         {
             return Ok(false);
         }
-        self.looked = Some(now);
-        let Some(found) = self.container.read(&self.id, &self.key).await? else {
+        self.last_attempt = Some(now);
+        let Some(lease_document) = self.container.read(&self.id, &self.key).await? else {
             let document = json!(self.document);
-            let made = self.container.create(&self.key, &document).await?;
-            self.held = made.map(|etag| Held { etag, renewed: now });
-            return Ok(self.held.is_some());
+            let created_etag = self.container.create(&self.key, &document).await?;
+            self.state = created_etag.map(|etag| LeaseState {
+                etag,
+                renewed_at: now,
+            });
+            return Ok(self.state.is_some());
         };
-        if self.is_free(&found) {
-            let etag = found.document.get("_etag").and_then(Value::as_str);
-            let written = self.write(etag.unwrap_or_default(), &self.holder).await?;
-            self.held = written.map(|etag| Held { etag, renewed: now });
+        if self.is_available(&lease_document) {
+            let etag = lease_document.document.get("_etag").and_then(Value::as_str);
+            let new_etag = self
+                .set_holder(etag.unwrap_or_default(), &self.holder)
+                .await?;
+            self.state = new_etag.map(|etag| LeaseState {
+                etag,
+                renewed_at: now,
+            });
         }
-        Ok(self.held.is_some())
+        Ok(self.state.is_some())
     }
 
-    /// Writes that we are still here, where that is due.
+    /// Renews the lease if renewal is due.
     async fn renew(&mut self) {
-        let Some(Held { etag, renewed }) = &self.held else {
+        let Some(LeaseState { etag, renewed_at }) = &self.state else {
             return;
         };
-        if renewed.elapsed() < RENEWED_AFTER {
+        if renewed_at.elapsed() < RENEW_INTERVAL {
             return;
         }
-        let (now, until) = (Instant::now(), *renewed + LASTS_SURELY);
-        let written = tokio::time::timeout_at(until.into(), self.write(etag, &self.holder));
-        let why = match written.await {
+        let (now, deadline) = (Instant::now(), *renewed_at + RENEW_DEADLINE);
+        let result = tokio::time::timeout_at(deadline.into(), self.set_holder(etag, &self.holder));
+        let reason = match result.await {
             Ok(Ok(Some(etag))) => {
-                self.held = Some(Held { etag, renewed: now });
+                self.state = Some(LeaseState {
+                    etag,
+                    renewed_at: now,
+                });
                 return;
             }
-            Ok(Ok(None)) => "it has taken the lease".to_owned(),
+            Ok(Ok(None)) => "the lease was acquired by another instance".to_owned(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the lease could not be renewed in time".to_owned(),
         };
-        (self.held, self.lost) = (None, Some(CosmosError::TakenOver(why)));
+        (self.state, self.loss_error) = (None, Some(CosmosError::TakenOver(reason)));
     }
 
-    /// Whether it is ours, nobody's, or that of somebody who is gone.
-    fn is_free(&self, Found { document, asked }: &Found) -> bool {
-        let holder = document.get(HOLDER).and_then(Value::as_str);
-        let written = document.get("_ts").and_then(Value::as_i64);
-        let is_over = written.is_none_or(|written| asked - written > LASTS.as_secs().cast_signed());
-        is_over || holder.is_none_or(|holder| holder.is_empty() || holder == self.holder)
+    /// Returns whether the lease is expired, released or already held by this instance.
+    fn is_available(
+        &self,
+        FetchedDocument {
+            document,
+            asked: server_time,
+        }: &FetchedDocument,
+    ) -> bool {
+        let holder = document.get(HOLDER_PROPERTY).and_then(Value::as_str);
+        let modified_at = document.get("_ts").and_then(Value::as_i64);
+        let is_expired = modified_at.is_none_or(|modified_at| {
+            server_time - modified_at > LEASE_DURATION.as_secs().cast_signed()
+        });
+        is_expired || holder.is_none_or(|holder| holder.is_empty() || holder == self.holder)
     }
 
-    /// The new ETag, if the document still had this one.
-    async fn write(&self, etag: &str, holder: &str) -> Result<Option<String>, CosmosError> {
-        let changes = [Change::Set(HOLDER, json!(holder))];
-        let written = self
+    /// Sets the holder if the ETag still matches, and returns the new ETag.
+    async fn set_holder(&self, etag: &str, holder: &str) -> Result<Option<String>, CosmosError> {
+        let changes = [PatchOperation::Set(HOLDER_PROPERTY, json!(holder))];
+        let outcome = self
             .container
             .patch(&self.id, &self.key, etag, &changes)
             .await?;
-        Ok(match written {
-            Patched::Done(etag) => Some(etag),
-            // Also where the answer to a first try was lost.
-            Patched::Changed => {
-                let found = self.container.read(&self.id, &self.key).await?;
-                let text = |name| found.as_ref()?.document.get(name)?.as_str();
-                let etag = text("_etag").filter(|_| text(HOLDER) == Some(holder));
+        Ok(match outcome {
+            PatchOutcome::Done(etag) => Some(etag),
+            // Also occurs when an earlier attempt succeeded but its response was lost.
+            PatchOutcome::Changed => {
+                let lease_document = self.container.read(&self.id, &self.key).await?;
+                let text = |name| lease_document.as_ref()?.document.get(name)?.as_str();
+                let etag = text("_etag").filter(|_| text(HOLDER_PROPERTY) == Some(holder));
                 etag.map(str::to_owned)
             }
-            Patched::Gone | Patched::TooLarge => None,
+            PatchOutcome::Gone | PatchOutcome::TooLarge => None,
         })
     }
 
-    /// Lets the next one have it at once.
+    /// Releases the lease so that a standby can acquire it immediately.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away: then the next one waits until it is over.
-    pub async fn give_back(&mut self) -> Result<(), CosmosError> {
-        if let Some(held) = self.held.take() {
-            self.write(&held.etag, "").await?;
+    /// Fails if the server rejects the request or is unavailable. A standby must then wait for the
+    /// lease to expire.
+    pub async fn release(&mut self) -> Result<(), CosmosError> {
+        if let Some(state) = self.state.take() {
+            self.set_holder(&state.etag, "").await?;
         }
         Ok(())
     }
 }
 
-/// A lease that is renewed also while its holder waits for something else, such as a broker.
-pub(super) struct KeptLease {
+/// A lease that is renewed in the background, even while its holder is waiting for a broker.
+pub(super) struct AutoRenewedLease {
     lease: Arc<Mutex<Lease>>,
-    keeper: AbortHandle,
+    renewal_task: AbortHandle,
 }
 
-impl KeptLease {
+impl AutoRenewedLease {
     pub(super) fn new(lease: Lease) -> Self {
         let lease = Arc::new(Mutex::new(lease));
-        let kept = Arc::clone(&lease);
-        let keeping = tokio::spawn(async move {
+        let task_lease = Arc::clone(&lease);
+        let task = tokio::spawn(async move {
             loop {
-                tokio::time::sleep(RENEWED_AFTER / 4).await;
-                kept.lock().await.renew().await;
+                tokio::time::sleep(RENEW_INTERVAL / 4).await;
+                task_lease.lock().await.renew().await;
             }
         });
         Self {
             lease,
-            keeper: keeping.abort_handle(),
+            renewal_task: task.abort_handle(),
         }
     }
 
-    pub(super) async fn hold(&self) -> Result<bool, CosmosError> {
-        self.lease.lock().await.hold().await
+    pub(super) async fn try_acquire(&self) -> Result<bool, CosmosError> {
+        self.lease.lock().await.try_acquire().await
     }
 
-    pub(super) async fn is_not_lost(&self) -> Result<(), CosmosError> {
-        self.lease.lock().await.lost.take().map_or(Ok(()), Err)
+    pub(super) async fn check_not_lost(&self) -> Result<(), CosmosError> {
+        self.lease
+            .lock()
+            .await
+            .loss_error
+            .take()
+            .map_or(Ok(()), Err)
     }
 
-    pub(super) async fn give_back(&self) -> Result<(), CosmosError> {
-        self.lease.lock().await.give_back().await
+    pub(super) async fn release(&self) -> Result<(), CosmosError> {
+        self.lease.lock().await.release().await
     }
 }
 
-impl Drop for KeptLease {
+impl Drop for AutoRenewedLease {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.renewal_task.abort();
     }
 }

@@ -1,44 +1,61 @@
-//! Azure Cosmos DB (API for NoSQL) by its REST interface: `account` sends requests and tries again what passes by
-//! itself, `answer` says what an answer means, and `container` has the few requests that an outbox needs.
+//! The Azure Cosmos DB source (API for NoSQL), built on the REST API.
 //!
-//! `outbox` reads the events that wait and marks them, `reading` keeps their order however many there are, `memory`
-//! has those on their way, and `lease` lets one of several instances do that. `database` is how the relay of polled
-//! tables sees a container, `dead` has its refused events, and `spelling` finds names that documents have otherwise.
-//! `stored` reads the events of a `choice`, published or not.
+//! - `account` sends requests and retries transient errors.
+//! - `response` classifies responses.
+//! - `container` implements the container operations that an outbox needs.
+//! - `outbox` reads pending events and marks them as published.
+//! - `range_reader` returns events in order, regardless of the backlog size.
+//! - `tracker` tracks in-flight events.
+//! - `lease` elects the publishing instance.
+//! - `polling` and `database` present a container as a polled table.
+//! - `dead_events` lists, retries and discards dead events.
+//! - `spelling` detects misspelled property names.
+//! - `row_reader` reads published and unpublished events, and `filter` selects them.
 
 mod account;
-mod answer;
-mod choice;
 mod container;
 mod database;
-mod dead;
+mod dead_events;
 mod error;
 mod event;
+mod filter;
 mod key;
 mod lease;
-mod memory;
 mod options;
 mod outbox;
 mod page;
-mod reading;
+mod polling;
+mod range_reader;
 mod request;
+mod response;
+mod row_reader;
 mod session;
 mod signature;
 mod spelling;
-mod stored;
+mod tracker;
 
-pub use account::{Account, Login};
-pub use container::{Change, Container, Found, Patched, Query, Range};
-pub use database::{Database, Settings};
+pub use account::{Account, CosmosCredentials};
+pub use container::{Container, FetchedDocument, PatchOperation, PatchOutcome, Query, Range};
+pub use database::{ContainerSettings, Database};
 pub use error::CosmosError;
-use event::is_ours;
-pub use event::{Event, PARTITION_KEY, WRITTEN};
+use event::is_synthetic_column;
+pub use event::{CREATED_AT_COLUMN, EventDocument, PARTITION_KEY};
 pub use key::{KeyPaths, PartitionKey};
 pub use lease::Lease;
-pub use memory::Memory;
-pub use options::{CosmosOptions, Names, OutboxOptions};
-pub use outbox::{Outbox, Taken};
+pub use options::{CosmosOptions, OutboxOptions, PropertyNames};
+pub use outbox::{EventBatch, Outbox};
 pub use page::Page;
-pub use reading::Waiting;
-pub use spelling::{Difference, Spelling};
-pub use stored::RowReader;
+pub use range_reader::BacklogStats;
+pub use row_reader::RowReader;
+pub use spelling::{NameMismatch, SpellingCheck};
+pub use tracker::EventTracker;
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    BacklogStats as Waiting, CREATED_AT_COLUMN as WRITTEN, ContainerSettings as Settings,
+    CosmosCredentials as Login, EventBatch as Taken, EventDocument as Event,
+    EventTracker as Memory, FetchedDocument as Found, NameMismatch as Difference,
+    PatchOperation as Change, PatchOutcome as Patched, PropertyNames as Names,
+    SpellingCheck as Spelling,
+};

@@ -1,47 +1,52 @@
-use super::{Login, Memory};
+//! Cosmos DB source options.
+
+use super::{CosmosCredentials, EventTracker};
 use crate::model::{Renewal, TableSelection};
 
-/// Where the events of a Cosmos DB container are, and how they are read.
+/// Connection and polling options for a Cosmos DB container.
 #[derive(Debug, Clone)]
 pub struct CosmosOptions {
-    /// The account's address (`azure.cosmos.account.endpoint`).
+    /// The account endpoint (`azure.cosmos.account.endpoint`).
     pub endpoint: String,
-    /// How it is entered (`azure.cosmos.account.key`, `azure.cosmos.auth.type`).
-    pub login: Login,
-    /// What reads the former again: keys are changed while outboxd runs.
-    pub renewal: Option<Renewal<Login>>,
+    /// The credentials (`azure.cosmos.account.key`, `azure.cosmos.auth.type`).
+    pub login: CosmosCredentials,
+    /// Reloads the credentials, because keys can be rotated while outboxd is running.
+    pub renewal: Option<Renewal<CosmosCredentials>>,
     /// The database (`azure.cosmos.source.database.name`).
     pub database: String,
-    /// The container with the events (`azure.cosmos.source.containers.includedList`).
+    /// The container that stores the events (`azure.cosmos.source.containers.includedList`).
     pub container: String,
-    /// The properties that are sent or routed by.
+    /// The properties that are sent or used for routing.
     pub columns: Vec<String>,
-    /// The container as routing knows it, which tells tables apart.
+    /// The container as a table selection, because routing identifies sources by table.
     pub tables: TableSelection,
-    /// What becomes of events.
+    /// Options for event handling.
     pub outbox: OutboxOptions,
-    /// What is on its way, for all connections of a process.
-    pub memory: Memory,
+    /// In-flight events, shared by all connections in the process.
+    pub memory: EventTracker,
 }
 
-/// How the properties of an event's document are called. Cosmos DB tells `Published` from `published`.
+/// The property names of an event document. Names in Cosmos DB are case-sensitive.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Names {
-    /// Tells events from other documents, together with [`Names::events`].
+pub struct PropertyNames {
+    /// The property that distinguishes events from other documents; see [`PropertyNames::events`].
     pub kind: String,
-    /// What the former says of an event.
+    /// The value of [`PropertyNames::kind`] that identifies an event.
     pub events: String,
+    /// The boolean property that marks an event as published.
     pub published: String,
+    /// The property that stores the publication time.
     pub published_at: String,
+    /// The property that stores the creation time.
     pub created: String,
-    /// How often an event was refused; made with the first refusal.
+    /// The property that counts failed attempts. Created on the first failure.
     pub attempts: String,
-    /// Why; likewise.
+    /// The property that stores the last error. Created on the first failure.
     pub error: String,
 }
 
-/// Those of most people's documents.
-impl Default for Names {
+/// Uses the most common property names.
+impl Default for PropertyNames {
     fn default() -> Self {
         let name = str::to_owned;
         Self {
@@ -56,22 +61,23 @@ impl Default for Names {
     }
 }
 
-/// What becomes of a container's events.
+/// Options for handling the events of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutboxOptions {
-    pub names: Names,
-    /// How long a published event stays, in seconds; for ever without.
+    /// The property names.
+    pub names: PropertyNames,
+    /// The retention period for published events, in seconds. `None` keeps them indefinitely.
     pub keep: Option<u32>,
-    /// An event that was refused so often is dead.
+    /// The number of failed attempts after which an event is dead.
     pub max_attempts: i32,
-    /// Whether later events of a dead one's key wait.
+    /// Whether a dead event blocks later events with the same key.
     pub holds: bool,
 }
 
 impl Default for OutboxOptions {
     fn default() -> Self {
         Self {
-            names: Names::default(),
+            names: PropertyNames::default(),
             keep: None,
             max_attempts: 10,
             holds: true,

@@ -1,74 +1,78 @@
+//! Reads a container's pending events and marks them as published.
+
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use futures_util::StreamExt;
 use futures_util::future::join_all;
-use futures_util::stream;
-use serde_json::{Value, json};
+use futures_util::{StreamExt, stream};
+use serde_json::json;
 use time::OffsetDateTime;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::event::Event;
+use super::event::EventDocument;
 use super::key::{KeyPaths, PartitionKey};
-use super::memory::{Known, Mark, Memory, Name};
-use super::options::{Names, OutboxOptions};
+use super::options::{OutboxOptions, PropertyNames};
 use super::page::Page;
-use super::reading::{Reading, Waiting};
-use super::{Account, Change, Container, CosmosError, Found, Patched};
+use super::range_reader::{BacklogStats, RangeReader};
+use super::tracker::{DocumentId, EventTracker, TrackedEvent, TrackerState};
+use super::{Account, Container, CosmosError, FetchedDocument, PatchOperation, PatchOutcome};
+use crate::source::poll::numbered::NumberedRow;
 
-/// The events of a container that are not published yet.
+/// The unpublished events of a container.
 pub struct Outbox {
     container: Container,
     pub(super) key: KeyPaths,
-    /// The properties of which an event's row consists.
+    /// The properties that make up an event's row.
     columns: Vec<String>,
     options: OutboxOptions,
-    readings: Mutex<Vec<Reading>>,
-    memory: Memory,
-    /// How many looks in a row have found that the ranges are others now.
-    moves: AtomicU32,
+    readers: Mutex<Vec<RangeReader>>,
+    tracker: EventTracker,
+    /// The number of consecutive polls that found changed partition key ranges.
+    range_changes: AtomicU32,
 }
 
-/// More of them in a row are an interruption.
-const MOST_MOVES: u32 = 5;
-/// Ranges that are asked at the same time.
-const TOGETHER: usize = 4;
-/// When so many bytes of events are read, the others wait for the next look.
-pub(super) const ENOUGH: usize = 4 * 1024 * 1024;
+/// Maximum number of consecutive range changes before an error is reported.
+const MAX_RANGE_CHANGES: u32 = 5;
+/// Maximum number of ranges queried concurrently.
+const MAX_CONCURRENT_RANGES: usize = 4;
+/// A poll stops after reading this many bytes and leaves the remaining events for the next poll.
+pub(super) const MAX_POLL_BYTES: usize = 4 * 1024 * 1024;
 
-/// A refusal's reason is cut there, as people's tables have it.
-pub(super) const LONGEST_ERROR: usize = 500;
+/// Stored error messages are truncated to this length, as in typical outbox tables.
+pub(super) const MAX_ERROR_CHARS: usize = 500;
 
-/// What was read.
+/// The events returned by one poll.
 #[derive(Debug, Default)]
-pub struct Taken {
-    /// With their numbers, and those of one key in their order. An event that was read before and is not marked
-    /// comes again with the same number.
-    pub events: Vec<(i64, Event)>,
-    /// Whether there are more.
+pub struct EventBatch {
+    /// The events and their numbers, in order within each key. An event that was read earlier and
+    /// is still unmarked is returned again with the same number.
+    pub events: Vec<(i64, EventDocument)>,
+    /// Whether more events are available.
     pub is_full: bool,
 }
 
 impl Outbox {
-    /// `key` is where documents have their partition key, and `columns` are the properties of which an event's row consists.
+    /// Creates an outbox. `key` specifies the partition key paths, and `columns` lists the
+    /// properties that make up an event's row.
     pub fn new(
         container: Container,
         key: KeyPaths,
         columns: Vec<String>,
         options: OutboxOptions,
-        memory: Memory,
+        tracker: EventTracker,
     ) -> Self {
         Self {
             container,
             key,
             columns,
             options,
-            readings: Mutex::default(),
-            memory,
-            moves: AtomicU32::new(0),
+            readers: Mutex::default(),
+            tracker,
+            range_changes: AtomicU32::new(0),
         }
     }
 
+    /// Returns the underlying container.
     pub fn container(&self) -> &Container {
         &self.container
     }
@@ -77,266 +81,283 @@ impl Outbox {
         &self.options
     }
 
-    pub(super) fn is_dead(&self, event: &Event) -> bool {
+    pub(super) fn is_dead(&self, event: &EventDocument) -> bool {
         event.attempts >= self.options.max_attempts
     }
 
-    pub(super) fn events(&self, page: &Page) -> Result<Vec<Event>, CosmosError> {
-        page.map(|document| Event::of(document, &self.key, &self.options.names, &self.columns))
+    pub(super) fn parse_events(&self, page: &Page) -> Result<Vec<EventDocument>, CosmosError> {
+        page.map(|document| {
+            EventDocument::from_document(document, &self.key, &self.options.names, &self.columns)
+        })
     }
 
-    fn known<T>(&self, act: impl FnOnce(&mut Known) -> T) -> T {
-        self.memory.known(act)
+    fn with_tracker<T>(&self, f: impl FnOnce(&mut TrackerState) -> T) -> T {
+        self.tracker.with_state(f)
     }
 
-    /// One for each range.
-    async fn readings(&self) -> Result<MutexGuard<'_, Vec<Reading>>, CosmosError> {
-        let mut readings = self.readings.lock().await;
-        if readings.is_empty() {
+    /// Locks the readers, creating one per range on first use.
+    async fn readers(&self) -> Result<MutexGuard<'_, Vec<RangeReader>>, CosmosError> {
+        let mut readers = self.readers.lock().await;
+        if readers.is_empty() {
             let ranges = self.container.ranges().await?;
-            *readings = ranges.into_iter().map(Reading::new).collect();
+            *readers = ranges.into_iter().map(RangeReader::new).collect();
         }
-        Ok(readings)
+        Ok(readers)
     }
 
-    /// Reads the next events, about so many; those of one key in their order. Dead ones are left out.
+    /// Reads the next batch of events, in order within each key. The batch size is approximate, and
+    /// dead events are skipped.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn take(&self, most: usize) -> Result<Taken, CosmosError> {
-        let mut readings = self.readings().await?;
-        let most = (most / readings.len()).max(1);
-        // What is read from now on has these marks.
-        let (marked, names) = self.known(|known| {
-            let marked = std::mem::take(&mut known.marked);
-            let marks = marked.iter().filter_map(|number| known.events.get(number));
-            let names: HashSet<Name> = marks.map(|mark| mark.name.clone()).collect();
-            (marked, names)
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn take(&self, max_events: usize) -> Result<EventBatch, CosmosError> {
+        let mut readers = self.readers().await?;
+        let max_events = (max_events / readers.len()).max(1);
+        // Any read from this point on sees these events as marked.
+        let (marked_numbers, marked_ids) = self.with_tracker(|state| {
+            let marked_numbers = std::mem::take(&mut state.marked_numbers);
+            let tracked_events = marked_numbers
+                .iter()
+                .filter_map(|number| state.events.get(number));
+            let marked_ids: HashSet<DocumentId> =
+                tracked_events.map(|entry| entry.id.clone()).collect();
+            (marked_numbers, marked_ids)
         });
-        readings
+        readers
             .iter_mut()
-            .for_each(|reading| reading.forget(&names));
-        let (mut taken, mut size, mut left) = (Taken::default(), 0, readings.len());
-        while left > 0 && size < ENOUGH {
-            let now = left.min(TOGETHER);
-            let pages = readings.iter_mut().take(now);
-            let pages = join_all(pages.map(|reading| reading.next(self, most))).await;
-            // Those that are left have their turn next time.
-            readings.rotate_left(now);
-            left -= now;
+            .for_each(|reader| reader.drop_marked(&marked_ids));
+        let (mut batch, mut size, mut remaining) = (EventBatch::default(), 0, readers.len());
+        while remaining > 0 && size < MAX_POLL_BYTES {
+            let group_size = remaining.min(MAX_CONCURRENT_RANGES);
+            let pages = readers.iter_mut().take(group_size);
+            let pages = join_all(pages.map(|reader| reader.next_batch(self, max_events))).await;
+            // Rotate so that the remaining ranges are read first next time.
+            readers.rotate_left(group_size);
+            remaining -= group_size;
             for page in pages {
                 let (events, has_more) = match page {
                     Err(error @ CosmosError::Moved { .. }) => {
-                        // They have split: their successors are asked next time.
-                        readings.clear();
-                        self.known(|known| known.marked.extend(marked));
-                        let before = self.moves.fetch_add(1, Ordering::Relaxed);
-                        if before >= MOST_MOVES {
+                        // A range has split. Reload the ranges on the next poll.
+                        readers.clear();
+                        self.with_tracker(|state| state.marked_numbers.extend(marked_numbers));
+                        let previous_changes = self.range_changes.fetch_add(1, Ordering::Relaxed);
+                        if previous_changes >= MAX_RANGE_CHANGES {
                             return Err(error);
                         }
-                        tracing::info!("{error}: they are looked for again.");
-                        return Ok(Taken {
-                            is_full: before == 0,
-                            ..Taken::default()
+                        tracing::info!("{error}; reloading the ranges.");
+                        return Ok(EventBatch {
+                            is_full: previous_changes == 0,
+                            ..EventBatch::default()
                         });
                     }
                     page => page?,
                 };
-                taken.is_full |= has_more;
-                size += events.iter().map(Event::size).sum::<usize>();
-                self.known(|known| {
+                batch.is_full |= has_more;
+                size += events.iter().map(EventDocument::size).sum::<usize>();
+                self.with_tracker(|state| {
                     for event in events {
-                        taken.events.push((known.number(&event), event));
+                        batch.events.push((state.track(&event), event));
                     }
                 });
             }
         }
-        self.moves.store(0, Ordering::Relaxed);
-        taken.is_full |= left > 0;
-        taken.events.sort_by_key(|(_, event)| event.place());
-        self.known(|known| marked.into_iter().for_each(|number| known.forget(number)));
-        Ok(taken)
+        self.range_changes.store(0, Ordering::Relaxed);
+        batch.is_full |= remaining > 0;
+        batch.events.sort_by_key(|(_, event)| event.sort_key());
+        // An event that changed before it was marked is pending again. It must keep its number, or
+        // it would be sent twice.
+        let pending_numbers: HashSet<i64> =
+            batch.events.iter().map(|(number, _)| *number).collect();
+        let published_numbers = marked_numbers
+            .into_iter()
+            .filter(|number| !pending_numbers.contains(number));
+        self.with_tracker(|state| published_numbers.for_each(|number| state.remove(number)));
+        Ok(batch)
     }
 
-    /// Reads from the start again: events that were passed over may go now.
-    pub async fn start_again(&self) {
-        self.readings
+    /// Restarts reading from the beginning, so that previously skipped events can be sent.
+    pub async fn restart(&self) {
+        self.readers
             .lock()
             .await
             .iter_mut()
-            .for_each(Reading::start_again);
+            .for_each(RangeReader::restart);
     }
 
-    /// Marks events as published. Says how many were not yet.
-    ///
-    /// # Errors
-    /// What the server refuses, or that it is away: then some may be marked.
-    pub async fn settle(&self, numbers: &[i64]) -> Result<u64, CosmosError> {
+    /// Marks these versions of the events as published. Returns the number of events marked.
+    pub(crate) async fn mark(&self, events: &[NumberedRow]) -> Result<u64, CosmosError> {
         let now = &now();
-        let mut keys: HashMap<PartitionKey, Vec<(i64, Mark)>> = HashMap::new();
-        for number in numbers {
-            if let Some(mark) = self.known(|known| known.events.get(number).cloned()) {
-                keys.entry(mark.name.0.clone())
+        let mut events_by_key: HashMap<PartitionKey, Vec<(i64, TrackedEvent)>> = HashMap::new();
+        for event in events {
+            if let Some(entry) = self.with_tracker(|state| state.get(*event)) {
+                events_by_key
+                    .entry(entry.id.0.clone())
                     .or_default()
-                    .push((*number, mark));
+                    .push((event.number, entry));
             }
         }
-        // Those of a key one after the other: what comes again after a crash then ends with its latest event.
-        let marking = keys.into_values().map(|events| async move {
+        // Mark each key's events in order, so that the last event redelivered after a crash is the
+        // key's latest event.
+        let updates = events_by_key.into_values().map(|events| async move {
             let mut count = 0;
-            for (number, mark) in events {
-                count += u64::from(self.publish(mark, now).await?);
-                self.known(|known| known.marked.push(number));
+            for (number, entry) in events {
+                count += u64::from(self.mark_published(entry, now).await?);
+                self.with_tracker(|state| state.marked_numbers.push(number));
             }
             Ok(count)
         });
         let mut count = 0;
         let mut outcome = Ok(());
-        // Thousands of requests that wait for their turn would need more memory than the events.
-        let mut marking = stream::iter(marking).buffer_unordered(Account::MOST_AT_ONCE);
-        while let Some(marked) = marking.next().await {
-            match marked {
-                Ok(marked) => count += marked,
+        // Limit concurrency: thousands of queued requests would use more memory than the events.
+        let mut updates = stream::iter(updates).buffer_unordered(Account::MAX_CONCURRENT_REQUESTS);
+        while let Some(key_count) = updates.next().await {
+            match key_count {
+                Ok(key_count) => count += key_count,
                 Err(error) => outcome = Err(error),
             }
         }
         outcome.map(|()| count)
     }
 
-    /// What makes an event published.
-    pub(super) fn publication(&self, now: &str) -> Vec<Change<'_>> {
-        let Names {
+    /// Returns the patch operations that mark an event as published.
+    pub(super) fn publish_operations(&self, now: &str) -> Vec<PatchOperation<'_>> {
+        let PropertyNames {
             published,
             published_at,
             ..
         } = &self.options.names;
         let mut changes = vec![
-            Change::Replace(published, json!(true)),
-            Change::Set(published_at, json!(now)),
+            PatchOperation::Replace(published, json!(true)),
+            PatchOperation::Set(published_at, json!(now)),
         ];
         changes.extend(
             self.options
                 .keep
-                .map(|seconds| Change::Set("ttl", json!(seconds))),
+                .map(|seconds| PatchOperation::Set("ttl", json!(seconds))),
         );
         changes
     }
 
-    /// Says whether the event was not published before. An answer that was lost makes the next try fail at the
-    /// ETag: then the document says whether it was us.
-    async fn publish(&self, mut mark: Mark, now: &str) -> Result<bool, CosmosError> {
-        let Names {
-            published,
-            published_at,
-            ..
-        } = &self.options.names;
-        let mut changes = self.publication(now);
-        let (key, id) = &mark.name;
+    /// Marks this version of an event as published and returns whether the update succeeded. On an
+    /// ETag mismatch, re-reads the document to distinguish a modified event from an earlier request
+    /// that succeeded but whose response was lost.
+    async fn mark_published(
+        &self,
+        mut entry: TrackedEvent,
+        now: &str,
+    ) -> Result<bool, CosmosError> {
+        let names = &self.options.names;
+        let mut changes = self.publish_operations(now);
+        let (key, id) = &entry.id;
         loop {
-            match self.container.patch(id, key, &mark.etag, &changes).await? {
-                Patched::Done(_) => return Ok(true),
-                Patched::Gone => return Ok(false),
-                Patched::Changed => {}
-                // `true` is shorter than `false`.
-                Patched::TooLarge if changes.len() > 1 => {
+            match self.container.patch(id, key, &entry.etag, &changes).await? {
+                PatchOutcome::Done(_) => return Ok(true),
+                PatchOutcome::Gone => return Ok(false),
+                PatchOutcome::Changed => {}
+                // Setting only the flag always fits, because `true` is shorter than `false`.
+                PatchOutcome::TooLarge if changes.len() > 1 => {
                     changes.truncate(1);
                     continue;
                 }
-                Patched::TooLarge => {
-                    let why = format!("the document {id} is larger than one may be");
-                    return Err(CosmosError::Unusable(why));
+                PatchOutcome::TooLarge => {
+                    let reason = format!("document {id} exceeds the size limit");
+                    return Err(CosmosError::Unusable(reason));
                 }
             }
-            let Some(Found { document, .. }) = self.container.read(id, key).await? else {
+            let Some(FetchedDocument { document, .. }) = self.container.read(id, key).await? else {
                 return Ok(false);
             };
-            if document.get(published) == Some(&json!(true)) {
-                return Ok(document.get(published_at) == Some(&json!(now)));
+            if document.get(&names.published) == Some(&json!(true)) {
+                return Ok(document.get(&names.published_at) == Some(&json!(now)));
             }
-            let etag = document.get("_etag").and_then(Value::as_str);
-            mark.etag = etag.unwrap_or("*").to_owned();
+            match EventDocument::from_document(document.into(), &self.key, names, &self.columns) {
+                Some(event) if event.version() == entry.version => entry.etag = event.etag,
+                _ => return Ok(false),
+            }
         }
     }
 
-    /// Notes that an event was refused. Says how often by now; `None` if it is gone or published.
-    ///
-    /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn refuse(&self, number: i64, reason: &str) -> Result<Option<i32>, CosmosError> {
-        let Some(mark) = self.known(|known| known.events.get(&number).cloned()) else {
+    /// Records a failed attempt for this version of an event. Returns the new attempt count, or
+    /// `None` if the event has changed.
+    pub(crate) async fn record_rejection(
+        &self,
+        event: NumberedRow,
+        reason: &str,
+    ) -> Result<Option<i32>, CosmosError> {
+        let Some(entry) = self.with_tracker(|state| state.get(event)) else {
             return Ok(None);
         };
-        let attempts = mark.attempts + 1;
-        let reason: String = reason.chars().take(LONGEST_ERROR).collect();
+        let attempts = entry.attempts + 1;
+        let reason: String = reason.chars().take(MAX_ERROR_CHARS).collect();
         let changes = [
-            Change::Set(&self.options.names.attempts, json!(attempts)),
-            Change::Set(&self.options.names.error, json!(reason)),
+            PatchOperation::Set(&self.options.names.attempts, json!(attempts)),
+            PatchOperation::Set(&self.options.names.error, json!(reason)),
         ];
-        let (key, id) = &mark.name;
-        let patched = self.container.patch(id, key, &mark.etag, &changes).await?;
-        let Patched::Done(etag) = patched else {
-            // The next look says how it is.
+        let (key, id) = &entry.id;
+        let outcome = self.container.patch(id, key, &entry.etag, &changes).await?;
+        let PatchOutcome::Done(etag) = outcome else {
+            // The next poll reads the document's current state.
             return Ok(None);
         };
-        self.known(|known| {
-            if let Some(mark) = known.events.get_mut(&number) {
-                (mark.attempts, mark.etag) = (attempts, etag);
+        self.with_tracker(|state| {
+            if let Some(entry) = state.events.get_mut(&event.number) {
+                (entry.attempts, entry.etag) = (attempts, etag);
             }
         });
         Ok(Some(attempts))
     }
 
-    /// What waits.
+    /// Returns the backlog across all ranges.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn waiting(&self) -> Result<Waiting, CosmosError> {
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn backlog(&self) -> Result<BacklogStats, CosmosError> {
         let count = async || {
-            let mut all = Vec::new();
-            for reading in self.readings().await?.iter_mut() {
-                all.push(reading.waiting(self).await?);
+            let mut range_stats = Vec::new();
+            for reader in self.readers().await?.iter_mut() {
+                range_stats.push(reader.stats(self).await?);
             }
-            Ok(all.into_iter().sum())
+            Ok(range_stats.into_iter().sum())
         };
         match count().await {
             Err(CosmosError::Moved { .. }) => {
-                self.readings.lock().await.clear();
+                self.readers.lock().await.clear();
                 count().await
             }
-            counted => counted,
+            result => result,
         }
     }
 
-    /// Asks for one event in the order in which many are read, for which their moments have to be indexed.
+    /// Checks that the creation time is indexed by running the sorted backlog query for one event.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn sorts(&self) -> Result<(), CosmosError> {
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn check_sorting(&self) -> Result<(), CosmosError> {
         match self.container.ranges().await?.first() {
-            Some(range) => self.page(range, true, 1, None).await.map(drop),
+            Some(range) => self.query_pending(range, true, 1, None).await.map(drop),
             None => Ok(()),
         }
     }
 
-    /// What a look costs at least, in request units.
+    /// Returns the minimum cost of a poll, in request units.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn cost_of_a_look(&self) -> Result<f64, CosmosError> {
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn poll_cost(&self) -> Result<f64, CosmosError> {
         let mut cost = 0.0;
         for range in self.container.ranges().await? {
-            cost += self.page(&range, false, 1, None).await?.charge;
+            cost += self.query_pending(&range, false, 1, None).await?.charge;
         }
         Ok(cost)
     }
 }
 
-/// The time as other serializers write it: `2026-12-17T10:00:00.123456Z`.
+/// Returns the current time in RFC 3339 format: `2026-12-17T10:00:00.123456Z`.
 pub(super) fn now() -> String {
-    let moment = OffsetDateTime::now_utc();
-    let (hour, minute, second, micros) = moment.to_hms_micro();
+    let time = OffsetDateTime::now_utc();
+    let (hour, minute, second, micros) = time.to_hms_micro();
     format!(
         "{}T{hour:02}:{minute:02}:{second:02}.{micros:06}Z",
-        moment.date()
+        time.date()
     )
 }

@@ -1,3 +1,5 @@
+//! A page of query results, parsed one document at a time.
+
 use std::borrow::Cow;
 
 use serde::Deserialize;
@@ -5,92 +7,93 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::CosmosError;
-use super::answer::Answer;
+use super::response::CosmosResponse;
 
-/// A part of a query's documents, as text: taken apart, they need several times as much memory.
+/// A page of query results, kept as text because parsed JSON uses several times as much memory.
 #[derive(Debug, Default)]
 pub struct Page {
     body: String,
-    /// Where the next one begins; none behind the last. A page before it can be empty.
+    /// The continuation token, or `None` on the last page. A page can be empty and still have one.
     pub next: Option<String>,
-    /// When the server answered, in seconds since 1970.
+    /// The server time of the response, in seconds since the Unix epoch.
     pub asked: i64,
-    /// What it cost, in request units.
+    /// The request charge, in request units.
     pub charge: f64,
 }
 
 #[derive(Deserialize)]
-struct Body<'b> {
+struct QueryResponseBody<'b> {
     #[serde(borrow, rename = "Documents")]
     documents: Vec<&'b RawValue>,
 }
 
-const DOING: &str = "reading documents";
+const OPERATION: &str = "reading documents";
 
 impl Page {
-    pub(super) fn of(answer: Answer) -> Self {
+    pub(super) fn from_response(response: CosmosResponse) -> Self {
         Self {
-            body: answer.body,
-            next: answer.continuation,
-            asked: answer.date,
-            charge: answer.charge,
+            body: response.body,
+            next: response.continuation,
+            asked: response.date,
+            charge: response.charge,
         }
     }
 
-    /// How large it is, in bytes.
+    /// Returns the size of the page in bytes.
     pub fn size(&self) -> usize {
         self.body.len()
     }
 
-    /// What this makes of each document, of which one at a time is taken apart.
+    /// Parses the documents one at a time and collects the values that the closure returns.
     ///
     /// # Errors
-    /// When the answer is none of a query.
-    pub fn map<T>(&self, mut each: impl FnMut(Value) -> Option<T>) -> Result<Vec<T>, CosmosError> {
+    /// Fails if the response is not a query result.
+    pub fn map<T>(&self, mut f: impl FnMut(Value) -> Option<T>) -> Result<Vec<T>, CosmosError> {
         let malformed = |error: serde_json::Error| CosmosError::Malformed {
-            doing: DOING,
+            doing: OPERATION,
             why: error.to_string(),
         };
-        let Body { documents } = serde_json::from_str(&self.body).map_err(malformed)?;
-        let mut made = Vec::with_capacity(documents.len());
+        let QueryResponseBody { documents } =
+            serde_json::from_str(&self.body).map_err(malformed)?;
+        let mut results = Vec::with_capacity(documents.len());
         for document in documents {
             let text = document.get();
             let document = serde_json::from_str(text)
-                .or_else(|_| serde_json::from_str(&whole_letters(text)))
+                .or_else(|_| serde_json::from_str(&replace_lone_surrogates(text)))
                 .map_err(malformed)?;
-            made.extend(each(document));
+            results.extend(f(document));
         }
-        Ok(made)
+        Ok(results)
     }
 }
 
-/// Languages whose texts are UTF-16 can cut a letter in half, and write the half as `\ud83d`. What is no letter
-/// becomes the sign for one that is lost, as their own encoders do it.
-fn whole_letters(json: &str) -> Cow<'_, str> {
-    const LOST: &str = "\\ufffd";
-    let half = |at: usize| -> Option<u16> {
-        let digits = json.get(at..at + 6)?.strip_prefix("\\u")?;
+/// Replaces unpaired surrogates with U+FFFD. Languages with UTF-16 strings can split a surrogate
+/// pair and serialise only one half, such as `\ud83d`. Their own encoders also substitute U+FFFD.
+fn replace_lone_surrogates(json: &str) -> Cow<'_, str> {
+    const REPLACEMENT: &str = "\\ufffd";
+    let surrogate_at = |offset: usize| -> Option<u16> {
+        let digits = json.get(offset..offset + 6)?.strip_prefix("\\u")?;
         let unit = u16::from_str_radix(digits, 16).ok()?;
         (0xd800..0xe000).contains(&unit).then_some(unit)
     };
-    let (mut whole, mut written, mut at) = (String::new(), 0, 0);
-    while let Some(found) = json.get(at..).and_then(|rest| rest.find('\\')) {
-        let begin = at + found;
-        // A pair is a letter; of anything else that begins so, the second sign belongs to it.
-        at = match (half(begin), half(begin + 6)) {
-            (None, _) => begin + 2,
-            (Some(0xd800..0xdc00), Some(0xdc00..)) => begin + 12,
+    let (mut output, mut copied_len, mut offset) = (String::new(), 0, 0);
+    while let Some(distance) = json.get(offset..).and_then(|rest| rest.find('\\')) {
+        let start = offset + distance;
+        // Skip a valid pair as a whole, and skip the second character of any other escape.
+        offset = match (surrogate_at(start), surrogate_at(start + 6)) {
+            (None, _) => start + 2,
+            (Some(0xd800..0xdc00), Some(0xdc00..)) => start + 12,
             (Some(_), _) => {
-                whole.push_str(json.get(written..begin).unwrap_or_default());
-                whole.push_str(LOST);
-                written = begin + 6;
-                written
+                output.push_str(json.get(copied_len..start).unwrap_or_default());
+                output.push_str(REPLACEMENT);
+                copied_len = start + 6;
+                copied_len
             }
         };
     }
-    match written {
+    match copied_len {
         0 => json.into(),
-        _ => (whole + json.get(written..).unwrap_or_default()).into(),
+        _ => (output + json.get(copied_len..).unwrap_or_default()).into(),
     }
 }
 
@@ -101,22 +104,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_a_letter_costs_no_document() {
+    fn lone_surrogate_is_replaced_and_document_is_kept() {
         let body = r#"{"_rid": "r", "Documents": [{"id": "1", "Payload": "cut \ud83d"},
             {"id": "2", "Payload": "\ud83d\ude00 \ude00\ud83d \\ud83d \" \ud83d\ud83d\ude00"}], "_count": 2}"#;
         let page = Page {
             body: body.to_owned(),
             ..Page::default()
         };
-        let read = page.map(|mut it| Some(it["Payload"].take())).unwrap();
+        let payloads = page
+            .map(|mut document| Some(document["Payload"].take()))
+            .unwrap();
         assert_eq!(
-            read,
+            payloads,
             [
                 json!("cut \u{fffd}"),
                 json!("😀 \u{fffd}\u{fffd} \\ud83d \" \u{fffd}😀")
             ]
         );
-        let broken = Page::default().map(Some).unwrap_err().to_string();
-        assert!(broken.contains("cannot be read"), "{broken}");
+        let error = Page::default().map(Some).unwrap_err().to_string();
+        assert!(error.contains("invalid response"), "{error}");
     }
 }

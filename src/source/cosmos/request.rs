@@ -1,28 +1,30 @@
+//! Builds Cosmos DB REST requests.
+
 use serde_json::Value;
 
 use super::key::PartitionKey;
 
-/// One question to the server. It can be asked again as it is.
+/// A request that can be retried unchanged.
 #[derive(Debug, Clone)]
 pub(super) struct Request {
-    pub(super) verb: &'static str,
-    /// The type of what is asked for, as the signature has it.
-    pub(super) kind: &'static str,
-    /// The resource that the signature is for.
+    pub(super) method: &'static str,
+    /// The resource type, as used in the signature.
+    pub(super) resource_type: &'static str,
+    /// The resource link, as used in the signature.
     pub(super) link: String,
     pub(super) path: String,
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: Option<String>,
-    /// The partition key range that answers, where it is known.
+    /// The target partition key range, if known.
     pub(super) range: Option<String>,
 }
 
 impl Request {
-    /// The account itself.
+    /// Creates a request for the account metadata.
     pub(super) fn account() -> Self {
         Self {
-            verb: "GET",
-            kind: "",
+            method: "GET",
+            resource_type: "",
             link: String::new(),
             path: "/".to_owned(),
             headers: Vec::new(),
@@ -31,33 +33,37 @@ impl Request {
         }
     }
 
-    /// A resource by its link, such as `dbs/shop/colls/orders`.
-    pub(super) fn of(verb: &'static str, kind: &'static str, link: &str) -> Self {
+    /// Creates a request for the resource at `link`, such as `dbs/shop/colls/orders`.
+    pub(super) fn new(method: &'static str, resource_type: &'static str, link: &str) -> Self {
         Self {
-            verb,
-            kind,
+            method,
+            resource_type,
             link: link.to_owned(),
-            path: path(link),
+            path: encode_path(link),
             ..Self::account()
         }
     }
 
-    /// What lies below a resource, which the signature is for.
-    pub(super) fn below(verb: &'static str, kind: &'static str, parent: &str) -> Self {
+    /// Creates a request for the children of a resource. The signature covers the parent's link.
+    pub(super) fn new_feed(
+        method: &'static str,
+        resource_type: &'static str,
+        parent: &str,
+    ) -> Self {
         Self {
-            path: format!("{}/{kind}", path(parent)),
-            ..Self::of(verb, kind, parent)
+            path: format!("{}/{resource_type}", encode_path(parent)),
+            ..Self::new(method, resource_type, parent)
         }
     }
 
-    pub(super) fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
+    pub(super) fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
 
-    /// The document or documents with this partition key.
-    pub(super) fn within(self, key: &PartitionKey) -> Self {
-        self.with("x-ms-documentdb-partitionkey", key.header())
+    /// Scopes the request to a partition key.
+    pub(super) fn with_partition_key(self, key: &PartitionKey) -> Self {
+        self.with_header("x-ms-documentdb-partitionkey", key.header())
     }
 
     pub(super) fn with_body(mut self, body: &Value) -> Self {
@@ -66,10 +72,10 @@ impl Request {
     }
 }
 
-fn path(link: &str) -> String {
+fn encode_path(link: &str) -> String {
     let parts = link.split('/').map(|part| {
         let part: String = form_urlencoded::byte_serialize(part.as_bytes()).collect();
-        // Of a query a blank may be a plus sign, of a path not.
+        // A plus sign encodes a space in a query string, but not in a path.
         format!("/{}", part.replace('+', "%20"))
     });
     parts.collect()
@@ -80,8 +86,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_of_any_letters_can_be_sent() {
-        let request = Request::of("GET", "docs", "dbs/shop/colls/orders/docs/ä 1+2");
+    fn path_is_percent_encoded_and_link_is_unchanged() {
+        let request = Request::new("GET", "docs", "dbs/shop/colls/orders/docs/ä 1+2");
         assert_eq!(request.path, "/dbs/shop/colls/orders/docs/%C3%A4%201%2B2");
         assert_eq!(request.link, "dbs/shop/colls/orders/docs/ä 1+2");
     }

@@ -1,44 +1,48 @@
+//! Session tokens for read-your-writes consistency.
+
 use std::collections::HashMap;
 
-/// What was written last in each partition key range, as the server's session tokens say it: a replica that does
-/// not have it yet must not answer, or an event that is marked would be read as pending again.
+/// The latest session token of each partition key range. Sending the token prevents reads from a
+/// lagging replica, which would return a marked event as pending.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(HashMap<String, Session>);
+pub(super) struct SessionTokens(HashMap<String, SessionToken>);
 
 #[derive(Debug)]
-struct Session {
-    /// Grows with each write of the range.
+struct SessionToken {
+    /// Increases with each write to the range.
     number: u64,
     token: String,
 }
 
-impl Sessions {
-    /// Notes an answer's token: `0:1#100#3=99`, a range, then a version and the number of the write.
-    pub(super) fn learn(&mut self, token: &str) {
+impl SessionTokens {
+    /// Records a session token such as `0:1#100#3=99`, which contains the range ID, version and
+    /// write number.
+    pub(super) fn record(&mut self, token: &str) {
         let Some((range, session)) = token.split_once(':') else {
             return;
         };
         let mut parts = session.split('#');
-        // Older servers leave the version out.
+        // Older servers omit the version.
         let (first, second) = (parts.next(), parts.next());
         let number = second.or(first).and_then(|number| number.parse().ok());
         let Some(number) = number else {
             return;
         };
-        let known = self.0.get(range);
-        if known.is_none_or(|known| known.number < number) {
+        let current = self.0.get(range);
+        if current.is_none_or(|current| current.number < number) {
             let token = token.to_owned();
-            self.0.insert(range.to_owned(), Session { number, token });
+            self.0
+                .insert(range.to_owned(), SessionToken { number, token });
         }
     }
 
-    /// What a question to this range has to say.
-    pub(super) fn of(&self, range: &str) -> Option<&str> {
+    /// Returns the token to send with requests to this range.
+    pub(super) fn get(&self, range: &str) -> Option<&str> {
         self.0.get(range).map(|session| session.token.as_str())
     }
 
-    /// No replica has it: that can be after a failover.
-    pub(super) fn forget(&mut self) {
+    /// Discards all tokens, because no replica may have caught up with them after a failover.
+    pub(super) fn clear(&mut self) {
         self.0.clear();
     }
 }
@@ -48,15 +52,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_write_of_a_range_counts_in_whatever_order_answers_come() {
-        let mut sessions = Sessions::default();
+    fn newest_token_is_kept_regardless_of_response_order() {
+        let mut sessions = SessionTokens::default();
         for token in ["0:1#100#1=10", "1:1#7", "0:1#99#1=9", "0:nonsense", "x"] {
-            sessions.learn(token);
+            sessions.record(token);
         }
-        assert_eq!(sessions.of("0"), Some("0:1#100#1=10"));
-        assert_eq!(sessions.of("1"), Some("1:1#7"));
-        assert_eq!(sessions.of("2"), None);
-        sessions.learn("0:1#101#1=11");
-        assert_eq!(sessions.of("0"), Some("0:1#101#1=11"));
+        assert_eq!(sessions.get("0"), Some("0:1#100#1=10"));
+        assert_eq!(sessions.get("1"), Some("1:1#7"));
+        assert_eq!(sessions.get("2"), None);
+        sessions.record("0:1#101#1=11");
+        assert_eq!(sessions.get("0"), Some("0:1#101#1=11"));
     }
 }

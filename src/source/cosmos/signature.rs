@@ -1,3 +1,5 @@
+//! Signs Cosmos DB requests with an account key.
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use openssl::hash::MessageDigest;
@@ -5,44 +7,48 @@ use openssl::pkey::PKey;
 use openssl::sign::Signer;
 use secrecy::{ExposeSecret, SecretString};
 
-/// An account's key, which signs each request (Microsoft's REST reference, "Access control on Azure Cosmos DB
-/// resources").
-pub(super) struct Key(PKey<openssl::pkey::Private>);
+/// An account key used to sign requests. See "Access control on Azure Cosmos DB resources" in
+/// Microsoft's REST reference.
+pub(super) struct AccountKey(PKey<openssl::pkey::Private>);
 
-impl Key {
+impl AccountKey {
+    /// Decodes a Base64 account key.
+    ///
     /// # Errors
-    /// When the text is no base64, which keys are.
+    /// Fails if the key is not valid Base64.
     pub(super) fn new(text: &SecretString) -> Result<Self, String> {
         let bytes = STANDARD.decode(text.expose_secret().trim());
-        let bytes = bytes.map_err(|_| "the account's key is not base64".to_owned())?;
+        let bytes = bytes.map_err(|_| "the account key is not valid base64".to_owned())?;
         PKey::hmac(&bytes)
             .map(Self)
             .map_err(|error| error.to_string())
     }
 
-    /// The signature of a request: what is asked (`verb`), of which type of resource, under which link, and when.
+    /// Signs a request's HTTP method, resource type, resource link and date.
     pub(super) fn sign(
         &self,
-        verb: &str,
-        kind: &str,
+        method: &str,
+        resource_type: &str,
         link: &str,
         date: &str,
     ) -> Result<String, String> {
-        let text = format!(
-            "{}\n{kind}\n{link}\n{}\n\n",
-            verb.to_ascii_lowercase(),
+        let string_to_sign = format!(
+            "{}\n{resource_type}\n{link}\n{}\n\n",
+            method.to_ascii_lowercase(),
             date.to_ascii_lowercase()
         );
-        let sign =
-            || Signer::new(MessageDigest::sha256(), &self.0)?.sign_oneshot_to_vec(text.as_bytes());
+        let sign = || {
+            Signer::new(MessageDigest::sha256(), &self.0)?
+                .sign_oneshot_to_vec(string_to_sign.as_bytes())
+        };
         let signature = sign().map_err(|error| error.to_string())?;
         Ok(STANDARD.encode(signature))
     }
 }
 
-/// The header that has a key's signature (`master`) or a token (`aad`).
-pub(super) fn header(kind: &str, signature: &str) -> String {
-    let text = format!("type={kind}&ver=1.0&sig={signature}");
+/// Builds the `authorization` header value from a key signature (`master`) or a token (`aad`).
+pub(super) fn authorization_header(token_type: &str, signature: &str) -> String {
+    let text = format!("type={token_type}&ver=1.0&sig={signature}");
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
@@ -50,15 +56,15 @@ pub(super) fn header(kind: &str, signature: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The key of Microsoft's documentation, and its signature for the first; the others were made with Microsoft's
-    /// Python client.
+    /// The key and the first signature are from Microsoft's documentation. The other signatures
+    /// were generated with Microsoft's Python SDK.
     #[test]
-    fn signatures_are_those_of_microsoft() {
+    fn signatures_match_microsoft_reference_values() {
         const KEY: &str = "dsZQi3KtZmCv1ljt3VNWNm7sQUF1y5rJfC6kv5JiwvW0EndXdDku/dkKBp8/ufDToSxLzR4y+O/0H/t4bQtVNw==";
         const DATE: &str = "Thu, 27 Apr 2017 00:51:12 GMT";
-        let key = Key::new(&KEY.into()).unwrap();
+        let key = AccountKey::new(&KEY.into()).unwrap();
         let orders = "dbs/Shop/colls/Orders";
-        for (verb, kind, link, signature) in [
+        for (method, kind, link, signature) in [
             (
                 "GET",
                 "dbs",
@@ -103,15 +109,15 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                key.sign(verb, kind, link, DATE).unwrap(),
+                key.sign(method, kind, link, DATE).unwrap(),
                 signature,
-                "{verb} {link}"
+                "{method} {link}"
             );
         }
         assert_eq!(
-            header("master", "c09PEVJrgp2uQRkr934kFbTqhByc7TVr3OHyqlu+c+c="),
+            authorization_header("master", "c09PEVJrgp2uQRkr934kFbTqhByc7TVr3OHyqlu+c+c="),
             "type%3Dmaster%26ver%3D1.0%26sig%3Dc09PEVJrgp2uQRkr934kFbTqhByc7TVr3OHyqlu%2Bc%2Bc%3D"
         );
-        assert!(Key::new(&"not a key".into()).is_err());
+        assert!(AccountKey::new(&"not a key".into()).is_err());
     }
 }

@@ -1,84 +1,90 @@
+//! Checks the configured property names against sample documents.
+
 use serde_json::{Map, Value, json};
 
-use super::{CosmosError, Database, Query, is_ours};
+use super::{CosmosError, Database, Query, is_synthetic_column};
 
-/// How documents spell what the configuration names. Cosmos DB tells `Published` from `published`, finds nothing by
-/// a wrong name, and says nothing of it.
+/// The result of comparing the configured property names with sample documents. Names are
+/// case-sensitive, and a query with a wrong name silently returns no results.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Spelling {
-    /// An event has all that is named.
+pub enum SpellingCheck {
+    /// At least one event has all configured properties.
     Fits,
-    /// There is no event to be seen.
+    /// No event was found.
     NoEvent,
-    /// Documents say it otherwise.
-    Differs(Vec<Difference>),
+    /// The documents use different names.
+    Differs(Vec<NameMismatch>),
 }
 
-/// A property, or the value that tells events from other documents.
+/// A mismatch in a property name, or in the type value that identifies events.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Difference {
-    /// As the configuration has it.
+pub struct NameMismatch {
+    /// The configured name.
     pub wanted: String,
-    /// As a document has it; none where it has nothing alike.
+    /// The name in the document, or `None` if there is no similar name.
     pub found: Option<String>,
 }
 
 impl Database {
-    /// Looks at some events, or else for documents that are events by another spelling.
+    /// Checks the property names in a sample of events. If no events exist, searches for documents
+    /// that would be events if the configured names were spelled differently.
     ///
     /// # Errors
-    /// What the server refuses, or that it is away.
-    pub async fn spelling(&self) -> Result<Spelling, CosmosError> {
-        const MOST: usize = 100;
+    /// Fails if the server rejects the request or is unavailable.
+    pub async fn check_spelling(&self) -> Result<SpellingCheck, CosmosError> {
+        const SAMPLE_SIZE: usize = 100;
         let names = &self.options().outbox.names;
         let sql = format!("SELECT * FROM c WHERE c[{}] = @events", json!(names.kind));
         let events = Query::new(&sql, [("@events", json!(names.events))]);
-        // One event can lack what the others have, such as a payload that is null.
-        let events = self.some(&events, MOST).await?;
-        let differences = events.iter().map(|event| self.differences(event));
-        if let Some(differences) = differences.min_by_key(Vec::len) {
-            return Ok(match differences.is_empty() {
-                true => Spelling::Fits,
-                false => Spelling::Differs(differences),
+        // Use the best match, because an individual event can lack a property such as a null
+        // payload.
+        let events = self.sample_documents(&events, SAMPLE_SIZE).await?;
+        let mismatches = events.iter().map(|event| self.find_mismatches(event));
+        if let Some(mismatches) = mismatches.min_by_key(Vec::len) {
+            return Ok(match mismatches.is_empty() {
+                true => SpellingCheck::Fits,
+                false => SpellingCheck::Differs(mismatches),
             });
         }
-        let others = self.some(&Query::new("SELECT * FROM c", []), MOST).await?;
-        let differs = others.iter().find_map(|document| {
-            let (_, value) = alike(document, &names.kind)?;
+        let documents = self
+            .sample_documents(&Query::new("SELECT * FROM c", []), SAMPLE_SIZE)
+            .await?;
+        let misspellings = documents.iter().find_map(|document| {
+            let (_, value) = find_similar(document, &names.kind)?;
             let value = value
                 .as_str()
                 .filter(|value| value.eq_ignore_ascii_case(&names.events))?;
-            let mut differences = self.differences(document);
+            let mut mismatches = self.find_mismatches(document);
             if value != names.events {
-                differences.push(Difference::new(&names.events, Some(value)));
+                mismatches.push(NameMismatch::new(&names.events, Some(value)));
             }
-            (!differences.is_empty()).then_some(differences)
+            (!mismatches.is_empty()).then_some(mismatches)
         });
-        Ok(differs.map_or(Spelling::NoEvent, Spelling::Differs))
+        Ok(misspellings.map_or(SpellingCheck::NoEvent, SpellingCheck::Differs))
     }
 
-    /// Documents of the first range that has some.
-    async fn some(
+    /// Returns a page of documents from the first range that has any results.
+    async fn sample_documents(
         &self,
         query: &Query,
-        most: usize,
+        max_items: usize,
     ) -> Result<Vec<Map<String, Value>>, CosmosError> {
         let container = self.container();
         for range in container.ranges().await? {
-            let mut next = None;
+            let mut continuation = None;
             loop {
                 let page = container
-                    .query(&range, query, most, next.as_deref())
+                    .query(&range, query, max_items, continuation.as_deref())
                     .await?;
                 let documents = page.map(|document| match document {
                     Value::Object(document) => Some(document),
                     _ => None,
                 })?;
-                next = page.next;
+                continuation = page.next;
                 if !documents.is_empty() {
                     return Ok(documents);
                 }
-                if next.is_none() {
+                if continuation.is_none() {
                     break;
                 }
             }
@@ -86,50 +92,56 @@ impl Database {
         Ok(Vec::new())
     }
 
-    /// What an event says otherwise than the configuration.
-    fn differences(&self, event: &Map<String, Value>) -> Vec<Difference> {
+    /// Returns the mismatches between an event and the configuration.
+    fn find_mismatches(&self, event: &Map<String, Value>) -> Vec<NameMismatch> {
         let names = &self.options().outbox.names;
-        let columns = self.options().columns.iter().filter(|name| !is_ours(name));
-        let needed = columns.chain([&names.kind, &names.published, &names.created]);
-        let missing = needed
+        let columns = self
+            .options()
+            .columns
+            .iter()
+            .filter(|name| !is_synthetic_column(name));
+        let required_names = columns.chain([&names.kind, &names.published, &names.created]);
+        let missing_names = required_names
             .filter(|name| !event.contains_key(*name))
             .map(|name| {
-                let found = alike(event, name).map(|(found, _)| found);
-                Difference::new(name, found)
+                let actual_name = find_similar(event, name).map(|(actual_name, _)| actual_name);
+                NameMismatch::new(name, actual_name)
             });
-        // These are made where they are missing, but not beside one that is spelled otherwise.
-        let made = [&names.published_at, &names.attempts, &names.error];
-        let doubled = made
+        // These properties are created on demand, so only a differently spelled duplicate is a
+        // problem.
+        let optional_names = [&names.published_at, &names.attempts, &names.error];
+        let duplicates = optional_names
             .into_iter()
             .filter(|name| !event.contains_key(*name))
             .filter_map(|name| {
-                let (found, _) = alike(event, name)?;
-                Some(Difference::new(name, Some(found)))
+                let (actual_name, _) = find_similar(event, name)?;
+                Some(NameMismatch::new(name, Some(actual_name)))
             });
-        let mut differences: Vec<Difference> = Vec::new();
-        for difference in missing.chain(doubled) {
-            if !differences.contains(&difference) {
-                differences.push(difference);
+        let mut mismatches: Vec<NameMismatch> = Vec::new();
+        for mismatch in missing_names.chain(duplicates) {
+            if !mismatches.contains(&mismatch) {
+                mismatches.push(mismatch);
             }
         }
-        differences
+        mismatches
     }
 }
 
-impl Difference {
-    fn new(wanted: &str, found: Option<&str>) -> Self {
+impl NameMismatch {
+    fn new(expected: &str, actual: Option<&str>) -> Self {
         Self {
-            wanted: wanted.to_owned(),
-            found: found.map(str::to_owned),
+            wanted: expected.to_owned(),
+            found: actual.map(str::to_owned),
         }
     }
 }
 
-/// The property whose name has the same letters, whatever their case and with underscores or without.
-fn alike<'d>(document: &'d Map<String, Value>, name: &str) -> Option<(&'d str, &'d Value)> {
-    let plain = |name: &str| name.replace('_', "").to_lowercase();
-    let wanted = plain(name);
-    let mut all = document.iter();
-    let found = all.find(|(name, _)| !name.starts_with('_') && plain(name) == wanted);
-    found.map(|(name, value)| (name.as_str(), value))
+/// Finds the property that matches `name`, ignoring case and underscores.
+fn find_similar<'d>(document: &'d Map<String, Value>, name: &str) -> Option<(&'d str, &'d Value)> {
+    let normalise = |name: &str| name.replace('_', "").to_lowercase();
+    let expected = normalise(name);
+    let mut properties = document.iter();
+    let property =
+        properties.find(|(name, _)| !name.starts_with('_') && normalise(name) == expected);
+    property.map(|(name, value)| (name.as_str(), value))
 }

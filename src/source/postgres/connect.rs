@@ -1,10 +1,10 @@
-//! How a session comes about: which server, the socket, TLS, the login, and messages in both directions.
+//! Connection setup: server selection, sockets, TLS, authentication and message framing.
 
 pub(super) mod auth;
+pub(super) mod authenticated_stream;
 pub(super) mod client_certificate;
 pub(super) mod connection;
 pub(super) mod frame;
-pub(super) mod logged_in;
 pub(super) mod login;
 pub(super) mod password;
 pub(super) mod server_certificate;

@@ -1,3 +1,5 @@
+//! Ordinary SQL sessions and their query helpers.
+
 use futures_util::TryStreamExt;
 use postgres_protocol::escape::escape_identifier;
 use std::future::poll_fn;
@@ -10,67 +12,69 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{AsyncMessage, Client, NoTls, SimpleQueryMessage, SimpleQueryRow, Statement};
 
-use super::connect::logged_in::LoggedIn;
-use super::connect::login::{self, Purpose};
-use super::stream::TEXT_FORMS;
-use super::{Server, SourceError, SourceOptions};
+use super::connect::authenticated_stream::AuthenticatedStream;
+use super::connect::login::{self, SessionKind};
+use super::stream::TEXT_FORMAT_SETTINGS;
+use super::{APPLICATION_NAME, Server, SourceError, SourceOptions};
 use crate::model::{ErrorClass, RelationId, TableName};
+use crate::source::table::{CapturedTable, Table};
 
-/// An ordinary SQL session, for looking at the server and preparing it. Ends when dropped.
+/// An ordinary SQL session for inspecting and preparing the server. Closed on drop.
 pub struct Database {
     client: Client,
     server: Server,
     notified: Arc<Notify>,
-    /// Ends when the client is dropped, or the server ends the session.
+    /// The connection task. Exits when the client is dropped or the server closes the session.
     pub(super) session: JoinHandle<Result<(), tokio_postgres::Error>>,
 }
 
-/// A table that the filters name.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CapturedTable {
-    /// Its object identifier.
-    pub id: RelationId,
-    /// Schema and name.
-    pub name: TableName,
-    /// Whether updates of it can be published without making the application's own updates
-    /// fail: it has a primary key, a replica identity index, or replica identity full.
-    pub usable_identity: bool,
-    /// Whether it is a partitioned table.
-    pub partitioned: bool,
-    /// Whether the log has what is written to it: not of an UNLOGGED table.
-    pub logged: bool,
-}
-
 impl CapturedTable {
-    /// The name as it enters SQL.
+    /// Returns the table name quoted for SQL.
     pub fn quoted(&self) -> String {
         quoted(&self.name)
     }
 
-    /// What its rows are read from. Those of inheritance children are not its own: the stream
-    /// brings them under the children's names.
-    pub(super) fn rows(&self) -> String {
-        match self.partitioned {
-            true => self.quoted(),
-            false => format!("ONLY {}", self.quoted()),
-        }
+    /// Returns the FROM clause target that selects only this table's rows. Inheritance children are
+    /// excluded because the stream reports their rows under the children's names.
+    pub(super) fn sql_target(&self) -> String {
+        format_sql_target(&self.name, self.partitioned)
     }
 }
 
-/// What a role, a database or the server can have otherwise, and what would end, hold up or forbid what
-/// is done here; rows that a policy would hide are refused instead of left out. Our own few writes wait
-/// for no synchronous standby: they would hang where one is away.
+impl Table {
+    pub(super) fn quoted(&self) -> String {
+        quoted(self.name())
+    }
+
+    /// See [`CapturedTable::sql_target`].
+    pub(super) fn sql_target(&self) -> String {
+        format_sql_target(self.name(), self.is_partitioned)
+    }
+}
+
+fn format_sql_target(table: &TableName, is_partitioned: bool) -> String {
+    match is_partitioned {
+        true => quoted(table),
+        false => format!("ONLY {}", quoted(table)),
+    }
+}
+
+/// Overrides role, database and server settings that could terminate, delay or block outboxd's
+/// statements. Queries fail instead of omitting rows that a row-level security policy hides. Writes
+/// do not wait for synchronous standbys, because they would hang if one is unavailable. Constants
+/// in row filters are printed in a format that every session parses the same way.
 const SESSION_SETTINGS: &str = "SELECT pg_catalog.set_config(name, value, false) FROM (VALUES
      ('row_security', 'off'), ('idle_session_timeout', '0'), ('idle_in_transaction_session_timeout', '0'),
      ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'),
      ('standard_conforming_strings', 'on'), ('synchronous_commit', 'local'),
-     ('default_transaction_isolation', 'read committed'), ('default_transaction_read_only', 'off')
+     ('default_transaction_isolation', 'read committed'), ('default_transaction_read_only', 'off'),
+     ('DateStyle', 'ISO'), ('IntervalStyle', 'postgres'), ('extra_float_digits', '1')
  ) AS pinned (name, value) WHERE pg_catalog.current_setting(name, true) IS NOT NULL";
 
-/// Where a trigger of a polled table tells of new rows.
+/// The channel on which a polled table's trigger sends notifications of new rows.
 pub const NOTIFICATIONS: &str = "outboxd";
 
-/// A table's name as it enters SQL.
+/// Returns the table name quoted for SQL.
 pub fn quoted(table: &TableName) -> String {
     format!(
         "{}.{}",
@@ -80,57 +84,80 @@ pub fn quoted(table: &TableName) -> String {
 }
 
 impl Database {
-    /// Connects to the first server of the list that is a primary. Names are looked up now, and
-    /// every address of a name is tried.
+    /// Connects to the first primary in the server list. Host names are resolved on each call, and
+    /// every address is tried.
     ///
     /// # Errors
-    /// When none can be used, with what stood against each (class retry). What a person has to
-    /// mend ends the search, as libpq's does.
+    /// Returns a retryable error that lists each server's failure if no server is usable. As in
+    /// libpq, an error that requires operator action stops the search.
     pub async fn connect(options: &SourceOptions) -> Result<Self, SourceError> {
-        let options = &*options.as_now()?;
-        let mut refusals = Vec::new();
+        let options = &*options.reload()?;
+        let mut failures = Vec::new();
         for host in options.servers.iter() {
             let servers = match host.resolve(options.connect_timeout).await {
                 Ok(servers) => servers,
                 Err(error) => {
-                    refusals.push((host.to_string(), error));
+                    failures.push((host.to_string(), error));
                     continue;
                 }
             };
             for server in servers {
                 match Self::connect_to(options, &server).await {
                     Err(error) if error.class() == ErrorClass::Retry => {
-                        refusals.push((server.to_string(), error));
+                        failures.push((server.to_string(), error));
                     }
                     outcome => return outcome,
                 }
             }
         }
-        Err(SourceError::none_usable(refusals))
+        Err(SourceError::from_server_failures(failures))
     }
 
-    /// Connects to this server and no other.
+    /// Connects to the given server only.
     ///
     /// # Errors
-    /// When the server cannot be reached, refuses the login or is in recovery.
+    /// Fails if the server is unreachable, rejects the credentials, is in recovery, or is a pooler
+    /// that shares sessions.
     pub async fn connect_to(options: &SourceOptions, server: &Server) -> Result<Self, SourceError> {
-        let connection = login::open(options, server, Purpose::Sql).await?;
+        let (database, backend_pid) = Self::log_in(options, server).await?;
+        database
+            .require_dedicated_backend(options, backend_pid)
+            .await?;
+        let operation = "setting up the session";
+        let settings = format!("{SESSION_SETTINGS}; SET application_name = '{APPLICATION_NAME}'");
+        database.execute(operation, &settings).await?;
+        Ok(database)
+    }
+
+    /// Opens a session without running any statement. Also returns the reported backend process id.
+    pub(super) async fn log_in(
+        options: &SourceOptions,
+        server: &Server,
+    ) -> Result<(Self, Option<i32>), SourceError> {
+        let connection = login::open(options, server, SessionKind::Sql).await?;
+        let backend_pid = connection.backend_pid();
         let (client, mut connection) = tokio_postgres::Config::new()
-            // Part of the startup message, which goes nowhere.
+            // Only used in the startup message, which is discarded.
             .user(&options.user)
             .ssl_mode(tokio_postgres::config::SslMode::Disable)
-            .connect_raw(LoggedIn::new(connection), NoTls)
+            .connect_raw(AuthenticatedStream::new(connection), NoTls)
             .await
             .map_err(|error| SourceError::from_client("connecting", server, error))?;
         let notified = Arc::new(Notify::new());
         let notify = Arc::clone(&notified);
         let session = async move {
-            while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
-                if let AsyncMessage::Notification(_) = message? {
-                    notify.notify_one();
+            let result = loop {
+                match poll_fn(|cx| connection.poll_message(cx)).await {
+                    Some(Ok(AsyncMessage::Notification(_))) => notify.notify_one(),
+                    Some(Ok(_)) => {}
+                    Some(Err(error)) => break Err(error),
+                    None => break Ok(()),
                 }
-            }
-            Ok(())
+            };
+            // Drop first, so that the woken task sees the client as closed.
+            drop(connection);
+            notify.notify_one();
+            result
         };
         let database = Self {
             client,
@@ -138,34 +165,41 @@ impl Database {
             notified,
             session: tokio::spawn(session),
         };
-        let doing = "setting up the session";
-        database.execute(doing, SESSION_SETTINGS).await?;
-        Ok(database)
+        Ok((database, backend_pid))
     }
 
-    /// Sets the session up for many short statements: values have the text form of the log, the server notices soon when we are gone, a table's
-    /// index is used whatever the statistics say, and what is marked need not be on the disk, since a
-    /// mark that is lost costs a repetition. Notifications wake whoever waits for them.
+    /// Configures the session for polling with many short statements.
+    ///
+    /// Values use the same text format as the replication stream, the server detects a lost client
+    /// quickly, and indexes are used regardless of statistics. Commits are asynchronous, because a
+    /// lost status update only causes a duplicate. The session also listens for notifications.
     ///
     /// # Errors
-    /// When the server cannot be asked.
-    pub async fn prepare_for_polling(&self, longest: Duration) -> Result<(), SourceError> {
+    /// Fails if the query fails.
+    pub async fn prepare_for_polling(
+        &self,
+        statement_timeout: Duration,
+    ) -> Result<(), SourceError> {
         let sql = format!(
-            "{TEXT_FORMS} SET statement_timeout = {}; SET synchronous_commit = off; SET enable_seqscan = off; SET jit = off;
+            "{TEXT_FORMAT_SETTINGS} SET statement_timeout = {}; SET synchronous_commit = off; SET enable_seqscan = off; SET jit = off;
              SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3;
              SET tcp_user_timeout = 15000; LISTEN {NOTIFICATIONS}",
-            longest.as_millis()
+            statement_timeout.as_millis()
         );
         self.execute("setting up the session", &sql).await
     }
 
-    /// Waits for a notification (`LISTEN`). Cancel-safe.
+    pub(super) fn is_closed(&self) -> bool {
+        self.client.is_closed()
+    }
+
+    /// Waits for a notification (`LISTEN`) or for the session to close. Cancel-safe.
     pub async fn notified(&self) {
         self.notified.notified().await;
     }
 
-    /// Waits until the session is over; whether the server ended it by decision (SQLSTATE
-    /// 57P01: a shutdown, or an administrator). To be asked once. Cancel-safe.
+    /// Waits for the session to close, and returns whether a shutdown or an administrator
+    /// terminated it (SQLSTATE 57P01). Must not be called again after it completes. Cancel-safe.
     pub async fn ended(&mut self) -> bool {
         match (&mut self.session).await {
             Ok(Err(error)) => error.code() == Some(&SqlState::ADMIN_SHUTDOWN),
@@ -173,25 +207,24 @@ impl Database {
         }
     }
 
-    /// From here on the server ends a statement that takes longer than this.
+    /// Sets the statement timeout for the rest of the session.
     ///
     /// # Errors
-    /// When the server cannot be asked.
+    /// Fails if the query fails.
     pub async fn limit_statements(&self, limit: Duration) -> Result<(), SourceError> {
         let sql = format!("SET statement_timeout = {}", limit.as_millis());
         self.execute("setting up the session", &sql).await
     }
 
-    /// The server this session is on.
+    /// Returns the server that this session is connected to.
     pub fn server(&self) -> &Server {
         &self.server
     }
 
-    /// Every table and partitioned table of the database that could be an outbox; the filters
-    /// choose among them.
+    /// Lists all tables and partitioned tables that could be outboxes, before filtering.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn tables(&self) -> Result<Vec<CapturedTable>, SourceError> {
         let rows = self
             .query(
@@ -224,61 +257,62 @@ impl Database {
             .collect())
     }
 
-    /// Counts a table's rows, but not further than `limit`, which a huge table could take long.
+    /// Counts a table's rows, stopping at `limit` because a full count of a large table is slow.
     ///
     /// # Errors
-    /// When the role may not read the table, or not all of its rows.
+    /// Fails if the role cannot read the table or some of its rows.
     pub async fn count_rows(&self, table: &CapturedTable, limit: i64) -> Result<i64, SourceError> {
         let sql = format!(
             "SELECT count(*) FROM (SELECT FROM {} LIMIT $1) AS counted",
-            table.rows()
+            table.sql_target()
         );
-        let security = self.see_every_row(table).await?;
-        let counted = self
+        let row_security = self.require_all_rows_visible(table.id).await?;
+        let result = self
             .query_one("counting the outbox table's rows", &sql, &[&limit])
             .await;
-        Ok(counted
-            .map_err(|error| security.explain(error, table))?
+        Ok(result
+            .map_err(|error| row_security.explain(error, &table.name))?
             .get(0))
     }
 
-    /// Runs a statement, and gives its rows in text form.
-    pub(super) async fn text_rows(
+    /// Runs a statement and returns its rows in text format.
+    pub(super) async fn query_text_rows(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
     ) -> Result<Vec<SimpleQueryRow>, SourceError> {
         let mut rows = Vec::new();
-        self.each_text_row(doing, sql, |row| rows.push(row)).await?;
+        self.for_each_text_row(operation, sql, |row| rows.push(row))
+            .await?;
         Ok(rows)
     }
 
-    /// The same, each row as it comes.
-    pub(super) async fn each_text_row(
+    /// Runs a statement and passes each row, in text format, to the callback as it arrives.
+    pub(super) async fn for_each_text_row(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
-        mut tell: impl FnMut(SimpleQueryRow),
+        mut on_row: impl FnMut(SimpleQueryRow),
     ) -> Result<(), SourceError> {
-        let failed = |error| SourceError::from_client(doing, &self.server, error);
-        let mut messages = pin!(self.client.simple_query_raw(sql).await.map_err(failed)?);
-        while let Some(message) = messages.try_next().await.map_err(failed)? {
+        let to_error = |error| SourceError::from_client(operation, &self.server, error);
+        let mut messages = pin!(self.client.simple_query_raw(sql).await.map_err(to_error)?);
+        while let Some(message) = messages.try_next().await.map_err(to_error)? {
             if let SimpleQueryMessage::Row(row) = message {
-                tell(row);
+                on_row(row);
             }
         }
         Ok(())
     }
 
-    /// Runs a statement, and says how many rows it wrote.
-    pub(super) async fn affected(
+    /// Runs a statement and returns the number of affected rows.
+    pub(super) async fn execute_counting_rows(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
     ) -> Result<u64, SourceError> {
         let messages = self.client.simple_query(sql).await;
         let messages =
-            messages.map_err(|error| SourceError::from_client(doing, &self.server, error))?;
+            messages.map_err(|error| SourceError::from_client(operation, &self.server, error))?;
         let counts = messages.into_iter().map(|message| match message {
             SimpleQueryMessage::CommandComplete(count) => count,
             _ => 0,
@@ -287,54 +321,58 @@ impl Database {
     }
 
     /// Runs a statement that returns no rows.
-    pub(super) async fn execute(&self, doing: &'static str, sql: &str) -> Result<(), SourceError> {
+    pub(super) async fn execute(
+        &self,
+        operation: &'static str,
+        sql: &str,
+    ) -> Result<(), SourceError> {
         self.client
             .batch_execute(sql)
             .await
-            .map_err(|error| SourceError::from_client(doing, &self.server, error))
+            .map_err(|error| SourceError::from_client(operation, &self.server, error))
     }
 
-    pub(super) async fn query(
+    pub(crate) async fn query(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<tokio_postgres::Row>, SourceError> {
         self.client
             .query(sql, parameters)
             .await
-            .map_err(|error| SourceError::from_client(doing, &self.server, error))
+            .map_err(|error| SourceError::from_client(operation, &self.server, error))
     }
 
     pub(super) async fn prepare(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
     ) -> Result<Statement, SourceError> {
-        let prepared = self.client.prepare(sql).await;
-        prepared.map_err(|error| SourceError::from_client(doing, &self.server, error))
+        let result = self.client.prepare(sql).await;
+        result.map_err(|error| SourceError::from_client(operation, &self.server, error))
     }
 
-    /// As [`query`](Self::query), in one round trip.
+    /// Runs a prepared statement. Unlike [`query`](Self::query), this takes one round trip.
     pub(super) async fn query_prepared(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         statement: &Statement,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<tokio_postgres::Row>, SourceError> {
         let rows = self.client.query(statement, parameters).await;
-        rows.map_err(|error| SourceError::from_client(doing, &self.server, error))
+        rows.map_err(|error| SourceError::from_client(operation, &self.server, error))
     }
 
     pub(super) async fn query_one(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<tokio_postgres::Row, SourceError> {
         self.client
             .query_one(sql, parameters)
             .await
-            .map_err(|error| SourceError::from_client(doing, &self.server, error))
+            .map_err(|error| SourceError::from_client(operation, &self.server, error))
     }
 }

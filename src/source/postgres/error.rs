@@ -1,101 +1,109 @@
+//! PostgreSQL source errors and their classification.
+
 use std::error::Error;
 use std::io;
 
 use tokio_postgres::error::SqlState;
 
 use super::Server;
-use super::connect::connection::Complaint;
+use super::connect::connection::ServerMessage;
 use super::connect::tls;
 use super::stream::pgoutput::DecodeError;
 use crate::model::{ErrorClass, Lsn, MatchError, PublicationName, SlotName, TableName};
+use crate::source::DatabaseError;
+use crate::source::table::InvalidRow;
 
-/// What can go wrong between us and PostgreSQL.
+/// An error from the PostgreSQL source.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
-    /// No connection came about, or it broke.
+    /// The connection could not be established or was lost.
     #[error("the connection to PostgreSQL at {server} failed while {doing}")]
     Io {
         /// `host:port`.
         server: String,
-        /// What was going on.
+        /// The operation in progress.
         doing: &'static str,
-        /// The system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The server answered with an error of its own.
-    #[error("PostgreSQL refused while {doing}: {message} (SQLSTATE {code}){hint}")]
+    /// The server returned an error.
+    #[error("PostgreSQL returned an error while {doing}: {message} (SQLSTATE {code}){hint}")]
     Server {
-        /// What was going on.
+        /// The operation in progress.
         doing: &'static str,
         /// The server's message.
         message: String,
-        /// Its SQLSTATE.
+        /// The SQLSTATE code.
         code: String,
-        /// The function of its source that said it.
+        /// The name of the server function that reported the error.
         routine: String,
-        /// What to do about it, from the server or from us; empty, or beginning with a blank.
+        /// A suggested fix from the server or from outboxd. Either empty or prefixed with `; `.
         hint: String,
     },
-    /// The server said something the protocol does not allow here.
-    #[error("PostgreSQL sent what the protocol does not allow while {doing}: {what}")]
+    /// The server violated the protocol.
+    #[error("PostgreSQL sent an unexpected response while {doing}: {what}")]
     Protocol {
-        /// What was going on.
+        /// The operation in progress.
         doing: &'static str,
-        /// What was wrong.
+        /// A description of the violation.
         what: String,
     },
-    /// A message of the stream could not be read.
-    #[error("the replication stream cannot be decoded")]
+    /// A replication message could not be decoded.
+    #[error("could not decode the replication stream")]
     Decode(#[from] DecodeError),
-    /// TLS settings cannot be used, or the server cannot do what they ask.
+    /// The TLS settings are invalid, or the server does not support them.
     #[error("{0}")]
     Tls(String),
-    /// The server asks for a login we cannot or must not do.
+    /// Authentication failed, or the server requested an unsupported or unsafe method.
     #[error("{0}")]
     Login(String),
-    /// The slot is at a place of the log where the publication does not exist yet.
+    /// The slot's WAL position precedes the creation of the publication.
     #[error(
-        "replication slot {slot} is at a place of the log that is older than publication {publication}, which was made, or made again, after it: the server cannot send the events that were written before the publication. {}", way_past(slot, *begins_at)
+        "the WAL position of replication slot {slot} predates publication {publication}, which was created or \
+         recreated later; the server cannot send events that were written before the publication existed. {}",
+        skip_instructions(slot, *begins_at)
     )]
     PublicationIsYoung {
         slot: SlotName,
         publication: PublicationName,
-        /// Where it is there, if that is known.
+        /// The WAL position at which the publication was created, if known.
         begins_at: Option<Lsn>,
     },
-    /// The publication's row filter fails at a row, before anything of its transaction is sent.
+    /// The publication's row filter raised an error on a row before the row's transaction was sent.
     #[error(
-        "PostgreSQL cannot tell whether publication {publication} publishes a row: {why}. The cause is the publication's row filter (WHERE), and nothing behind that row can be sent. First publish the table without the filter: outboxd check prints the statements. Rows that were written before that keep the old filter. {}",
-        way_past(slot, None)
+        "PostgreSQL could not evaluate the row filter (WHERE) of publication {publication} for a row: {why}. \
+         Nothing after that row can be sent. First publish the table without the filter; outboxd check prints the \
+         required statements. The old filter will still apply to rows written earlier. {}",
+        skip_instructions(slot, None)
     )]
     RowFilter {
         slot: SlotName,
         publication: PublicationName,
-        /// What the server says.
+        /// The server's error.
         why: Box<SourceError>,
     },
-    /// Something is not as it must be, and only a person can change it.
+    /// A permanent problem that requires operator action.
     #[error("{0}")]
     Unusable(String),
-    /// Something is not as it must be, but will be soon without us.
+    /// A transient problem that is expected to resolve without intervention.
     #[error("{0}")]
     NotYet(String),
-    /// None of several servers can be used now.
-    #[error("no server of database.hostname can be used now: {}", each(.0))]
+    /// None of the configured servers is currently usable.
+    #[error("no server in database.hostname is available: {}", format_failures(.0))]
     NoServer(Vec<(String, SourceError)>),
 }
 
 impl SourceError {
-    /// What to do about it (rule R9).
+    /// Returns the error class, which determines how the error is handled (rule R9).
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Io { .. } | Self::NotYet(_) | Self::NoServer(_) => ErrorClass::Retry,
-            // A server that stops does not wait for the standbys that the slot may not be ahead of;
-            // it ends the stream (`NeedToWaitForStandbys`, walsender.c).
+            // During shutdown the server closes the stream instead of waiting for the synchronized
+            // standbys (`NeedToWaitForStandbys`, walsender.c).
             Self::Server { routine, .. } if routine == "StandbySlotsHaveCaughtup" => {
                 ErrorClass::Retry
             }
-            Self::Server { code, .. } => class_of_sqlstate(code),
+            Self::Server { code, .. } => classify_sqlstate(code),
             Self::Protocol { .. } => ErrorClass::Retry,
             Self::Decode(_)
             | Self::Tls(_)
@@ -106,8 +114,8 @@ impl SourceError {
         }
     }
 
-    /// Whether it is the login that failed: a password, name or certificate that is wrong, or
-    /// TLS that one side cannot do. What worked before can be in the middle of being changed.
+    /// Returns whether login failed because of a wrong password, name or certificate, or a TLS
+    /// mismatch. If the credentials worked before, they may be in the middle of a rotation.
     pub fn is_login(&self) -> bool {
         match self {
             Self::Tls(_) | Self::Login(_) => true,
@@ -116,69 +124,68 @@ impl SourceError {
         }
     }
 
-    /// Whether the role exists and has no right to log in. The SQLSTATE is also that of a missing
-    /// line in pg_hba.conf, and the message is in the server's language.
+    /// Returns whether the role exists but lacks the LOGIN attribute. Checks the routine because a
+    /// missing pg_hba.conf entry has the same SQLSTATE and the message is localised.
     pub fn lacks_login(&self) -> bool {
         matches!(self, Self::Server { routine, code, .. }
             if code == "28000" && routine == "InitializeSessionUserId")
     }
 
-    /// Whether the server ended the session by decision: it shuts down, or an administrator did it.
+    /// Returns whether a shutdown or an administrator terminated the session.
     pub fn is_shutdown(&self) -> bool {
         self.sqlstate() == Some(SqlState::ADMIN_SHUTDOWN.code())
     }
 
-    /// Whether the server lets nobody in now: it starts or shuts down.
-    pub fn lets_nobody_in(&self) -> bool {
+    /// Returns whether the server rejects all connections, as it does during startup or shutdown.
+    pub fn is_cannot_connect_now(&self) -> bool {
         self.sqlstate() == Some(SqlState::CANNOT_CONNECT_NOW.code())
     }
 
-    /// The server's SQLSTATE, if it was the server that refused; of several servers, the first
-    /// there is.
+    /// Returns the SQLSTATE of a server error. With several servers, returns the first one found.
     pub fn sqlstate(&self) -> Option<&str> {
         match self {
             Self::Server { code, .. } => Some(code),
-            Self::NoServer(each) => each.iter().find_map(|(_, why)| why.sqlstate()),
+            Self::NoServer(failures) => failures.iter().find_map(|(_, error)| error.sqlstate()),
             _ => None,
         }
     }
 
-    /// Wraps an error of the ordinary SQL client.
+    /// Wraps an error from the SQL client.
     pub(super) fn from_client(
-        doing: &'static str,
+        operation: &'static str,
         server: &Server,
         error: tokio_postgres::Error,
     ) -> Self {
         match error.as_db_error() {
-            Some(db) => Complaint::from(db).into_error(doing),
+            Some(db) => ServerMessage::from(db).into_error(operation),
             None => Self::Io {
                 server: server.to_string(),
-                doing,
+                doing: operation,
                 source: io::Error::other(error),
             },
         }
     }
 
-    /// A pattern of the table lists gives up on a table's name.
-    pub(crate) fn unmatchable(table: &TableName, error: &MatchError) -> Self {
+    /// Creates the error for a table list pattern that could not be matched against a table name.
+    pub(crate) fn table_match_failed(table: &TableName, error: &MatchError) -> Self {
         Self::Unusable(format!(
-            "table.include.list cannot be matched against {table}: {error}"
+            "could not match table.include.list against {table}: {error}"
         ))
     }
 
-    /// A pattern of the prefix lists gives up on a message's prefix.
-    pub(crate) fn unmatchable_prefix(prefix: &str, error: &MatchError) -> Self {
+    /// Creates the error for a prefix list pattern that could not be matched against a prefix.
+    pub(crate) fn prefix_match_failed(prefix: &str, error: &MatchError) -> Self {
         Self::Unusable(format!(
-            "message.prefix.include.list or message.prefix.exclude.list cannot be matched against {prefix:?}: {error}"
+            "could not match message.prefix.include.list or message.prefix.exclude.list against {prefix:?}: {error}"
         ))
     }
 
-    /// The TLS handshake did not come to its end: one side said no, which trying again does not
-    /// change, or the connection broke.
-    pub(super) fn handshake(server: &Server, error: io::Error) -> Self {
-        match tls::refusal(&error) {
-            Some(why) => Self::Tls(format!(
-                "TLS with {server} failed: {why}; check database.sslmode, database.sslcert, and that the server has ssl=on"
+    /// Creates the error for a failed TLS handshake: permanent if either side rejected it, and
+    /// transient if the connection was lost.
+    pub(super) fn from_handshake(server: &Server, error: io::Error) -> Self {
+        match tls::rejection_reason(&error) {
+            Some(reason) => Self::Tls(format!(
+                "TLS with {server} failed: {reason}; check database.sslmode, database.sslcert, and that the server has ssl=on"
             )),
             None => Self::Io {
                 server: server.to_string(),
@@ -188,53 +195,51 @@ impl SourceError {
         }
     }
 
-    /// Nothing on the list could be used; what stood against each.
-    pub(super) fn none_usable(mut refusals: Vec<(String, Self)>) -> Self {
-        match refusals.pop() {
-            Some((_, only)) if refusals.is_empty() => only,
+    /// Combines the failures of all configured servers into one error.
+    pub(super) fn from_server_failures(mut failures: Vec<(String, Self)>) -> Self {
+        match failures.pop() {
+            Some((_, only_error)) if failures.is_empty() => only_error,
             last => {
-                refusals.extend(last);
-                Self::NoServer(refusals)
+                failures.extend(last);
+                Self::NoServer(failures)
             }
         }
     }
 
-    /// Wraps an error response, adding what to do where the server does not say it.
-    pub(super) fn from_server(doing: &'static str, complaint: Complaint) -> Self {
-        let Complaint {
+    /// Wraps an error response, adding a suggested fix if the server sent no hint.
+    pub(super) fn from_server(operation: &'static str, response: ServerMessage) -> Self {
+        let ServerMessage {
             code,
             routine,
             message,
             hint,
-        } = complaint;
+        } = response;
         if is_from_pooler(&code, &message) {
             return Self::Unusable(format!(
-                "what database.hostname names looks like a connection pooler such as PgBouncer, not like PostgreSQL itself: while {doing} it said '{message}' (SQLSTATE {code}); logical replication needs the database's own host and port, so set database.hostname and database.port to them"
+                "database.hostname appears to point to a connection pooler such as PgBouncer rather than to \
+                 PostgreSQL: received '{message}' (SQLSTATE {code}) while {operation}. Logical replication requires a \
+                 direct connection; set database.hostname and database.port to the database server itself"
             ));
         }
-        let advice = match code.as_str() {
+        let suggestion = match code.as_str() {
             "28P01" | "28000" => {
                 Some("check database.user, database.password and the server's pg_hba.conf")
             }
             "3D000" => Some("check database.dbname"),
             "42501" => Some(
-                "the role needs LOGIN, REPLICATION and SELECT on the outbox table; `outboxd check` names what is missing",
+                "the role needs LOGIN, REPLICATION and SELECT on the outbox table; `outboxd check` lists the missing privileges",
             ),
-            "53300" => Some(
-                "raise max_connections or max_wal_senders, or end sessions that are no longer used",
-            ),
-            "55006" => {
-                Some("another process reads this slot; give each connector a slot of its own")
-            }
+            "53300" => Some("raise max_connections or max_wal_senders, or close unused sessions"),
+            "55006" => Some("another process is using this slot; give each connector its own slot"),
             _ => None,
         };
         let hint = hint
             .as_deref()
-            .or(advice)
+            .or(suggestion)
             .map(|text| format!("; {text}"))
             .unwrap_or_default();
         Self::Server {
-            doing,
+            doing: operation,
             message,
             code,
             routine,
@@ -243,17 +248,18 @@ impl SourceError {
     }
 }
 
-/// How the slot passes over what the server cannot send.
-fn way_past(slot: &SlotName, begins_at: Option<Lsn>) -> String {
-    let (what, to) = match begins_at {
-        Some(lsn) => ("over these alone", format!("'{lsn}'")),
+/// Returns instructions for advancing the slot past the events that the server cannot send.
+fn skip_instructions(slot: &SlotName, begins_at: Option<Lsn>) -> String {
+    let (scope, target) = match begins_at {
+        Some(lsn) => ("only these events", format!("'{lsn}'")),
         None => (
-            "over these and whatever was written until then",
+            "these events and everything else written so far",
             "pg_current_wal_lsn()".to_owned(),
         ),
     };
     format!(
-        "The slot passes {what} with: SELECT pg_replication_slot_advance('{slot}', {to}). A running outboxd then says which of them are still in the table, and how to send them"
+        "To skip {scope}, run: SELECT pg_replication_slot_advance('{slot}', {target}). If outboxd is running, it \
+         will then report which of the skipped events are still in the table and how to send them"
     )
 }
 
@@ -261,23 +267,27 @@ fn causes<'e>(error: &'e (dyn Error + 'static)) -> impl Iterator<Item = &'e (dyn
     std::iter::successors(Some(error), |&error| error.source())
 }
 
-/// Each server with what stood against it, down to the last cause.
-fn each(refusals: &[(String, SourceError)]) -> String {
-    let whole = |(server, error): &(String, SourceError)| {
+/// Formats each server's failure with its full error chain.
+fn format_failures(failures: &[(String, SourceError)]) -> String {
+    let format_failure = |(server, error): &(String, SourceError)| {
         let causes: Vec<String> = causes(error).map(ToString::to_string).collect();
-        let why = causes.join(": ");
-        if why.contains(server) {
-            why
+        let reason = causes.join(": ");
+        if reason.contains(server) {
+            reason
         } else {
-            format!("{server}: {why}")
+            format!("{server}: {reason}")
         }
     };
-    refusals.iter().map(whole).collect::<Vec<_>>().join("; ")
+    failures
+        .iter()
+        .map(format_failure)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
-/// Whether only something between us and PostgreSQL says this: PgBouncer before 1.23 refuses
-/// the startup parameter `replication`, Amazon RDS Proxy does so in words of its own, and what
-/// leaves it out passes our command on to a session that does not know it.
+/// Returns whether the error can only come from a pooler or proxy. PgBouncer before 1.23 rejects
+/// the `replication` startup parameter, and Amazon RDS Proxy does so with its own message. A proxy
+/// that drops the parameter forwards the command to an SQL session, which reports a syntax error.
 fn is_from_pooler(code: &str, message: &str) -> bool {
     match code {
         "08P01" => message.contains("unsupported startup parameter"),
@@ -287,10 +297,10 @@ fn is_from_pooler(code: &str, message: &str) -> bool {
     }
 }
 
-/// Sorts SQLSTATEs into those that pass by themselves and those that do not
-/// (PostgreSQL documentation, "PostgreSQL Error Codes").
-fn class_of_sqlstate(code: &str) -> ErrorClass {
-    let passing = [
+/// Classifies a SQLSTATE as transient or permanent (PostgreSQL documentation, "PostgreSQL Error
+/// Codes").
+fn classify_sqlstate(code: &str) -> ErrorClass {
+    let transient_states = [
         SqlState::ADMIN_SHUTDOWN,
         SqlState::CRASH_SHUTDOWN,
         SqlState::CANNOT_CONNECT_NOW,
@@ -301,7 +311,7 @@ fn class_of_sqlstate(code: &str) -> ErrorClass {
         SqlState::LOCK_NOT_AVAILABLE,
     ];
     // Class 08 is connection exceptions, class 53 insufficient resources.
-    if passing.iter().any(|state| state.code() == code)
+    if transient_states.iter().any(|state| state.code() == code)
         || code.starts_with("08")
         || code.starts_with("53")
     {
@@ -311,36 +321,51 @@ fn class_of_sqlstate(code: &str) -> ErrorClass {
     }
 }
 
+impl From<SourceError> for DatabaseError {
+    fn from(error: SourceError) -> Self {
+        Self::new(error.class(), error)
+    }
+}
+
+impl From<InvalidRow> for SourceError {
+    fn from(error: InvalidRow) -> Self {
+        Self::Protocol {
+            doing: "reading the outbox table's rows",
+            what: error.to_string(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refusal(doing: &'static str, code: &str, message: &str) -> SourceError {
-        let complaint = Complaint {
+    fn server_error(operation: &'static str, code: &str, message: &str) -> SourceError {
+        let response = ServerMessage {
             code: code.to_owned(),
             message: message.to_owned(),
-            ..Complaint::default()
+            ..ServerMessage::default()
         };
-        complaint.into_error(doing)
+        response.into_error(operation)
     }
 
     #[test]
-    fn what_passes_by_itself_is_retried() {
+    fn only_transient_sqlstates_are_retried() {
         for code in [
             "57P01", "57P02", "57P03", "08006", "08P01", "53300", "53400", "55006", "40001",
             "57014",
         ] {
-            assert_eq!(class_of_sqlstate(code), ErrorClass::Retry, "{code}");
+            assert_eq!(classify_sqlstate(code), ErrorClass::Retry, "{code}");
         }
         for code in [
             "55000", "42704", "42501", "0A000", "58P01", "28P01", "3D000", "XX000",
         ] {
-            assert_eq!(class_of_sqlstate(code), ErrorClass::Fatal, "{code}");
+            assert_eq!(classify_sqlstate(code), ErrorClass::Fatal, "{code}");
         }
     }
 
     #[test]
-    fn a_pooler_is_named_and_not_tried_again() {
+    fn pooler_error_is_identified_and_fatal() {
         for (code, message) in [
             ("08P01", "unsupported startup parameter: replication"),
             (
@@ -349,16 +374,16 @@ mod tests {
             ),
             ("42601", "syntax error at or near \"START_REPLICATION\""),
         ] {
-            let error = refusal("logging in", code, message);
+            let error = server_error("logging in", code, message);
             assert_eq!(error.class(), ErrorClass::Fatal);
-            let said = error.to_string();
-            assert!(said.contains("pooler") && said.contains(message), "{said}");
+            let text = error.to_string();
+            assert!(text.contains("pooler") && text.contains(message), "{text}");
         }
     }
 
     #[test]
-    fn of_several_servers_each_is_named_with_its_reason() {
-        let refused = |server: &str| {
+    fn multi_server_error_lists_each_failure() {
+        let refused_connection = |server: &str| {
             let error = SourceError::Io {
                 server: server.to_owned(),
                 doing: "connecting",
@@ -366,56 +391,60 @@ mod tests {
             };
             (server.to_owned(), error)
         };
-        let starting = refusal("logging in", "57P03", "starting up");
-        let error = SourceError::none_usable(vec![refused("a:1"), ("b:1".to_owned(), starting)]);
+        let startup_error = server_error("logging in", "57P03", "starting up");
+        let error = SourceError::from_server_failures(vec![
+            refused_connection("a:1"),
+            ("b:1".to_owned(), startup_error),
+        ]);
         assert_eq!(
             error.to_string(),
-            "no server of database.hostname can be used now: the connection to PostgreSQL at a:1 failed while connecting: connection refused; b:1: PostgreSQL refused while logging in: starting up (SQLSTATE 57P03)"
+            "no server in database.hostname is available: the connection to PostgreSQL at a:1 failed while connecting: connection refused; b:1: PostgreSQL returned an error while logging in: starting up (SQLSTATE 57P03)"
         );
         assert_eq!(
             (error.class(), error.sqlstate()),
             (ErrorClass::Retry, Some("57P03"))
         );
-        let single = SourceError::none_usable(vec![refused("a:1")]);
-        assert!(matches!(single, SourceError::Io { .. }));
+        let single_error = SourceError::from_server_failures(vec![refused_connection("a:1")]);
+        assert!(matches!(single_error, SourceError::Io { .. }));
     }
 
     #[test]
-    fn known_refusals_say_what_to_do() {
-        let error = refusal("logging in", "28P01", "password authentication failed");
+    fn known_errors_suggest_a_fix() {
+        let error = server_error("logging in", "28P01", "password authentication failed");
         assert!(error.to_string().contains("database.password"), "{error}");
     }
 
-    /// What is forbidden is not always what the role lacks (`output_plugin_libraries`).
+    /// SQLSTATE 42501 does not always mean a missing privilege (`output_plugin_libraries`).
     #[test]
-    fn the_servers_own_hint_wins() {
-        let complaint = Complaint {
+    fn server_hint_takes_precedence() {
+        let response = ServerMessage {
             code: "42501".to_owned(),
             message: "library \"pgoutput\" may not be used as an output plugin".to_owned(),
             hint: Some("add it to \"output_plugin_libraries\"".to_owned()),
-            ..Complaint::default()
+            ..ServerMessage::default()
         };
-        let said = complaint.into_error("creating the slot").to_string();
+        let text = response.into_error("creating the slot").to_string();
         assert!(
-            said.contains("pgoutput") && said.contains("add it to"),
-            "{said}"
+            text.contains("pgoutput") && text.contains("add it to"),
+            "{text}"
         );
-        assert!(!said.contains("SELECT"), "{said}");
-        let said = refusal("reading", "42501", "permission denied").to_string();
-        assert!(said.contains("SELECT on the outbox table"), "{said}");
+        assert!(!text.contains("SELECT"), "{text}");
+        let text = server_error("reading", "42501", "permission denied").to_string();
+        assert!(text.contains("SELECT on the outbox table"), "{text}");
     }
 
     #[test]
-    fn what_a_server_says_in_its_own_language_is_told_by_its_code() {
-        let complaint = |code: &str, routine: &str| Complaint {
+    fn localised_errors_are_identified_by_code_and_routine() {
+        let response = |code: &str, routine: &str| ServerMessage {
             code: code.to_owned(),
             routine: routine.to_owned(),
-            ..Complaint::default()
+            ..ServerMessage::default()
         };
-        let no_login = complaint("28000", "InitializeSessionUserId").into_error("logging in");
-        let no_line = complaint("28000", "ClientAuthentication").into_error("logging in");
-        assert!(no_login.lacks_login() && !no_line.lacks_login());
-        let standby_away = complaint("55000", "StandbySlotsHaveCaughtup").into_error("reading");
-        assert_eq!(standby_away.class(), ErrorClass::Retry);
+        let no_login = response("28000", "InitializeSessionUserId").into_error("logging in");
+        let no_hba_entry = response("28000", "ClientAuthentication").into_error("logging in");
+        assert!(no_login.lacks_login() && !no_hba_entry.lacks_login());
+        let standby_unavailable =
+            response("55000", "StandbySlotsHaveCaughtup").into_error("reading");
+        assert_eq!(standby_unavailable.class(), ErrorClass::Retry);
     }
 }

@@ -1,61 +1,84 @@
-//! PostgreSQL as a source: a logical replication slot read through pgoutput.
+//! The PostgreSQL source: a logical replication slot read through pgoutput, or polled tables.
 //!
-//! Two kinds of session are used. *Ordinary SQL* ([`Database`], tokio-postgres) looks at and
-//! prepares the publication and the slot and reads the catalog. The *replication connection*
-//! ([`ReplicationStream`], our own on postgres-protocol, since no client library speaks
-//! CopyBoth) carries the log one way and positions the other. Both are connected and logged in by
-//! the same code, which hands tokio-postgres a session that is ready.
+//! There are two kinds of session. An *ordinary SQL* session ([`Database`], built on
+//! tokio-postgres) inspects and prepares the publication and the slot, and reads the catalog. The
+//! *replication connection* ([`ReplicationStream`]) receives WAL and sends status updates; it is
+//! built directly on postgres-protocol because no client library supports CopyBoth. Both use the
+//! same connection and authentication code; tokio-postgres is given an already authenticated
+//! stream.
 
 mod connect;
 mod database;
 mod error;
+pub(crate) mod findings;
+mod heartbeat;
 mod options;
+mod polling;
+mod pooler;
 mod queue;
 mod session;
 mod stream;
 
+#[allow(deprecated)]
+pub use crate::compat::postgres::{create_slot, publication_comment, view_slot};
 pub use crate::model::{
-    ColumnFacts, PassedOver, TableFacts, TableFilter, TableFilterError, TableKind, TableSelection,
-    TableWay, UnmatchedEntry, Way,
+    ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
+    TableFilterError, TableKind, TableSelection, UnmatchedEntry,
+};
+// Types shared by all sources, re-exported because earlier releases exposed them at this path.
+pub use crate::source::poll::numbered::{Frontier, QueryResult, QueuedRow, RowQuery};
+pub use crate::source::poll::{
+    Backlog, DeadRow, DeadSelection, Instance, Keep, NumberSource, QueueColumns, QueueFacts,
+    QueueOptions, QueueProblem, Share, Sharing, TableMapping as Queue,
+};
+pub use crate::source::table::{
+    CapturedTable, DeliveredRows, FetchSize, FetchSize as Pace, Generated, HiddenRows,
+    OutboxColumn, OutboxFacts, Partition, RowCondition, RowSecurity, RowSelection, Storage,
+    StoredRow,
 };
 pub use connect::client_certificate::ClientCertificate;
 pub use connect::frame::Inbound;
-pub use connect::login::lets_in;
+pub use connect::login::check_accepts_connections;
 pub use connect::password::Password;
 pub use connect::server_list::{Server, ServerList, ServerListError};
-pub use database::{CapturedTable, Database, NOTIFICATIONS, quoted};
+pub use database::{Database, NOTIFICATIONS, quoted};
 pub use error::SourceError;
+pub(crate) use heartbeat::HeartbeatServer;
 pub use options::{
     Authorities, PublicationAutocreate, SnapshotMode, SourceOptions, SslMode, TlsOptions,
 };
-pub use queue::{
-    Backlog, DeadRow, DeadSelection, Frontier, Instance, Keep, Numbers, PlannedQueue, Queue,
-    QueueColumns, QueueFacts, QueueOptions, QueueProblem, QueuedRow, Share, Sharing, Taken, Wanted,
-};
-pub(in crate::source) use queue::{Processed, ProcessedKind, Taking, TimeColumn};
-pub use session::administer::password_verifier;
+pub use queue::PlannedQueue;
+pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
-pub use session::cleaning::{CleaningFacts, RowsOfRoute, is_unique_everywhere};
+pub(crate) use session::cleanup::RowVersion;
+pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
 pub use session::horizon::Horizon;
 pub use session::inspect::{
-    APPLICATION_NAME, Facts, Generated, OtherTable, OutboxColumn, OutboxFacts, Partition, Pending,
-    PublicationFacts, PublishedTable, RoleFacts, ServerFacts, SlotFacts, SlotHolder, Storage,
-    StreamFacts, slot_mark, try_replication_login,
+    APPLICATION_NAME, Facts, OtherTable, Pending, PublicationFacts, PublishedTable, RoleFacts,
+    ServerFacts, SlotFacts, SlotHolder, StreamFacts, slot_mark, try_replication_login,
 };
+pub(crate) use session::lineage::{KnownOutboxes, Lineage, TableHistories};
+pub(crate) use session::lock_wait;
+pub(crate) use session::publication::wrap_in_do_block;
 pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
-    remember_slot, remember_slot_of_others, slot_marking,
+    remember_external_slot, remember_slot, slot_marking,
 };
-pub use session::row_security::{HiddenRows, RowSecurity};
-// The name that other programs know it by.
-pub use session::rows::FetchSize as Pace;
-pub use session::rows::{
-    DeliveredRows, FetchSize, RowCondition, RowReader, RowSelection, StoredRow,
-};
+pub use session::rows::RowReader;
 pub use session::slot_record::{
-    LeftAt, SlotHistory, SlotReads, SlotRecord, forget_slot_record, record_slot,
+    RecordedPosition, SlotHistory, SlotReads, SlotRecord, forget_slot_record, record_slot,
 };
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};
+#[doc(hidden)] // public for tests, benchmarks and fuzzers
 pub use stream::{pgoutput, walmsg};
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    Disposition as Way, DispositionResolver as TableWay, IgnoreReason as PassedOver,
+    NumberSource as Numbers, QueryResult as Taken, RecordedPosition as LeftAt,
+    RouteStats as RowsOfRoute, RowQuery as Wanted, can_store_uuid as is_unique_everywhere,
+    check_accepts_connections as lets_in, remember_external_slot as remember_slot_of_others,
+};

@@ -1,3 +1,5 @@
+//! Settings of the PostgreSQL source.
+
 use std::borrow::Cow;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -5,67 +7,67 @@ use std::time::Duration;
 use super::{ClientCertificate, Password, ServerList, SourceError, TableSelection};
 use crate::model::{NameFilter, PublicationName, Renewal, SlotName};
 
-/// How to reach the database and what to read from it.
+/// Connection and capture settings of the PostgreSQL source.
 #[derive(Debug, Clone)]
 pub struct SourceOptions {
-    /// Where the database may be (`database.hostname`, `database.port`, 5432).
+    /// Candidate database servers (`database.hostname`, `database.port`, default 5432).
     pub servers: ServerList,
     /// Role to log in as (`database.user`).
     pub user: String,
-    /// Its password, if one is given (`database.password`).
+    /// The role's password, if configured (`database.password`).
     pub password: Option<Password>,
-    /// Database that holds the outbox (`database.dbname`).
+    /// Database that contains the outbox (`database.dbname`).
     pub database: String,
-    /// Whether and how the connection is encrypted.
+    /// TLS settings.
     pub tls: TlsOptions,
-    /// What reads all of the above again, where it stands in files.
+    /// Reloads the settings above if they come from files.
     pub renewal: Option<Renewal<SourceOptions>>,
-    /// Longest time to reach one server and log in (`driver.connectTimeout`, 10 s).
+    /// Timeout for connecting to one server and authenticating (`driver.connectTimeout`, 10 s).
     pub connect_timeout: Duration,
     /// Whether idle connections are probed (`database.tcpKeepAlive`).
     pub tcp_keepalive: bool,
     /// The replication slot (`slot.name`).
     pub slot: SlotName,
-    /// Whether standbys keep a copy of a slot that we make (`slot.failover`, from PostgreSQL 17 on).
+    /// Whether a new slot is synchronised to standbys (`slot.failover`, PostgreSQL 17 and later).
     pub failover: bool,
-    /// Whether a clean stop drops the slot (`slot.drop.on.stop`).
+    /// Whether a clean shutdown drops the slot (`slot.drop.on.stop`).
     pub drop_on_stop: bool,
     /// The publication (`publication.name`).
     pub publication: PublicationName,
-    /// What to do when the publication is missing or differs (`publication.autocreate.mode`).
+    /// Handling of a missing or mismatched publication (`publication.autocreate.mode`).
     pub autocreate: PublicationAutocreate,
-    /// Which tables are outboxes (`table.include.list`, `table.exclude.list` …).
+    /// The outbox table filter (`table.include.list`, `table.exclude.list` …).
     pub tables: TableSelection,
-    /// Which logical decoding messages are read, by their prefix (`message.prefix.include.list` …,
-    /// `LogicalDecodingMessageFilter`); `None` where none are.
+    /// The prefix filter for logical decoding messages (`message.prefix.include.list` …,
+    /// `LogicalDecodingMessageFilter`), or `None` if messages are not read.
     pub messages: Option<NameFilter>,
-    /// What to do about rows that exist before the slot does (`snapshot.mode`).
+    /// Handling of rows that predate the slot (`snapshot.mode`).
     pub snapshot: SnapshotMode,
-    /// In the order of which columns they are sent (`outboxd.snapshot.order.by`); without any,
-    /// as they lie in the table.
+    /// Sort columns for the snapshot (`outboxd.snapshot.order.by`). If empty, rows are sent in
+    /// physical order.
     pub snapshot_order: Vec<String>,
-    /// Longest time between two status updates (`status.update.interval.ms`, 10 s).
+    /// Maximum interval between status updates (`status.update.interval.ms`, 10 s).
     pub status_interval: Duration,
 }
 
 impl SourceOptions {
-    /// The same with what a login needs as it is now: names and passwords are changed while
-    /// outboxd runs.
+    /// Returns the options with the connection settings reloaded, because credentials and other
+    /// values read from files can change while outboxd is running.
     ///
     /// # Errors
-    /// When a file cannot be read (class retry: one that is being replaced can be away for a
-    /// moment).
-    pub(super) fn as_now(&self) -> Result<Cow<'_, Self>, SourceError> {
+    /// Fails if a file cannot be read. The error is retryable, because a file that is being
+    /// replaced can be missing briefly.
+    pub(super) fn reload(&self) -> Result<Cow<'_, Self>, SourceError> {
         match &self.renewal {
             None => Ok(Cow::Borrowed(self)),
             Some(renewal) => {
-                let now = renewal.read(self).map_err(SourceError::NotYet)?;
-                Ok(Cow::Owned(now))
+                let options = renewal.read(self).map_err(SourceError::NotYet)?;
+                Ok(Cow::Owned(options))
             }
         }
     }
 
-    /// Whether messages are the outbox, and no table is named that could be one too.
+    /// Returns whether only logical decoding messages are read, with no table include list.
     pub fn has_messages_only(&self) -> bool {
         self.messages.is_some() && !self.tables.has_include_list()
     }
@@ -76,18 +78,18 @@ impl SourceOptions {
 pub struct TlsOptions {
     /// `database.sslmode`.
     pub mode: SslMode,
-    /// Whose signature on the server's certificate counts (`database.sslrootcert`).
+    /// The CAs trusted to sign the server certificate (`database.sslrootcert`).
     pub authorities: Authorities,
-    /// Our own certificate (`database.sslcert`, `database.sslkey`).
+    /// The client certificate (`database.sslcert`, `database.sslkey`).
     pub client: Option<ClientCertificate>,
 }
 
-/// Certificate authorities that are trusted.
+/// The source of trusted CA certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authorities {
-    /// Those of this system: nothing was set, or `system`.
+    /// The system trust store, used if the setting is absent or `system`.
     System,
-    /// Those in a PEM file.
+    /// A PEM file.
     File(PathBuf),
 }
 
@@ -96,16 +98,16 @@ pub enum Authorities {
 pub enum SslMode {
     /// Never encrypted.
     Disable,
-    /// In the clear, and encrypted only if the server insists.
+    /// Plaintext, unless the server requires TLS.
     Allow,
-    /// Encrypted if the server can, else in the clear. Debezium's default.
+    /// TLS if the server supports it, otherwise plaintext. Debezium's default.
     Prefer,
-    /// Always encrypted; the server's certificate is checked only where `database.sslrootcert`
-    /// is set, as by verify-ca.
+    /// Always encrypted. Behaves like verify-ca if `database.sslrootcert` is set; otherwise the
+    /// server certificate is not verified.
     Require,
-    /// Always encrypted; the certificate has to be signed by a trusted authority.
+    /// Always encrypted; the certificate must be signed by a trusted CA.
     VerifyCa,
-    /// As verify-ca, and the certificate has to name the host.
+    /// Like verify-ca, and the certificate must also match the host name.
     VerifyFull,
 }
 
@@ -113,27 +115,27 @@ pub enum SslMode {
 /// (`PostgresReplicationConnection.initPublication`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PublicationAutocreate {
-    /// Never create or alter; missing is an error.
+    /// Never create or alter the publication. A missing publication is an error.
     Disabled,
-    /// Create for the tables that the filters name, and add to one that lacks some, as long as
-    /// there is no slot. Debezium also takes others away, which may be somebody else's.
+    /// Create the publication for the tables that match the filters, and add missing tables until
+    /// the slot exists. Unlike Debezium, never remove tables, as other consumers may need them.
     Filtered,
-    /// Nothing said: create for the tables that the filters name; use an existing one as it is.
-    /// Debezium's default is `all_tables`, which uses an existing one likewise.
+    /// The default: create the publication for the tables matching the filters, or use an existing
+    /// one unchanged. Debezium's default, `all_tables`, also leaves an existing one unchanged.
     Unsaid,
-    /// Create `FOR ALL TABLES`; use an existing one as it is.
+    /// Create a `FOR ALL TABLES` publication, or use an existing one unchanged.
     AllTables,
-    /// Create an empty one; use an existing one as it is.
+    /// Create an empty publication, or use an existing one unchanged.
     NoTables,
 }
 
-/// `snapshot.mode`: what happens to rows written before the slot existed.
+/// `snapshot.mode`: the handling of rows written before the slot existed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotMode {
-    /// They are not sent (`no_data`, and its old name `never`).
+    /// Existing rows are not sent (`no_data`, or its former name `never`).
     NoData,
-    /// They are sent before the slot is made (`initial`, or nothing said).
+    /// Existing rows are sent before the slot is created (`initial`, the default).
     Initial,
-    /// As `Initial`, also when a slot that was in use is missing.
+    /// Like `Initial`, but also takes a snapshot if a previously used slot is missing.
     WhenNeeded,
 }

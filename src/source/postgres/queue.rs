@@ -1,57 +1,35 @@
-//! An outbox table that is asked for its rows instead of the log: `columns` finds out where it says
-//! what, `conditions` asks for it, `share` decides which instance takes which rows, `rows` reads them,
-//! `taken` holds them, `frontier` knows from where, `settling` marks or deletes what is delivered while `numbering`
-//! allows it, and `cleaning` deletes it later.
-//! For whoever looks after it, `inspect` sees what it stands on, `backlog` what waits, `instances` who polls it,
-//! `dead` what was refused, and `planned` what it still needs.
+//! SQL statements for polled tables.
+//!
+//! Modules used for delivery:
+//!
+//! - `columns` reads the catalog data for a table's mapping.
+//! - `conditions` renders the mapping as SQL.
+//! - `assignment` assigns rows to instances.
+//! - `rows` reads pending rows.
+//! - `row_status` marks or deletes delivered rows and records rejections.
+//! - `sequence_guard` detects reused row numbers.
+//! - `cleanup` deletes expired rows.
+//!
+//! Modules used by commands:
+//!
+//! - `inspect` reads a table's privileges, indexes and triggers.
+//! - `backlog` counts pending rows.
+//! - `instances` lists the instances that poll a table.
+//! - `dead_rows` lists, retries and discards dead rows.
+//! - `schema_plan` and `schema_fixes` describe the required schema changes.
 
+mod assignment;
 mod backlog;
-mod cleaning;
+mod cleanup;
 mod columns;
 mod conditions;
-mod dead;
-mod frontier;
+mod dead_rows;
 mod inspect;
 mod instances;
-mod numbering;
-mod planned;
-mod problem;
+mod row_status;
 mod rows;
-mod settling;
-mod share;
-mod taken;
+mod schema_fixes;
+mod schema_plan;
+mod sequence_guard;
 
-pub use backlog::Backlog;
-pub(in crate::source) use columns::{Processed, ProcessedKind, TimeColumn};
-pub use columns::{Queue, QueueColumns};
-pub use dead::{DeadRow, DeadSelection};
-pub use frontier::Frontier;
-pub use inspect::{Numbers, QueueFacts};
-pub use instances::Instance;
-pub use planned::PlannedQueue;
-pub use problem::QueueProblem;
-pub use share::{Share, Sharing};
-pub(in crate::source) use taken::Taking;
-pub use taken::{QueuedRow, Taken, Wanted};
-
-/// What becomes of a polled table's rows.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueOptions {
-    /// How long delivered rows stay (`outboxd.poll.keep.days`, 7).
-    pub keep: Keep,
-    /// A row that was refused so often is dead (`outboxd.poll.max.attempts`, 10).
-    pub max_attempts: i32,
-    /// Columns that are not to be found by their names (`outboxd.poll.column.*`).
-    pub columns: QueueColumns,
-}
-
-/// How long delivered rows stay in their table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keep {
-    /// Nobody deletes them, or somebody else does.
-    Forever,
-    /// So many days.
-    Days(u32),
-    /// They are deleted instead of marked.
-    NotAtAll,
-}
+pub use schema_plan::PlannedQueue;

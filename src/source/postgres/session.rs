@@ -1,19 +1,21 @@
-//! What ordinary SQL sessions look at, prepare and read.
+//! Inspection, setup and read operations on ordinary SQL sessions.
 
-pub(super) mod administer;
-pub(super) mod beginning;
+pub(super) mod admin;
 pub(super) mod blockers;
 pub(super) mod catalog;
-pub(super) mod cleaning;
+pub(super) mod cleanup;
 pub(super) mod horizon;
 pub(super) mod inspect;
-pub(super) mod pass_over;
+pub(super) mod lineage;
+pub(crate) mod lock_wait;
 pub(super) mod publication;
+pub(super) mod publication_start;
 pub(super) mod row_security;
 pub(super) mod rows;
-pub(super) mod shapes;
+mod skip;
 pub(super) mod slot;
 pub(super) mod slot_record;
 pub(super) mod snapshot;
 pub(super) mod standbys;
-pub(super) mod take_over;
+pub(super) mod takeover;
+pub(super) mod user_tables;

@@ -1,5 +1,8 @@
-//! The replication stream: `walmsg` reads what the walsender says, `pgoutput` the log's messages in it, and
-//! `window` is the buffer that both point into.
+//! The logical replication stream.
+//!
+//! - `walmsg` parses the walsender's messages.
+//! - `pgoutput` decodes the plugin messages that they contain.
+//! - `window` limits the TCP receive window.
 
 pub mod pgoutput;
 pub mod walmsg;
@@ -12,33 +15,33 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
-use super::connect::connection::{Complaint, Connection};
-use super::connect::frame::{Inbound, Received};
-use super::connect::login::{self, Purpose};
+use super::connect::connection::{Connection, ServerMessage};
+use super::connect::frame::{BackendFrame, Inbound};
+use super::connect::login::{self, SessionKind};
 use super::connect::server_list::Server;
 use super::connect::socket::{Duplex, write_all};
 use super::stream::walmsg::StatusUpdate;
-use super::stream::window::NarrowWindow;
+use super::stream::window::ReceiveWindowLimit;
 use super::{SourceError, SourceOptions};
 use crate::model::{ConfirmedLsn, Lsn, PublicationName, SlotName};
 
-/// The running stream of a replication slot: we read the log from it and write positions to it.
+/// An active replication stream, which receives WAL and sends status updates.
 ///
-/// What was read lies in an [`Inbound`] beside it, not in it, so that a message can stay
-/// borrowed from there while positions are written here.
+/// Received data is kept in a separate [`Inbound`], so that a message can remain borrowed while
+/// status updates are sent.
 pub struct ReplicationStream {
     io: Box<dyn Duplex>,
-    window: Option<NarrowWindow>,
+    window: Option<ReceiveWindowLimit>,
     outbound: BytesMut,
     server: String,
-    /// The process on the server that sends it.
-    process: i32,
+    /// The walsender's process id.
+    backend_pid: i32,
     slot: SlotName,
     publication: PublicationName,
 }
 
-/// A temporary copy of a slot. It stands where the slot stood when it was made, whoever reads the slot since,
-/// and is not noticed there. It ends with its connection.
+/// A temporary copy of a slot. It starts at the original's position, is independent of it, and is
+/// dropped when its connection closes.
 pub struct SlotCopy {
     connection: Connection,
     name: String,
@@ -48,9 +51,10 @@ impl SlotCopy {
     /// Copies the slot.
     ///
     /// # Errors
-    /// When the connection fails or the server refuses, for instance because the slot is lost.
-    pub async fn make(options: &SourceOptions, server: &Server) -> Result<Self, SourceError> {
-        let mut connection = ReplicationStream::session(options, server, None).await?;
+    /// Fails if the connection fails or the server rejects the request, for example because the
+    /// slot was invalidated.
+    pub async fn create(options: &SourceOptions, server: &Server) -> Result<Self, SourceError> {
+        let mut connection = ReplicationStream::open_session(options, server, None).await?;
         let name = format!("outboxd_peek_{}", uuid::Uuid::new_v4().simple());
         let command = format!(
             "SELECT pg_catalog.pg_copy_logical_replication_slot({}, {}, true)",
@@ -63,10 +67,10 @@ impl SlotCopy {
         Ok(Self { connection, name })
     }
 
-    /// Starts its stream.
+    /// Starts streaming from the copy.
     ///
     /// # Errors
-    /// As those of [`Self::make`].
+    /// See [`Self::create`].
     pub async fn read(
         self,
         options: &SourceOptions,
@@ -75,59 +79,59 @@ impl SlotCopy {
     }
 }
 
-/// Which log a server writes (`IDENTIFY_SYSTEM`; PostgreSQL documentation, "Streaming
+/// The identity of a server's WAL (`IDENTIFY_SYSTEM`; PostgreSQL documentation, "Streaming
 /// Replication Protocol").
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SystemIdentity {
-    /// Names the cluster; a restored copy keeps it.
+    /// The cluster's system identifier. A restored copy has the same one.
     pub system_id: String,
-    /// Changes when a standby is promoted or a backup restored.
+    /// The timeline, which changes when a standby is promoted or a backup is restored.
     pub timeline: u32,
-    /// The end of the log that is safe on the server's disk now.
+    /// The server's current WAL flush position.
     pub wal_end: Lsn,
 }
 
-/// What the server said besides the data of the stream.
+/// The result of processing a message other than stream data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamEvent {
-    /// Nothing more is received yet.
+    /// No complete message is buffered.
     NeedsMore,
-    /// Something without meaning for us was passed over; look again.
+    /// An irrelevant message was skipped; check the buffer again.
     Passed,
     /// The server ended the stream.
     Ended,
 }
 
-const READING: &str = "reading the replication stream";
+const READ_OPERATION: &str = "reading the replication stream";
 
 impl ReplicationStream {
-    /// Opens a connection and starts the slot's stream at the position the server remembers
-    /// (rule R4: `0/0` lets the server choose its confirmed position).
+    /// Opens a connection and starts streaming from the slot's confirmed position (rule R4: `0/0`
+    /// lets the server choose it).
     ///
-    /// `server` is the one that was prepared, see [`super::Database::server`].
-    /// `wal_sender_timeout` replaces one of 0, with which a server would never notice that we
-    /// are gone.
+    /// `server` must be the server on which the slot was prepared; see [`super::Database::server`].
+    /// `wal_sender_timeout` overrides a server setting of 0, which would prevent the server from
+    /// detecting a lost client.
     ///
     /// # Errors
-    /// When the connection fails or the server refuses, for instance because another process
-    /// holds the slot (class retry).
+    /// Fails if the connection fails or the server rejects the request, for example with a
+    /// retryable error because another process is using the slot.
     pub async fn start(
         options: &SourceOptions,
         server: &Server,
         wal_sender_timeout: Option<Duration>,
     ) -> Result<(Self, Inbound, SystemIdentity), SourceError> {
-        let mut connection = Self::session(options, server, wal_sender_timeout).await?;
-        let system = identify(&mut connection).await?;
+        let mut connection = Self::open_session(options, server, wal_sender_timeout).await?;
+        let system = identify_system(&mut connection).await?;
         let (stream, inbound) = Self::begin(options, options.slot.as_str(), connection).await?;
         Ok((stream, inbound, system))
     }
 
-    async fn session(
+    async fn open_session(
         options: &SourceOptions,
         server: &Server,
         wal_sender_timeout: Option<Duration>,
     ) -> Result<Connection, SourceError> {
-        let mut connection = login::open(options, server, Purpose::Replication).await?;
+        let mut connection = login::open(options, server, SessionKind::Replication).await?;
         let settings = session_settings(connection.major_version(), wal_sender_timeout);
         connection
             .execute("setting up the session", &settings)
@@ -140,20 +144,20 @@ impl ReplicationStream {
         slot: &str,
         mut connection: Connection,
     ) -> Result<(Self, Inbound), SourceError> {
-        let process = process(&mut connection).await?;
+        let backend_pid = backend_pid(&mut connection).await?;
         let command = format!(
             "START_REPLICATION SLOT {} LOGICAL 0/0 (proto_version '1', publication_names {}{})",
             escape_identifier(slot),
-            literal(&escape_identifier(options.publication.as_str())),
+            quote_literal(&escape_identifier(options.publication.as_str())),
             match options.messages {
                 Some(_) => ", messages 'true'",
                 None => "",
             },
         );
         let (io, inbound, server) = connection
-            .into_copy("starting the replication stream", &command)
+            .into_copy_both("starting the replication stream", &command)
             .await?;
-        let window = NarrowWindow::of(io.tcp()).map_err(|source| SourceError::Io {
+        let window = ReceiveWindowLimit::new(io.tcp()).map_err(|source| SourceError::Io {
             server: server.clone(),
             doing: "starting the replication stream",
             source,
@@ -163,80 +167,81 @@ impl ReplicationStream {
             window,
             outbound: BytesMut::new(),
             server,
-            process,
+            backend_pid,
             slot: options.slot.clone(),
             publication: options.publication.clone(),
         };
         Ok((stream, inbound))
     }
 
-    /// The id of the server's process that sends it.
-    pub const fn process(&self) -> i32 {
-        self.process
+    /// Returns the walsender's process id.
+    pub const fn backend_pid(&self) -> i32 {
+        self.backend_pid
     }
 
-    /// Whether the server is on this host and what is not read gathers on its side.
-    pub const fn is_near(&self) -> bool {
+    /// Returns whether the server is on this host, in which case unread data accumulates on the
+    /// server side.
+    pub const fn is_local(&self) -> bool {
         self.window.is_some()
     }
 
-    /// Reads what there is into `inbound`, waiting if there is nothing; how many bytes came.
-    /// Cancel-safe: what was read is in `inbound`, or was not read.
+    /// Reads the available bytes into `inbound`, waiting if there are none, and returns their
+    /// count. Cancel-safe: any bytes that were read are in `inbound`.
     ///
     /// # Errors
-    /// When the connection broke.
+    /// Fails if the connection is lost.
     pub async fn receive(&mut self, inbound: &mut Inbound) -> Result<usize, SourceError> {
-        let reading = inbound.fill(&mut *self.io);
+        let read_future = inbound.fill(&mut *self.io);
         let outcome = match &self.window {
-            Some(window) => window.during(reading).await,
-            None => reading.await,
+            Some(window) => window.limit_during(read_future).await,
+            None => read_future.await,
         };
-        outcome.map_err(|source| self.io_error(READING, source))
+        outcome.map_err(|source| self.io_error(READ_OPERATION, source))
     }
 
-    /// The body of the next message of the stream that is received whole, borrowed.
+    /// Returns the body of the next stream message, if it has been received completely.
     ///
     /// # Errors
-    /// When the bytes are no protocol message.
+    /// Fails if the bytes are not a valid protocol message.
     pub fn data<'a>(&self, inbound: &'a Inbound) -> Result<Option<&'a [u8]>, SourceError> {
         inbound
             .copy_data()
-            .map_err(|source| self.io_error(READING, source))
+            .map_err(|source| self.io_error(READ_OPERATION, source))
     }
 
-    /// Handles what the server says besides data, once [`Self::data`] has none.
+    /// Processes the next non-data message. Call this when [`Self::data`] returns `None`.
     ///
     /// # Errors
-    /// When the server ended the stream with an error, or says that it leaves out what the
-    /// publication does not know yet.
+    /// Fails if the server ended the stream with an error, or warns that it is skipping changes
+    /// that predate the publication.
     pub fn event(&self, inbound: &mut Inbound) -> Result<StreamEvent, SourceError> {
-        let received = inbound
+        let frame = inbound
             .take()
-            .map_err(|source| self.io_error(READING, source))?;
-        match received {
+            .map_err(|source| self.io_error(READ_OPERATION, source))?;
+        match frame {
             None => Ok(StreamEvent::NeedsMore),
-            Some(Received::Message(Message::ErrorResponse(body))) => {
-                let complaint = Complaint::of(body.fields());
-                Err(match is_of_publication(&complaint) {
-                    true => self.publication_is_young(),
-                    false => complaint.into_error(READING),
+            Some(BackendFrame::Message(Message::ErrorResponse(body))) => {
+                let response = ServerMessage::parse(body.fields());
+                Err(match is_missing_publication(&response) {
+                    true => self.missing_publication_error(),
+                    false => response.into_error(READ_OPERATION),
                 })
             }
-            Some(Received::Message(Message::NoticeResponse(body)))
-                if is_of_publication(&Complaint::of(body.fields())) =>
+            Some(BackendFrame::Message(Message::NoticeResponse(body)))
+                if is_missing_publication(&ServerMessage::parse(body.fields())) =>
             {
-                Err(self.publication_is_young())
+                Err(self.missing_publication_error())
             }
-            Some(Received::Message(Message::CopyDone)) => Ok(StreamEvent::Ended),
+            Some(BackendFrame::Message(Message::CopyDone)) => Ok(StreamEvent::Ended),
             Some(_) => Ok(StreamEvent::Passed),
         }
     }
 
-    /// What an error means that the server has between two transactions. All it computes with a row's
-    /// values before it sends anything of a transaction is the publication's row filter.
+    /// Interprets an error received between transactions. The publication's row filter is the only
+    /// expression that the server evaluates on row values before it starts sending a transaction.
     pub fn between_transactions(&self, error: SourceError) -> SourceError {
         match error.sqlstate() {
-            // The class of data exceptions.
+            // SQLSTATE class 22 is data exceptions.
             Some(code) if code.starts_with("22") => SourceError::RowFilter {
                 slot: self.slot.clone(),
                 publication: self.publication.clone(),
@@ -246,39 +251,39 @@ impl ReplicationStream {
         }
     }
 
-    /// Reports a position, and asks the server for an answer if wanted.
+    /// Sends a status update, optionally requesting a reply.
     ///
     /// # Errors
-    /// When the connection broke, or the server takes nothing for 20 s.
+    /// Fails if the connection is lost or the write does not complete within 20 s.
     pub async fn send(
         &mut self,
         confirmed: ConfirmedLsn,
         reply_requested: bool,
     ) -> Result<(), SourceError> {
-        self.put_status(confirmed, reply_requested);
+        self.enqueue_status(confirmed, reply_requested);
         self.flush().await
     }
 
-    /// Reports a last position, ends the stream and the session, and returns when the server
-    /// has answered, so that the position is known to have arrived. What the server still sends
-    /// is thrown away: it comes again.
+    /// Sends a final status update and closes the stream and the session. Waits for the server's
+    /// response, which proves that the position was received. Data received in the meantime is
+    /// discarded; the server resends it on the next connection.
     ///
     /// # Errors
-    /// When the connection broke. A server that is in the middle of a large transaction answers
-    /// only after it: bound the wait.
+    /// Fails if the connection is lost. A server that is sending a large transaction responds only
+    /// after it has finished, so callers should apply a timeout.
     pub async fn finish(
         mut self,
         mut inbound: Inbound,
-        last: ConfirmedLsn,
+        final_position: ConfirmedLsn,
     ) -> Result<(), SourceError> {
-        self.put_status(last, true);
+        self.enqueue_status(final_position, true);
         frontend::copy_done(&mut self.outbound);
         self.flush().await?;
         loop {
             while self.data(&inbound)?.is_some() {
                 inbound
                     .consume_copy_data()
-                    .map_err(|source| self.io_error(READING, source))?;
+                    .map_err(|source| self.io_error(READ_OPERATION, source))?;
             }
             match self.event(&mut inbound)? {
                 StreamEvent::NeedsMore => drop(self.receive(&mut inbound).await?),
@@ -290,7 +295,7 @@ impl ReplicationStream {
         self.flush().await
     }
 
-    fn put_status(&mut self, confirmed: ConfirmedLsn, reply_requested: bool) {
+    fn enqueue_status(&mut self, confirmed: ConfirmedLsn, reply_requested: bool) {
         let update = StatusUpdate {
             confirmed,
             send_time: SystemTime::now().into(),
@@ -302,10 +307,10 @@ impl ReplicationStream {
     async fn flush(&mut self) -> Result<(), SourceError> {
         write_all(&mut self.io, &mut self.outbound)
             .await
-            .map_err(|source| self.io_error("reporting a position", source))
+            .map_err(|source| self.io_error("sending a status update", source))
     }
 
-    fn publication_is_young(&self) -> SourceError {
+    fn missing_publication_error(&self) -> SourceError {
         SourceError::PublicationIsYoung {
             slot: self.slot.clone(),
             publication: self.publication.clone(),
@@ -313,61 +318,61 @@ impl ReplicationStream {
         }
     }
 
-    fn io_error(&self, doing: &'static str, source: std::io::Error) -> SourceError {
+    fn io_error(&self, operation: &'static str, source: std::io::Error) -> SourceError {
         SourceError::Io {
             server: self.server.clone(),
-            doing,
+            doing: operation,
             source,
         }
     }
 }
 
-/// Whether the server does not find the publication at the place of the log that it decodes:
-/// `LoadPublications` (pgoutput.c) fails up to PostgreSQL 17, with the SQLSTATE of an undefined
-/// object; from 18 on it warns, and every row is left out.
-fn is_of_publication(complaint: &Complaint) -> bool {
-    complaint.code == "42704" || complaint.routine == "LoadPublications"
+/// Returns whether the publication does not exist at the WAL position being decoded. Up to
+/// PostgreSQL 17, `LoadPublications` (pgoutput.c) fails with `undefined_object`. From 18, it warns
+/// and skips every row.
+fn is_missing_publication(response: &ServerMessage) -> bool {
+    response.code == "42704" || response.routine == "LoadPublications"
 }
 
-fn unreadable(doing: &'static str) -> SourceError {
+fn invalid_response(operation: &'static str) -> SourceError {
     SourceError::Protocol {
-        doing,
-        what: "an answer that cannot be read".to_owned(),
+        doing: operation,
+        what: "could not parse the result".to_owned(),
     }
 }
 
-async fn process(connection: &mut Connection) -> Result<i32, SourceError> {
-    const DOING: &str = "asking for the session's process";
+async fn backend_pid(connection: &mut Connection) -> Result<i32, SourceError> {
+    const OPERATION: &str = "querying the backend process id";
     let query = "SELECT pg_catalog.pg_backend_pid()";
-    let row = connection.query_row(DOING, query).await?;
-    let process = row.first().cloned().flatten();
-    process
+    let row = connection.query_row(OPERATION, query).await?;
+    let backend_pid = row.first().cloned().flatten();
+    backend_pid
         .and_then(|text| text.parse().ok())
-        .ok_or_else(|| unreadable(DOING))
+        .ok_or_else(|| invalid_response(OPERATION))
 }
 
-async fn identify(connection: &mut Connection) -> Result<SystemIdentity, SourceError> {
-    const DOING: &str = "identifying the server";
-    let row = connection.query_row(DOING, "IDENTIFY_SYSTEM").await?;
+async fn identify_system(connection: &mut Connection) -> Result<SystemIdentity, SourceError> {
+    const OPERATION: &str = "identifying the server";
+    let row = connection.query_row(OPERATION, "IDENTIFY_SYSTEM").await?;
     let column = |index: usize| row.get(index).cloned().flatten().unwrap_or_default();
-    let unreadable = || unreadable(DOING);
+    let invalid_response = || invalid_response(OPERATION);
     Ok(SystemIdentity {
         system_id: column(0),
-        timeline: column(1).parse().map_err(|_| unreadable())?,
-        wal_end: column(2).parse().map_err(|_| unreadable())?,
+        timeline: column(1).parse().map_err(|_| invalid_response())?,
+        wal_end: column(2).parse().map_err(|_| invalid_response())?,
     })
 }
 
-/// Settings that decide the text form of values, pinned because a role or a database can have
-/// its own.
-pub(super) const TEXT_FORMS: &str = "SET DateStyle = 'ISO, YMD'; SET IntervalStyle = 'postgres'; \
+/// Settings that determine the text format of values. They are pinned because a role or a database
+/// can override them.
+pub(super) const TEXT_FORMAT_SETTINGS: &str = "SET DateStyle = 'ISO, YMD'; SET IntervalStyle = 'postgres'; \
      SET TimeZone = 'UTC'; SET bytea_output = 'hex'; SET extra_float_digits = 1; \
      SET lc_monetary = 'C'; SET xmlbinary = 'base64'; SET client_min_messages = 'warning';";
 
-/// These, and time limits that must not end a stream.
+/// Returns the text format settings, and disables the timeouts that could terminate a stream.
 pub(super) fn session_settings(major_version: u32, wal_sender_timeout: Option<Duration>) -> String {
     let mut settings = format!(
-        "{TEXT_FORMS} SET statement_timeout = 0; SET lock_timeout = 0; \
+        "{TEXT_FORMAT_SETTINGS} SET statement_timeout = 0; SET lock_timeout = 0; \
          SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0;",
     );
     if major_version >= 17 {
@@ -382,8 +387,8 @@ pub(super) fn session_settings(major_version: u32, wal_sender_timeout: Option<Du
     settings
 }
 
-/// A string constant of the replication grammar, which has no backslash escapes (repl_scanner.l).
-fn literal(text: &str) -> String {
+/// Quotes a string for the replication grammar, which has no backslash escapes (repl_scanner.l).
+fn quote_literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
@@ -393,18 +398,18 @@ mod tests {
 
     #[test]
     fn publication_names_are_quoted_twice() {
-        let name = literal(&escape_identifier(r#"it's "my" pub"#));
+        let name = quote_literal(&escape_identifier(r#"it's "my" pub"#));
         assert_eq!(name, r#"'"it''s ""my"" pub"'"#);
     }
 
     #[test]
-    fn newer_settings_are_left_to_newer_servers() {
+    fn newer_settings_are_sent_only_to_newer_servers() {
         assert!(session_settings(17, None).contains("SET transaction_timeout = 0"));
         assert!(!session_settings(16, None).contains("SET transaction_timeout"));
-        let limited = session_settings(18, Some(Duration::from_secs(60)));
+        let settings = session_settings(18, Some(Duration::from_secs(60)));
         assert!(
-            limited.contains("SET wal_sender_timeout = '60000ms'"),
-            "{limited}"
+            settings.contains("SET wal_sender_timeout = '60000ms'"),
+            "{settings}"
         );
     }
 }

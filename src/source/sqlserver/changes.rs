@@ -1,43 +1,44 @@
-//! The change tables that SQL Server's capture job fills (CDC). They are read directly: that needs no right on the
-//! tables themselves.
+//! Reads the change tables that SQL Server's CDC capture job populates.
+//!
+//! The change tables are queried directly, which requires no privileges on the source tables.
 
 mod jobs;
 mod position;
-mod stored;
+mod position_table;
 
 pub use position::{LogPosition, ParseLogPositionError};
-pub use stored::StoredPosition;
+pub use position_table::StoredPosition;
 
-use super::queue::columns_of;
-use super::{Session, SqlServerError, SqlServerOptions, quoted, reading, texts};
+use super::queue::describe_table;
+use super::{Session, SqlServerError, SqlServerOptions, quoted, row_to_text, select_expression};
 use crate::model::{Relation, RelationId, TableName};
-use crate::source::postgres::{OutboxFacts, StoredRow};
+use crate::source::table::{OutboxFacts, StoredRow};
 
-/// A database whose change tables are read.
+/// A connection for reading the change tables of a database.
 pub struct ChangeLog {
     session: Session,
-    /// The database that is open.
+    /// The name of the current database.
     name: String,
 }
 
-/// A change table, and the table whose changes it has.
+/// A capture instance: a change table and its source table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaptureInstance {
-    /// The change table.
+    /// The object ID of the change table.
     pub id: RelationId,
-    /// Such as `dbo_OutboxMessages`.
+    /// The instance name, such as `dbo_OutboxMessages`.
     pub name: String,
-    /// The table that is captured.
+    /// The object ID of the source table.
     pub source: RelationId,
-    /// Its name; `None` where we may not see it.
+    /// The name of the source table, or `None` if it is not visible to the user.
     pub table: Option<TableName>,
-    /// It has the changes from here on. Cleanup moves this.
+    /// The oldest position for which changes are available. The cleanup job advances it.
     pub start: LogPosition,
 }
 
 impl CaptureInstance {
-    /// The change table.
-    fn changes(&self) -> TableName {
+    /// Returns the name of the change table.
+    fn change_table(&self) -> TableName {
         TableName {
             schema: "cdc".to_owned(),
             name: format!("{}_CT", self.name),
@@ -45,26 +46,29 @@ impl CaptureInstance {
     }
 }
 
-/// How far the capture job is.
+/// The progress of the capture job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Captured {
-    /// The newest commit that it has seen.
+pub struct CaptureProgress {
+    /// The position of the latest captured commit.
     pub position: LogPosition,
-    /// So many seconds ago that was.
+    /// The age of that commit, in seconds.
     pub age: i64,
 }
 
-/// Where a change stands: its commit, and its place in the transaction.
+/// The position of a change: its commit and its order within the transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ChangePlace {
+pub struct ChangePosition {
+    /// The commit LSN (`__$start_lsn`).
     pub commit: LogPosition,
+    /// The order of the operation within the transaction (`__$command_id`).
     pub command: i32,
+    /// The sequence value (`__$seqval`).
     pub sequence: LogPosition,
 }
 
-impl ChangePlace {
-    /// Behind all changes of this commit.
-    pub fn behind(commit: LogPosition) -> Self {
+impl ChangePosition {
+    /// Returns the position after all changes of this commit.
+    pub fn after(commit: LogPosition) -> Self {
         Self {
             commit,
             command: i32::MAX,
@@ -73,26 +77,28 @@ impl ChangePlace {
     }
 }
 
-/// A row that was inserted.
-pub struct Change {
-    pub place: ChangePlace,
-    /// When its transaction committed, in microseconds since 1970.
+/// A captured insert.
+pub struct CapturedInsert {
+    /// The position of the change.
+    pub place: ChangePosition,
+    /// The commit time, in microseconds since the Unix epoch.
     pub committed: i64,
+    /// The inserted row.
     pub row: StoredRow,
 }
 
-const LOOKING: &str = "looking at the change tables";
+const INSPECTING: &str = "inspecting the change tables";
 const READING: &str = "reading a change table";
 
-const NAME: &str = "SELECT DB_NAME()";
-const IS_ENABLED: &str = "SELECT is_cdc_enabled FROM sys.databases WHERE database_id = DB_ID()";
-const INSTANCES: &str = "SELECT object_id, capture_instance, source_object_id, OBJECT_SCHEMA_NAME(source_object_id), OBJECT_NAME(source_object_id), start_lsn FROM cdc.change_tables ORDER BY source_object_id, start_lsn, create_date, object_id";
-const CAPTURED: &str = "SELECT TOP (1) start_lsn, DATEDIFF(second, tran_end_time, GETDATE()) FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC";
+const DATABASE_NAME_SQL: &str = "SELECT DB_NAME()";
+const IS_ENABLED_SQL: &str = "SELECT is_cdc_enabled FROM sys.databases WHERE database_id = DB_ID()";
+const INSTANCES_SQL: &str = "SELECT object_id, capture_instance, source_object_id, OBJECT_SCHEMA_NAME(source_object_id), OBJECT_NAME(source_object_id), start_lsn FROM cdc.change_tables ORDER BY source_object_id, start_lsn, create_date, object_id";
+const CAPTURE_PROGRESS_SQL: &str = "SELECT TOP (1) start_lsn, DATEDIFF(second, tran_end_time, GETDATE()) FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC";
 
-/// A row of an answer, as text.
-struct Answer(Vec<Option<String>>);
+/// A result row with its values as text.
+struct TextRow(Vec<Option<String>>);
 
-impl Answer {
+impl TextRow {
     fn text(&self, index: usize) -> Option<&str> {
         self.0.get(index)?.as_deref()
     }
@@ -103,16 +109,16 @@ impl Answer {
     }
 
     fn position(&self, index: usize) -> LogPosition {
-        let position = self.text(index).and_then(LogPosition::of_digits);
+        let position = self.text(index).and_then(LogPosition::from_hex);
         position.unwrap_or_default()
     }
 }
 
 impl ChangeLog {
-    /// Logs in.
+    /// Connects and authenticates.
     ///
     /// # Errors
-    /// When the server cannot be reached or refuses the login.
+    /// Fails if the server is unreachable or rejects the login.
     pub async fn connect(options: &SqlServerOptions) -> Result<Self, SqlServerError> {
         let name = &options.database;
         Ok(Self {
@@ -121,52 +127,52 @@ impl ChangeLog {
         })
     }
 
-    /// Where the server is.
+    /// Returns the server address.
     pub fn server(&self) -> &str {
         self.session.server()
     }
 
-    /// The database that is open.
+    /// Returns the configured database name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The database's name as the server spells it.
+    /// Returns the database name as reported by the server.
     ///
     /// # Errors
-    /// When the server cannot be asked.
-    pub async fn spelled_name(&self) -> Result<String, SqlServerError> {
-        let answer = self.ask(NAME).await?;
-        let name = answer.first().and_then(|it| it.text(0));
+    /// Fails if the query fails.
+    pub async fn canonical_name(&self) -> Result<String, SqlServerError> {
+        let rows = self.query_rows(DATABASE_NAME_SQL).await?;
+        let name = rows.first().and_then(|row| row.text(0));
         Ok(name.unwrap_or(&self.name).to_owned())
     }
 
-    async fn ask(&self, sql: &str) -> Result<Vec<Answer>, SqlServerError> {
-        let answer = self.session.query(LOOKING, sql, &[]).await?;
-        Ok(answer
+    async fn query_rows(&self, sql: &str) -> Result<Vec<TextRow>, SqlServerError> {
+        let rows = self.session.query(INSPECTING, sql, &[]).await?;
+        Ok(rows
             .into_iter()
             .flatten()
-            .map(texts)
-            .map(Answer)
+            .map(row_to_text)
+            .map(TextRow)
             .collect())
     }
 
-    /// Whether changes of the database are captured at all.
+    /// Returns whether CDC is enabled for the database.
     ///
     /// # Errors
-    /// When the server cannot be asked.
+    /// Fails if the query fails.
     pub async fn is_enabled(&self) -> Result<bool, SqlServerError> {
-        let answer = self.ask(IS_ENABLED).await?;
-        Ok(answer.first().and_then(|it| it.text(0)) == Some("t"))
+        let rows = self.query_rows(IS_ENABLED_SQL).await?;
+        Ok(rows.first().and_then(|row| row.text(0)) == Some("t"))
     }
 
-    /// All change tables. Those of one table stand together, the newest last.
+    /// Returns all capture instances, grouped by source table with the newest last.
     ///
     /// # Errors
-    /// When the server cannot be asked, or we may not read its schema `cdc`.
+    /// Fails if the query fails, including when the user cannot read the `cdc` schema.
     pub async fn instances(&self) -> Result<Vec<CaptureInstance>, SqlServerError> {
-        let answer = self.ask(INSTANCES).await?;
-        let instance = |row: &Answer| CaptureInstance {
+        let rows = self.query_rows(INSTANCES_SQL).await?;
+        let instance = |row: &TextRow| CaptureInstance {
             id: RelationId(row.number(0)),
             name: row.text(1).unwrap_or_default().to_owned(),
             source: RelationId(row.number(2)),
@@ -179,98 +185,99 @@ impl ChangeLog {
                 }),
             start: row.position(5),
         };
-        Ok(answer.iter().map(instance).collect())
+        Ok(rows.iter().map(instance).collect())
     }
 
-    /// The captured columns, under the name of the table that they are of.
+    /// Returns the definitions of the captured columns, labelled with the source table's name.
     ///
     /// # Errors
-    /// When the server cannot be asked.
+    /// Fails if the query fails.
     pub async fn columns(
         &self,
         instance: &CaptureInstance,
         table: &TableName,
     ) -> Result<OutboxFacts, SqlServerError> {
-        let mut facts = columns_of(&self.session, instance.id, instance.changes()).await?;
+        let mut facts = describe_table(&self.session, instance.id, instance.change_table()).await?;
         facts
             .columns
-            .retain(|it| !it.column.name.starts_with("__$"));
+            .retain(|entry| !entry.column.name.starts_with("__$"));
         facts.table.name = table.clone();
         Ok(facts)
     }
 
-    /// How far the capture job is; `None` before it has seen anything.
+    /// Returns the capture job's progress, or `None` if nothing has been captured yet.
     ///
     /// # Errors
-    /// When the server cannot be asked.
-    pub async fn captured(&self) -> Result<Option<Captured>, SqlServerError> {
-        let answer = self.ask(CAPTURED).await?;
-        let captured = answer.first().map(|row| Captured {
+    /// Fails if the query fails.
+    pub async fn capture_progress(&self) -> Result<Option<CaptureProgress>, SqlServerError> {
+        let rows = self.query_rows(CAPTURE_PROGRESS_SQL).await?;
+        let progress = rows.first().map(|row| CaptureProgress {
             position: row.position(0),
             age: row.number(1),
         });
-        Ok(captured.filter(|it| !it.position.is_none()))
+        Ok(progress.filter(|progress| !progress.position.is_none()))
     }
 
-    /// The next rows that were inserted, in the order of the log: behind one place, and up to a commit. There can
-    /// be a few more than `most`, since those with one place come together.
+    /// Returns the next inserted rows in transaction log order, starting after `after` and ending
+    /// at the commit `until`. The limit can be exceeded slightly, because rows with the same
+    /// position are returned together.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub async fn inserted(
+    /// Fails if the server rejects the query or the connection is lost.
+    pub async fn read_inserts(
         &self,
         instance: &CaptureInstance,
         relation: &Relation,
-        behind: ChangePlace,
+        after: ChangePosition,
         until: LogPosition,
-        most: usize,
-    ) -> Result<Vec<Change>, SqlServerError> {
-        const OWN: usize = 4;
-        let columns: Vec<String> = relation.columns.iter().map(reading).collect();
+        limit: usize,
+    ) -> Result<Vec<CapturedInsert>, SqlServerError> {
+        const METADATA_COLUMNS: usize = 4;
+        let columns: Vec<String> = relation.columns.iter().map(select_expression).collect();
         let sql = format!(
             "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time)) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), {} FROM {} WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval",
             columns.join(", "),
-            quoted(&instance.changes()),
+            quoted(&instance.change_table()),
         );
-        let most = i64::try_from(most).unwrap_or(i64::MAX);
-        let (from, until) = (behind.commit.literal(), until.literal());
-        let sequence = behind.sequence.literal();
-        let answer = self
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        let (from, until) = (after.commit.literal(), until.literal());
+        let sequence = after.sequence.literal();
+        let rows = self
             .session
             .query(
                 READING,
                 &sql,
-                &[&most, &from, &until, &behind.command, &sequence],
+                &[&limit, &from, &until, &after.command, &sequence],
             )
             .await;
-        let answer = answer.map_err(|error| match error.number() {
-            // Somebody dropped the instance since we looked.
+        let rows = rows.map_err(|error| match error.number() {
+            // The capture instance was dropped after it was listed.
             Some(208) => SqlServerError::NotYet(format!(
-                "the change table of the capture instance {} is gone; it is looked for another",
+                "the change table of capture instance {} no longer exists; searching for another capture instance",
                 instance.name
             )),
             _ => error,
         })?;
-        let changes = answer.into_iter().flatten().map(|row| {
-            let mut row = Answer(texts(row));
-            let place = ChangePlace {
+        let changes = rows.into_iter().flatten().map(|row| {
+            let mut row = TextRow(row_to_text(row));
+            let position = ChangePosition {
                 commit: row.position(0),
                 command: row.number(1),
                 sequence: row.position(2),
             };
-            if place.commit.is_none() {
+            if position.commit.is_none() {
                 return Err(SqlServerError::Protocol {
                     server: self.server().to_owned(),
                     doing: READING,
-                    what: "a change without its position".to_owned(),
+                    what: "a change table row has no commit LSN".to_owned(),
                 });
             }
-            let committed = row.number(3);
-            row.0.drain(..OWN.min(row.0.len()));
-            Ok(Change {
-                place,
-                committed,
-                row: StoredRow::of_texts(row.0),
+            let commit_time = row.number(3);
+            row.0.drain(..METADATA_COLUMNS.min(row.0.len()));
+            Ok(CapturedInsert {
+                place: position,
+                committed: commit_time,
+                row: StoredRow::from_texts(row.0),
             })
         });
         changes.collect()

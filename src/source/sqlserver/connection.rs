@@ -1,3 +1,5 @@
+//! Connects to SQL Server and runs statements.
+
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -11,36 +13,37 @@ use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt};
 use super::{
     ApplicationIntent, Encryption, ServerTrust, SqlServerError, SqlServerLogin, SqlServerOptions,
 };
-use crate::source::peer::notice_a_dead_peer;
+use crate::source::peer::enable_dead_peer_detection;
 
-/// A session with a SQL Server. Statements run one after the other; a statement that is given up takes the
-/// connection with it, since the server would go on with it.
+/// A SQL Server session that runs one statement at a time. Cancelling a statement closes the
+/// connection, because the server would otherwise keep executing it.
 pub struct Session {
     server: String,
-    /// Away while a statement runs.
+    /// `None` while a statement is running and after the connection has been closed.
     client: Mutex<Option<Client<Compat<TcpStream>>>>,
 }
 
-/// What each session begins with. The first seven are what a filtered index demands of whoever writes to its
-/// table. They go in a batch of their own: settings made within a statement with parameters end with it.
-const SETTINGS: &str = "SET ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL, QUOTED_IDENTIFIER ON;
+/// The initial session settings. The first seven are required to write to a table with a filtered
+/// index. They are sent as a separate batch, because settings changed in a parameterised statement
+/// revert when it completes.
+const SESSION_SETTINGS_SQL: &str = "SET ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL, QUOTED_IDENTIFIER ON;
 SET NUMERIC_ROUNDABORT OFF; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET XACT_ABORT ON; SET LOCK_TIMEOUT 10000;";
 
 const CONNECTING: &str = "connecting";
-/// Azure SQL sends a client on from its gateway to the node that has the database.
-const MOST_REDIRECTS: usize = 5;
+/// Maximum number of redirects. The Azure SQL gateway redirects clients to the database's node.
+const MAX_REDIRECTS: usize = 5;
 const DEFAULT_PORT: u16 = 1433;
-/// From this severity on the server ends the connection.
-const ENDS_THE_CONNECTION: u8 = 20;
+/// The server closes the connection after errors of this severity or higher.
+const FATAL_SEVERITY: u8 = 20;
 
-/// Where the server is, by now.
-struct Place {
+/// The server address, which changes on a redirect.
+struct ServerAddress {
     host: String,
     port: Option<u16>,
     instance: Option<String>,
 }
 
-impl Place {
+impl ServerAddress {
     fn name(&self) -> String {
         match (&self.instance, self.port) {
             (Some(instance), None) => format!("{}\\{instance}", self.host),
@@ -50,10 +53,10 @@ impl Place {
 }
 
 impl Session {
-    /// Logs in, and opens this database.
+    /// Connects, authenticates and opens the given database.
     ///
     /// # Errors
-    /// When the server cannot be reached, or refuses the login.
+    /// Fails if the server is unreachable or rejects the login.
     pub async fn connect(
         options: &SqlServerOptions,
         database: &str,
@@ -62,137 +65,141 @@ impl Session {
             None => Cow::Borrowed(options),
             Some(renewal) => Cow::Owned(renewal.read(options).map_err(SqlServerError::NotYet)?),
         };
-        let mut place = Place {
+        let mut target = ServerAddress {
             host: options.host.clone(),
             port: options.port,
             instance: options.instance.clone(),
         };
-        for _ in 0..MOST_REDIRECTS {
-            let server = place.name();
-            match open(&options, &place, database).await {
-                Err(Failure::Client(tiberius::error::Error::Routing { host, port })) => {
+        for _ in 0..MAX_REDIRECTS {
+            let server = target.name();
+            match open(&options, &target, database).await {
+                Err(ConnectFailure::Client(tiberius::error::Error::Routing { host, port })) => {
                     let host = host.split('\\').next().unwrap_or_default().to_owned();
-                    place = Place {
+                    target = ServerAddress {
                         host,
                         port: Some(port),
                         instance: None,
                     };
                 }
-                Err(Failure::Client(error)) => {
+                Err(ConnectFailure::Client(error)) => {
                     let error = SqlServerError::from_client(CONNECTING, &server, error);
                     if let (true, SqlServerLogin::Tokens(tokens)) =
                         (error.number() == Some(18456), &options.login)
                     {
-                        tokens.was_refused();
+                        tokens.mark_rejected();
                     }
                     return Err(error);
                 }
-                Err(Failure::Own(error)) => return Err(error),
+                Err(ConnectFailure::Other(error)) => return Err(error),
                 Ok(client) => {
                     let session = Self {
                         server,
                         client: Mutex::new(Some(client)),
                     };
-                    session.batch("setting up the session", SETTINGS).await?;
+                    session
+                        .batch("setting up the session", SESSION_SETTINGS_SQL)
+                        .await?;
                     return Ok(session);
                 }
             }
         }
         Err(SqlServerError::NotYet(format!(
-            "SQL Server at {} sends its clients from one address to the next",
+            "SQL Server at {} redirected the connection too many times",
             options.host
         )))
     }
 
-    /// Where it is.
+    /// Returns the server address.
     pub fn server(&self) -> &str {
         &self.server
     }
 
-    /// Runs a batch without parameters: for settings and transactions, which would end with a statement that
-    /// has some.
+    /// Runs a batch without parameters. Use this for settings and transactions, which do not
+    /// outlive a parameterised statement.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
+    /// Fails if the server rejects the statement or the connection is lost.
     pub async fn batch(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
     ) -> Result<Vec<Vec<Row>>, SqlServerError> {
         let run =
             async |client: &mut Client<_>| client.simple_query(sql).await?.into_results().await;
-        self.run(doing, run).await
+        self.run(operation, run).await
     }
 
-    /// Runs a statement with parameters `@P1`, `@P2` …, and gives the rows of each of its results. None is
-    /// given before all have come without an error: a change that shows its rows can still be undone.
+    /// Runs a statement with parameters `@P1`, `@P2`, ... and returns the rows of each result set.
+    ///
+    /// Rows are returned only after the whole statement has succeeded, because a change can still
+    /// be rolled back after it has produced rows.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
+    /// Fails if the server rejects the statement or the connection is lost.
     pub async fn query(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
         parameters: &[&dyn ToSql],
     ) -> Result<Vec<Vec<Row>>, SqlServerError> {
         let run = async |client: &mut Client<_>| {
             client.query(sql, parameters).await?.into_results().await
         };
-        self.run(doing, run).await
+        self.run(operation, run).await
     }
 
-    /// Runs a query, and tells of each row as it comes: for more of them than memory should hold.
+    /// Runs a query and streams each row to a callback, for results too large to keep in memory.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub async fn each(
+    /// Fails if the server rejects the statement or the connection is lost.
+    pub async fn for_each_row(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
         parameters: &[&dyn ToSql],
-        mut tell: impl FnMut(Row),
+        mut callback: impl FnMut(Row),
     ) -> Result<(), SqlServerError> {
         let run = async |client: &mut Client<_>| {
             let mut rows = client.query(sql, parameters).await?.into_row_stream();
             while let Some(row) = rows.try_next().await? {
-                tell(row);
+                callback(row);
             }
             Ok(())
         };
-        self.run(doing, run).await
+        self.run(operation, run).await
     }
 
     async fn run<T>(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         statement: impl AsyncFnOnce(&mut Client<Compat<TcpStream>>) -> tiberius::Result<T>,
     ) -> Result<T, SqlServerError> {
-        let mut place = self.client.lock().await;
-        let Some(mut client) = place.take() else {
+        let mut slot = self.client.lock().await;
+        let Some(mut client) = slot.take() else {
             return Err(SqlServerError::NotYet(format!(
-                "the connection to SQL Server at {} was given up in the middle of a statement",
+                "the connection to SQL Server at {} was closed while a statement was running",
                 self.server
             )));
         };
-        // The client keeps whole packets in its futures.
+        // Box the future, because the client stores whole packets in it.
         let outcome = Box::pin(statement(&mut client)).await;
-        let goes_on = match &outcome {
+        let is_usable = match &outcome {
             Ok(_) => true,
-            Err(tiberius::error::Error::Server(error)) => error.class() < ENDS_THE_CONNECTION,
+            Err(tiberius::error::Error::Server(error)) => error.class() < FATAL_SEVERITY,
             Err(_) => false,
         };
-        *place = goes_on.then_some(client);
-        outcome.map_err(|error| SqlServerError::from_client(doing, &self.server, error))
+        *slot = is_usable.then_some(client);
+        outcome.map_err(|error| SqlServerError::from_client(operation, &self.server, error))
     }
 }
 
-/// Why one attempt came to nothing.
-enum Failure {
+/// The failure of a single connection attempt.
+enum ConnectFailure {
     Client(tiberius::error::Error),
-    Own(SqlServerError),
+    Other(SqlServerError),
 }
 
-impl From<tiberius::error::Error> for Failure {
+impl From<tiberius::error::Error> for ConnectFailure {
     fn from(error: tiberius::error::Error) -> Self {
         Self::Client(error)
     }
@@ -200,55 +207,56 @@ impl From<tiberius::error::Error> for Failure {
 
 async fn open(
     options: &SqlServerOptions,
-    place: &Place,
+    target: &ServerAddress,
     database: &str,
-) -> Result<Client<Compat<TcpStream>>, Failure> {
+) -> Result<Client<Compat<TcpStream>>, ConnectFailure> {
     let login = match &options.login {
         SqlServerLogin::Password { user, password } => {
             AuthMethod::sql_server(user, password.expose_secret())
         }
         SqlServerLogin::Tokens(tokens) => {
             let token = tokens.get().await;
-            let token = token.map_err(|error| Failure::Own(SqlServerError::Token(error)))?;
+            let token =
+                token.map_err(|error| ConnectFailure::Other(SqlServerError::Token(error)))?;
             AuthMethod::aad_token(token.secret.expose_secret())
         }
     };
-    let config = config(options, place, database, login);
-    let connecting = async {
-        let socket = match place.port {
-            None if place.instance.is_some() => TcpStream::connect_named(&config).await?,
+    let config = build_config(options, target, database, login);
+    let connect_future = async {
+        let socket = match target.port {
+            None if target.instance.is_some() => TcpStream::connect_named(&config).await?,
             port => {
-                let address = (place.host.as_str(), port.unwrap_or(DEFAULT_PORT));
+                let address = (target.host.as_str(), port.unwrap_or(DEFAULT_PORT));
                 TcpStream::connect(address)
                     .await
                     .map_err(tiberius::error::Error::from)?
             }
         };
-        notice_a_dead_peer(&socket, true).map_err(tiberius::error::Error::from)?;
+        enable_dead_peer_detection(&socket, true).map_err(tiberius::error::Error::from)?;
         socket
             .set_nodelay(true)
             .map_err(tiberius::error::Error::from)?;
         Client::connect(config, socket.compat_write()).await
     };
-    match tokio::time::timeout(options.connect_timeout, Box::pin(connecting)).await {
+    match tokio::time::timeout(options.connect_timeout, Box::pin(connect_future)).await {
         Ok(client) => Ok(client?),
-        Err(_) => Err(Failure::Own(SqlServerError::Io {
-            server: place.name(),
+        Err(_) => Err(ConnectFailure::Other(SqlServerError::Io {
+            server: target.name(),
             doing: CONNECTING,
             source: std::io::ErrorKind::TimedOut.into(),
         })),
     }
 }
 
-fn config(
+fn build_config(
     options: &SqlServerOptions,
-    place: &Place,
+    target: &ServerAddress,
     database: &str,
     login: AuthMethod,
 ) -> tiberius::Config {
     let mut config = tiberius::Config::new();
-    config.host(&place.host);
-    match (place.port, &place.instance) {
+    config.host(&target.host);
+    match (target.port, &target.instance) {
         (None, Some(instance)) => config.instance_name(instance),
         (port, _) => config.port(port.unwrap_or(DEFAULT_PORT)),
     }
@@ -262,8 +270,7 @@ fn config(
         Encryption::Strict => EncryptionLevel::Strict,
     });
     match &options.trust {
-        // Whose login alone is encrypted is not asked for a certificate that can be trusted, as by
-        // Microsoft's drivers.
+        // Like Microsoft's drivers, skip certificate validation if only the login is encrypted.
         _ if options.encryption == Encryption::Optional => config.trust_cert(),
         ServerTrust::Any => config.trust_cert(),
         ServerTrust::System => {}
@@ -272,7 +279,7 @@ fn config(
     if let Some(name) = &options.host_name_in_certificate {
         config.hostname_in_certificate(name);
     }
-    // One that ends in the middle of a character must not hold up the others.
+    // A string with an unpaired surrogate must not block other rows.
     config.lossy_utf16_decoding(true);
     config.handshake_timeout(Some(options.connect_timeout));
     config.command_timeout(Some(options.command_timeout).filter(|limit| *limit > Duration::ZERO));

@@ -1,22 +1,36 @@
-//! SQL Server and Azure SQL as a source. `connection` logs in and runs statements, `values` gives rows the
-//! form that those of PostgreSQL have, and `queue` polls outbox tables.
+//! The SQL Server and Azure SQL source.
+//!
+//! - `connection` authenticates and runs statements.
+//! - `values` converts rows to PostgreSQL's text format.
+//! - `queue` contains the statements for polled tables.
+//! - `polling` implements the polling interface by using those statements.
+//! - `changes` reads CDC change tables.
 
 mod changes;
 mod connection;
 mod error;
 mod options;
+mod polling;
 mod queue;
 mod values;
 
 pub use changes::{
-    CaptureInstance, Captured, Change, ChangeLog, ChangePlace, LogPosition, ParseLogPositionError,
-    StoredPosition,
+    CaptureInstance, CaptureProgress, CapturedInsert, ChangeLog, ChangePosition, LogPosition,
+    ParseLogPositionError, StoredPosition,
 };
 pub use connection::Session;
 pub use error::SqlServerError;
 pub use options::{ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions};
 pub use queue::{
-    Database, Locking, Outboxes, RowReader, ServerState, bracketed, delivered, literal, quoted,
-    statement_of_pending_index,
+    Database, Locking, OutboxTables, RowReader, ServerState, bracketed, delivered, literal,
+    pending_index_sql, quoted,
 };
-pub use values::{reading, texts, type_of};
+pub use values::{row_to_text, select_expression, to_postgres_type};
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    CaptureProgress as Captured, CapturedInsert as Change, ChangePosition as ChangePlace,
+    OutboxTables as Outboxes, pending_index_sql as statement_of_pending_index,
+    row_to_text as texts, select_expression as reading, to_postgres_type as type_of,
+};

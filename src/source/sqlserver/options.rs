@@ -1,3 +1,5 @@
+//! SQL Server source options.
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -6,80 +8,80 @@ use secrecy::SecretString;
 use crate::model::{Renewal, TableSelection};
 use crate::token::Tokens;
 
-/// How to reach a SQL Server or Azure SQL, and what to read from it.
+/// Connection and table selection options for SQL Server or Azure SQL.
 #[derive(Debug, Clone)]
 pub struct SqlServerOptions {
     /// Host name or address (`database.hostname`, `Data Source`).
     pub host: String,
-    /// TCP port (`database.port`); without one that of the instance, or 1433.
+    /// TCP port (`database.port`). Defaults to the named instance's port, or 1433.
     pub port: Option<u16>,
-    /// A named instance (`database.instance`), whose port SQL Server Browser knows.
+    /// A named instance (`database.instance`), whose port is resolved through SQL Server Browser.
     pub instance: Option<String>,
-    /// The database with the outbox (`database.names`).
+    /// The database that contains the outbox (`database.names`).
     pub database: String,
-    /// What the server lets us in by.
+    /// The credentials.
     pub login: SqlServerLogin,
-    /// What reads all of the above again, where it stands in files.
+    /// Reloads the options above if they are read from files.
     pub renewal: Option<Renewal<SqlServerOptions>>,
-    /// Whether and how the connection is encrypted (`Encrypt`).
+    /// The encryption mode (`Encrypt`).
     pub encryption: Encryption,
-    /// Which certificates of the server count.
+    /// The server certificates to trust.
     pub trust: ServerTrust,
-    /// The name that its certificate has, if not `host` (`HostNameInCertificate`).
+    /// The name expected in the certificate, if it differs from `host` (`HostNameInCertificate`).
     pub host_name_in_certificate: Option<String>,
-    /// What an availability group is told (`ApplicationIntent`).
+    /// The workload type declared to an availability group (`ApplicationIntent`).
     pub intent: ApplicationIntent,
-    /// Longest time to reach the server and log in (`Connect Timeout`, 15 s; Azure needs 30 s).
+    /// Timeout for connecting and authenticating (`Connect Timeout`, 15 s; Azure needs 30 s).
     pub connect_timeout: Duration,
-    /// Longest silence of the server during a statement (`Command Timeout`, 30 s).
+    /// Maximum time without a response during a statement (`Command Timeout`, 30 s).
     pub command_timeout: Duration,
-    /// What the server shows of us (`Application Name`, outboxd).
+    /// The application name reported to the server (`Application Name`, outboxd).
     pub application_name: String,
-    /// Which tables are outboxes (`table.include.list`, `table.exclude.list` …).
+    /// The selection of outbox tables (`table.include.list`, `table.exclude.list`, etc.).
     pub tables: TableSelection,
 }
 
-/// What a SQL Server lets a client in by.
+/// Credentials for SQL Server.
 #[derive(Debug, Clone)]
 pub enum SqlServerLogin {
-    /// A login of SQL Server's own.
+    /// SQL Server authentication.
     Password {
-        /// Its name (`database.user`, `User ID`).
+        /// The login name (`database.user`, `User ID`).
         user: String,
-        /// Its password (`database.password`, `Password`).
+        /// The password (`database.password`, `Password`).
         password: SecretString,
     },
-    /// Tokens of Microsoft Entra, for `https://database.windows.net/.default`.
+    /// Microsoft Entra access tokens for `https://database.windows.net/.default`.
     Tokens(Tokens),
 }
 
-/// `Encrypt`, with the meaning that Microsoft's drivers give it.
+/// The `Encrypt` setting, with the same meaning as in Microsoft's drivers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encryption {
-    /// Only the login is encrypted, unless the server wants more (`Optional`, `false`).
+    /// Only the login is encrypted, unless the server forces encryption (`Optional`, `false`).
     Optional,
-    /// Everything is encrypted (`Mandatory`, `true`).
+    /// All traffic is encrypted (`Mandatory`, `true`).
     Mandatory,
-    /// The encryption begins before anything is said (`Strict`, TDS 8.0).
+    /// The TLS handshake precedes all TDS traffic (`Strict`, TDS 8.0).
     Strict,
 }
 
-/// Which certificates of the server count.
+/// The policy for validating the server certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerTrust {
-    /// Those of an authority that this system trusts.
+    /// Trust the system's CAs.
     System,
-    /// Also those of the authorities in this PEM or DER file.
+    /// Also trust the CAs in this PEM or DER file.
     File(PathBuf),
-    /// Any (`TrustServerCertificate=true`).
+    /// Trust any certificate (`TrustServerCertificate=true`).
     Any,
 }
 
-/// `ApplicationIntent`
+/// The `ApplicationIntent` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ApplicationIntent {
-    /// The primary replica. A polled table needs it.
+    /// Connect to the primary replica. Required for polling.
     ReadWrite,
-    /// A secondary replica will do.
+    /// Allow a secondary replica.
     ReadOnly,
 }

@@ -1,41 +1,48 @@
-//! An outbox table that is asked for its rows. Its columns are found as those of PostgreSQL's tables are; here
-//! stand the statements for it. `look` finds the tables and what they stand on, `conditions` says in SQL what its
-//! columns say of a row, `rows` takes and settles them, `upkeep` counts and deletes, `dead` sees to refused
-//! rows, `share` decides which instance takes which rows, and `stored` reads rows that may be delivered.
+//! SQL statements for polling an outbox table.
 //!
-//! Nothing here asks for the rows that a statement changed (`OUTPUT`): a table with a trigger refuses that.
+//! Columns are detected in the same way as for PostgreSQL.
+//!
+//! - `catalog` inspects the tables.
+//! - `conditions` builds SQL fragments.
+//! - `rows` reads pending rows and marks them as delivered.
+//! - `maintenance` counts pending rows and deletes old ones.
+//! - `dead_rows` lists, retries and discards dead rows.
+//! - `assignment` assigns rows to instances.
+//! - `row_reader` reads both delivered and undelivered rows.
+//!
+//! No statement uses `OUTPUT`, because SQL Server rejects it on a table with a trigger.
 
+mod assignment;
+mod catalog;
 mod conditions;
-mod dead;
-mod look;
+mod dead_rows;
+mod maintenance;
 mod parameters;
+mod row_reader;
 mod rows;
-mod share;
-mod stored;
-mod upkeep;
 
 use super::{Session, SqlServerError, SqlServerOptions};
-use share::Locks;
+use assignment::Locks;
 
-pub use conditions::{bracketed, delivered, literal, quoted, statement_of_pending_index};
-pub(super) use look::columns_of;
-pub use look::{Locking, Outboxes, ServerState};
-pub use stored::RowReader;
+pub(super) use catalog::describe_table;
+pub use catalog::{Locking, OutboxTables, ServerState};
+pub use conditions::{bracketed, delivered, literal, pending_index_sql, quoted};
+pub use row_reader::RowReader;
 
-/// A SQL Server whose outbox tables are polled.
+/// A connection to a SQL Server database whose outbox tables are polled.
 pub struct Database {
     session: Session,
-    /// What this instance has of the tables, on a session that waits for nobody.
+    /// This instance's table locks, held on a separate session that never blocks.
     locks: Locks,
-    /// The database that is open.
+    /// The name of the current database.
     name: String,
 }
 
 impl Database {
-    /// Logs in.
+    /// Connects and authenticates.
     ///
     /// # Errors
-    /// When the server cannot be reached or refuses the login.
+    /// Fails if the server is unreachable or rejects the login.
     pub async fn connect(options: &SqlServerOptions) -> Result<Self, SqlServerError> {
         let name = &options.database;
         Ok(Self {
@@ -45,12 +52,12 @@ impl Database {
         })
     }
 
-    /// Where the server is.
+    /// Returns the server address.
     pub fn server(&self) -> &str {
         self.session.server()
     }
 
-    /// The database that is open.
+    /// Returns the name of the current database.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -1,29 +1,38 @@
+//! Maps SQL Server types and values to their PostgreSQL equivalents.
+
 use tiberius::time::{Date, Time};
 use tiberius::{ColumnData, Row};
 use time::Month;
 
 use crate::model::{Column, TypeOid};
 
-/// A type that events cannot have.
-const OTHER: TypeOid = TypeOid(16_384);
+/// A placeholder for types that events do not support.
+const UNSUPPORTED: TypeOid = TypeOid(16_384);
 const MONEY: i32 = numeric(19, 4);
 const SMALL_MONEY: i32 = numeric(10, 4);
 const NANOS_PER_DAY: i64 = 86_400_000_000_000;
 
-/// The modifier of a number with so many digits, and so many of them behind the point.
+/// Returns the type modifier for a numeric type with this precision and scale.
 const fn numeric(precision: i32, scale: i32) -> i32 {
     ((precision << 16) | scale) + 4
 }
 
-/// The values of a row in the text form that PostgreSQL's log has for [their types](type_of).
-pub fn texts(row: Row) -> Vec<Option<String>> {
+/// Converts a row's values to the text format of their [PostgreSQL types](to_postgres_type).
+#[doc(hidden)] // public for tests
+pub fn row_to_text(row: Row) -> Vec<Option<String>> {
     row.into_iter().map(text).collect()
 }
 
-/// The PostgreSQL type, with its modifier, that Debezium gives the schema which a type of SQL Server has.
-/// `scale` is that of a number, or the digits behind the seconds; `length` counts characters, none being as
-/// many as there are.
-pub fn type_of(name: &str, precision: u8, scale: u8, length: Option<i32>) -> (TypeOid, i32) {
+/// Returns the PostgreSQL type and modifier for which Debezium emits the same schema as for this
+/// SQL Server type. `scale` is the numeric scale or the fractional seconds precision. `length` is
+/// in characters, and `None` means unlimited.
+#[doc(hidden)] // public for tests
+pub fn to_postgres_type(
+    name: &str,
+    precision: u8,
+    scale: u8,
+    length: Option<i32>,
+) -> (TypeOid, i32) {
     let digits = i32::from(scale);
     match name {
         "bigint" => (TypeOid::INT8, -1),
@@ -44,21 +53,22 @@ pub fn type_of(name: &str, precision: u8, scale: u8, length: Option<i32>) -> (Ty
         "xml" => (TypeOid::XML, -1),
         "json" => (TypeOid::JSON, -1),
         "binary" | "varbinary" | "image" | "timestamp" | "rowversion" => (TypeOid::BYTEA, -1),
-        "sql_variant" | "geography" | "geometry" | "hierarchyid" | "vector" => (OTHER, -1),
-        // Also `uniqueidentifier`, which Debezium's connector for SQL Server sends as plain text.
+        "sql_variant" | "geography" | "geometry" | "hierarchyid" | "vector" => (UNSUPPORTED, -1),
+        // Includes `uniqueidentifier`, which Debezium's SQL Server connector sends as a plain
+        // string.
         _ => (TypeOid::TEXT, length.map_or(-1, |length| length + 4)),
     }
 }
 
-/// How a column of this type is read, so that its value comes whole.
-pub fn reading(column: &Column) -> String {
+/// Returns the `SELECT` expression that reads a column without loss.
+pub fn select_expression(column: &Column) -> String {
     let name = format!("[{}]", column.name.replace(']', "]]"));
     match column.type_oid {
-        // Also `money`, which the client would take for a fraction in binary.
+        // The client would otherwise decode `money` as a binary floating-point number.
         TypeOid::NUMERIC if [MONEY, SMALL_MONEY].contains(&column.type_modifier) => {
             format!("CAST({name} AS decimal(19, 4))")
         }
-        TypeOid::JSON | OTHER => format!("CAST({name} AS nvarchar(max))"),
+        TypeOid::JSON | UNSUPPORTED => format!("CAST({name} AS nvarchar(max))"),
         _ => name,
     }
 }
@@ -74,54 +84,54 @@ fn text(value: ColumnData<'static>) -> Option<String> {
         ColumnData::Bit(value) => if value? { "t" } else { "f" }.to_owned(),
         ColumnData::String(value) => value?.into_owned(),
         ColumnData::Guid(value) => format!("{:X}", value?),
-        ColumnData::Binary(value) => hex(&value?),
+        ColumnData::Binary(value) => format_hex(&value?),
         ColumnData::Numeric(value) => {
             let value = value?;
-            decimal(value.value(), usize::from(value.scale()))
+            format_decimal(value.value(), usize::from(value.scale()))
         }
         ColumnData::Xml(value) => value?.into_owned().into_string(),
         ColumnData::DateTime(value) => {
             let value = value?;
-            // In 300ths of a second.
+            // The unit is 1/300 of a second.
             let nanos = u64::from(value.seconds_fragments()) * 10_000_000 / 3;
-            // Rounded to milliseconds, which is what it shows of itself.
+            // Round to milliseconds, as SQL Server does when it displays the value.
             let nanos = (nanos + 500_000) / 1_000_000 * 1_000_000;
-            moment(date(1900, i64::from(value.days())), nanos, 3)
+            format_timestamp(date(1900, i64::from(value.days())), nanos, 3)
         }
         ColumnData::SmallDateTime(value) => {
             let value = value?;
             let minutes = u64::from(value.seconds_fragments());
-            moment(
+            format_timestamp(
                 date(1900, i64::from(value.days())),
                 minutes * 60_000_000_000,
                 0,
             )
         }
-        ColumnData::Time(value) => time_of_day(nanos(value?), value?.scale()),
-        ColumnData::Date(value) => day(date_of(value?)),
+        ColumnData::Time(value) => format_time(nanos(value?), value?.scale()),
+        ColumnData::Date(value) => day(convert_date(value?)),
         ColumnData::DateTime2(value) => {
             let value = value?;
-            moment(
-                date_of(value.date()),
+            format_timestamp(
+                convert_date(value.date()),
                 nanos(value.time()),
                 value.time().scale(),
             )
         }
         ColumnData::DateTimeOffset(value) => {
-            // The moment itself comes in UTC.
-            let (in_utc, offset) = (value?.datetime2(), value?.offset());
-            let time = in_utc.time();
+            // The date and time are transmitted in UTC.
+            let (utc_time, offset) = (value?.datetime2(), value?.offset());
+            let time = utc_time.time();
             let nanos = i64::try_from(nanos(time)).ok()? + i64::from(offset) * 60_000_000_000;
-            let days = i64::from(in_utc.date().days()) + nanos.div_euclid(NANOS_PER_DAY);
+            let days = i64::from(utc_time.date().days()) + nanos.div_euclid(NANOS_PER_DAY);
             let nanos = nanos.rem_euclid(NANOS_PER_DAY).unsigned_abs();
-            let local = moment(date(1, days), nanos, time.scale());
+            let local_time = format_timestamp(date(1, days), nanos, time.scale());
             let (sign, minutes) = (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs());
-            format!("{local}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
+            format!("{local_time}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
         }
     })
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn format_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(2 + 2 * bytes.len());
     text.push_str("\\x");
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
@@ -129,7 +139,7 @@ fn hex(bytes: &[u8]) -> String {
     text
 }
 
-fn decimal(value: i128, scale: usize) -> String {
+fn format_decimal(value: i128, scale: usize) -> String {
     let digits = format!("{:0>width$}", value.unsigned_abs(), width = scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let sign = if value < 0 { "-" } else { "" };
@@ -139,13 +149,13 @@ fn decimal(value: i128, scale: usize) -> String {
     }
 }
 
-/// So many days after the first of January of a year.
+/// Returns the date `days` days after 1 January of `year`.
 fn date(year: i32, days: i64) -> Option<time::Date> {
     let first = time::Date::from_calendar_date(year, Month::January, 1).ok()?;
     first.checked_add(time::Duration::days(days))
 }
 
-fn date_of(date: Date) -> Option<time::Date> {
+fn convert_date(date: Date) -> Option<time::Date> {
     self::date(1, i64::from(date.days()))
 }
 
@@ -160,11 +170,11 @@ fn day(date: Option<time::Date>) -> String {
     format!("{year:04}-{:02}-{day:02}", u8::from(month))
 }
 
-fn moment(date: Option<time::Date>, nanos: u64, digits: u8) -> String {
-    format!("{} {}", day(date), time_of_day(nanos, digits))
+fn format_timestamp(date: Option<time::Date>, nanos: u64, digits: u8) -> String {
+    format!("{} {}", day(date), format_time(nanos, digits))
 }
 
-fn time_of_day(nanos: u64, digits: u8) -> String {
+fn format_time(nanos: u64, digits: u8) -> String {
     let (seconds, fraction) = (nanos / 1_000_000_000, nanos % 1_000_000_000);
     let mut text = format!(
         "{:02}:{:02}:{:02}",
@@ -174,9 +184,9 @@ fn time_of_day(nanos: u64, digits: u8) -> String {
     );
     if digits > 0 && fraction > 0 {
         let fraction = format!("{fraction:09}");
-        let shown = fraction.get(..usize::from(digits)).unwrap_or(&fraction);
+        let fraction_digits = fraction.get(..usize::from(digits)).unwrap_or(&fraction);
         text.push('.');
-        text.push_str(shown.trim_end_matches('0'));
+        text.push_str(fraction_digits.trim_end_matches('0'));
     }
     text
 }
@@ -189,10 +199,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_the_form_that_the_log_gives_them() {
+    fn values_are_converted_to_postgres_text_format() {
         let id = "6f9619ff-8b86-d011-b42d-00c04fc964ff".parse().unwrap();
-        // 2026-12-18 is so many days after 0001-01-01, and 1900-01-01.
-        let at = DateTime2::new(Date::new(739_967), Time::new(504_000_001_230, 7));
+        // The day counts below represent 2026-12-18, relative to 0001-01-01 or 1900-01-01.
+        let timestamp = DateTime2::new(Date::new(739_967), Time::new(504_000_001_230, 7));
         for (value, expected) in [
             (
                 ColumnData::Guid(Some(id)),
@@ -210,11 +220,11 @@ mod tests {
                 "120",
             ),
             (
-                ColumnData::DateTime2(Some(at)),
+                ColumnData::DateTime2(Some(timestamp)),
                 "2026-12-18 14:00:00.000123",
             ),
             (
-                ColumnData::DateTimeOffset(Some(DateTimeOffset::new(at, 60))),
+                ColumnData::DateTimeOffset(Some(DateTimeOffset::new(timestamp, 60))),
                 "2026-12-18 15:00:00.000123+01:00",
             ),
             (

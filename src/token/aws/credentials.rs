@@ -1,3 +1,5 @@
+//! Obtains AWS credentials from static keys, web identity, or a container or instance role.
+
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -8,47 +10,48 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::token::TokenError;
-use crate::token::http::{self, Answer};
+use crate::token::http::{self, TokenResponse};
 
-/// Who we are to AWS, and where that is found (AWS documentation, "Standardized credential
-/// providers").
+/// A source of AWS credentials (AWS documentation, "Standardized credential providers").
 pub enum AwsCredentials {
-    /// Keys that were given (`AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`).
+    /// Static keys (`AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`).
     Keys {
-        /// The access key's id.
+        /// The access key ID.
         id: String,
         /// The secret access key.
         secret: SecretString,
-        /// The session's token, of temporary ones.
+        /// The session token, for temporary credentials.
         session: Option<SecretString>,
     },
-    /// A role of a Kubernetes service account: the cluster's token is shown to AWS
+    /// An IAM role for a Kubernetes service account, assumed with the cluster's token
     /// (`AWS_WEB_IDENTITY_TOKEN_FILE`, `AWS_ROLE_ARN`).
     WebIdentity {
-        /// Where the cluster keeps its token up to date.
+        /// The token file, which the cluster keeps up to date.
         file: PathBuf,
+        /// The ARN of the role.
         role: String,
-        /// `https://sts.REGION.amazonaws.com` where none is given.
+        /// The STS endpoint. Defaults to `https://sts.REGION.amazonaws.com`.
         endpoint: Option<String>,
     },
-    /// A role of a task or a pod (`AWS_CONTAINER_CREDENTIALS_FULL_URI` or `..._RELATIVE_URI`).
+    /// A task or pod role (`AWS_CONTAINER_CREDENTIALS_FULL_URI` or `..._RELATIVE_URI`).
     Container {
-        /// Where to ask.
+        /// The URL of the credentials endpoint.
         url: String,
-        /// What to show there (`AWS_CONTAINER_AUTHORIZATION_TOKEN`, or the file of that name).
+        /// The authorization token (`AWS_CONTAINER_AUTHORIZATION_TOKEN` or its `_FILE` variant).
         authorization: Option<Authorization>,
     },
-    /// A role of a virtual machine (IMDS, version 2).
+    /// An EC2 instance role (IMDSv2).
     Machine {
-        /// `http://169.254.169.254`
+        /// The metadata endpoint, normally `http://169.254.169.254`.
         endpoint: String,
     },
 }
 
-/// What is shown to whoever gives a container's credentials.
+/// The authorization token for the container credentials endpoint.
 pub enum Authorization {
+    /// A literal token.
     Text(SecretString),
-    /// What a file has, which somebody keeps up to date.
+    /// A token file that is rotated externally.
     File(PathBuf),
 }
 
@@ -62,7 +65,9 @@ impl AwsCredentials {
             } => Ok(Credentials::new(
                 id,
                 secret.expose_secret(),
-                session.as_ref().map(|it| it.expose_secret().to_owned()),
+                session
+                    .as_ref()
+                    .map(|token| token.expose_secret().to_owned()),
                 None,
                 "outboxd",
             )),
@@ -83,8 +88,8 @@ impl AwsCredentials {
                     ("WebIdentityToken", token.trim()),
                 ];
                 let agent = http::agent();
-                let answer = http::post_form(&agent, &endpoint, &endpoint, None, &form)?;
-                credentials(&endpoint, &answer, of_sts)
+                let response = http::post_form(&agent, &endpoint, &endpoint, None, &form)?;
+                parse_credentials(&endpoint, &response, is_transient_sts_error)
             }
             Self::Container { url, authorization } => {
                 let text = match authorization {
@@ -94,14 +99,14 @@ impl AwsCredentials {
                 };
                 let headers = text.as_deref().map(|text| ("Authorization", text));
                 let headers: Vec<(&str, &str)> = headers.into_iter().collect();
-                let answer = http::get(&http::local_agent(), url, url, &headers)?;
-                credentials(url, &answer, of_metadata)
+                let response = http::get(&http::local_agent(), url, url, &headers)?;
+                parse_credentials(url, &response, is_transient_metadata_error)
             }
-            Self::Machine { endpoint } => of_machine(endpoint),
+            Self::Machine { endpoint } => fetch_from_imds(endpoint),
         }
     }
 
-    pub(super) fn place(&self) -> &str {
+    pub(super) fn source_name(&self) -> &str {
         match self {
             Self::Keys { .. } => "access keys",
             Self::WebIdentity { .. } => "web identity",
@@ -113,16 +118,12 @@ impl AwsCredentials {
 
 fn read(file: &PathBuf) -> Result<String, TokenError> {
     std::fs::read_to_string(file).map_err(|error| TokenError::Missing {
-        what: format!(
-            "the file {} cannot be read ({})",
-            file.display(),
-            error.kind()
-        ),
+        what: format!("could not read file {} ({})", file.display(), error.kind()),
     })
 }
 
-/// A session first, then the role's name, then its credentials.
-fn of_machine(endpoint: &str) -> Result<Credentials, TokenError> {
+/// Queries IMDSv2 for a session token, then the role name, then the role's credentials.
+fn fetch_from_imds(endpoint: &str) -> Result<Credentials, TokenError> {
     let agent = http::local_agent();
     let base = format!("{}/latest", endpoint.trim_end_matches('/'));
     let ttl = [("X-aws-ec2-metadata-token-ttl-seconds", "300")];
@@ -132,32 +133,33 @@ fn of_machine(endpoint: &str) -> Result<Credentials, TokenError> {
     let roles = format!("{base}/meta-data/iam/security-credentials/");
     let role = text(endpoint, http::get(&agent, endpoint, &roles, &headers)?)?;
     let role = role.lines().next().unwrap_or_default().to_owned();
-    let answer = http::get(&agent, endpoint, &format!("{roles}{role}"), &headers)?;
-    credentials(endpoint, &answer, of_metadata)
+    let response = http::get(&agent, endpoint, &format!("{roles}{role}"), &headers)?;
+    parse_credentials(endpoint, &response, is_transient_metadata_error)
 }
 
-fn text(place: &str, answer: Answer) -> Result<String, TokenError> {
-    match answer.is_success() {
-        true => Ok(answer.body),
-        false => Err(refused(place, &answer, of_metadata)),
+fn text(source: &str, response: TokenResponse) -> Result<String, TokenError> {
+    match response.is_success() {
+        true => Ok(response.body),
+        false => Err(to_error(source, &response, is_transient_metadata_error)),
     }
 }
 
-/// Whether a refusal passes by itself, by the answer's status and the code in it.
-type Passes = fn(u16, Option<&str>) -> bool;
+/// A function that decides from the HTTP status and error code whether an error is transient.
+type TransientCheck = fn(u16, Option<&str>) -> bool;
 
-/// A container's or a machine's own service: it is updated now and then, and a role that was just
-/// given is not known at once. A session that has ended is begun anew.
-fn of_metadata(status: u16, _: Option<&str>) -> bool {
+/// Classifies errors from the container and instance metadata services. Some client errors are
+/// transient: the services are updated periodically, a newly attached role takes time to
+/// propagate, and an expired session is replaced on the next attempt.
+fn is_transient_metadata_error(status: u16, _: Option<&str>) -> bool {
     matches!(status, 401 | 404 | 410)
 }
 
-/// The Security Token Service says most things with status 400. The cluster's token is renewed by
-/// somebody else; to verify it, its issuer is asked (AWS documentation, "AssumeRoleWithWebIdentity",
-/// and what AWS's own libraries try again).
-fn of_sts(_: u16, code: Option<&str>) -> bool {
+/// Classifies errors from the Security Token Service, which uses status 400 for most of them. Token
+/// errors are transient, because the cluster token is renewed externally and STS must contact its
+/// issuer to verify it. Based on the "AssumeRoleWithWebIdentity" documentation and the AWS SDKs.
+fn is_transient_sts_error(_: u16, code: Option<&str>) -> bool {
     let Some(code) = code else { return false };
-    let named = [
+    let transient_codes = [
         "IDPCommunicationError",
         "InvalidIdentityToken",
         "ExpiredToken",
@@ -166,55 +168,66 @@ fn of_sts(_: u16, code: Option<&str>) -> bool {
         "PriorRequestNotComplete",
     ];
     let code = code.strip_suffix("Exception").unwrap_or(code);
-    named.contains(&code)
+    transient_codes.contains(&code)
         || ["Throttl", "TooManyRequests", "LimitExceeded"]
             .iter()
             .any(|word| code.contains(word))
 }
 
-fn refused(place: &str, answer: &Answer, passes: Passes) -> TokenError {
-    let code = code(&answer.body);
+fn to_error(source: &str, response: &TokenResponse, is_transient: TransientCheck) -> TokenError {
+    let code = code(&response.body);
     TokenError::Refused {
-        place: place.to_owned(),
-        status: answer.status,
-        passes: answer.is_passing() || passes(answer.status, code.as_deref()),
-        said: code.unwrap_or_else(|| "it does not say why".to_owned()),
+        place: source.to_owned(),
+        status: response.status,
+        passes: response.is_transient() || is_transient(response.status, code.as_deref()),
+        said: code.unwrap_or_else(|| "no reason given".to_owned()),
     }
 }
 
-/// What went wrong, in AWS's word for it.
+/// Extracts the AWS error code from a response body.
 fn code(body: &str) -> Option<String> {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
-    let places = ["/Error/Code", "/Code", "/code"];
-    let found = places.into_iter().find_map(|it| json.pointer(it)?.as_str());
-    let found = found.or_else(|| tag(body, "Code"))?;
-    // It is one word; anything else is not shown.
-    let is_code = found.len() < 100 && found.chars().all(|c| c.is_ascii_alphanumeric() || c == '.');
-    is_code.then(|| found.to_owned())
+    let pointers = ["/Error/Code", "/Code", "/code"];
+    let error_code = pointers
+        .into_iter()
+        .find_map(|pointer| json.pointer(pointer)?.as_str());
+    let error_code = error_code.or_else(|| element_text(body, "Code"))?;
+    // An error code is a single word. Never display anything else.
+    let is_code = error_code.len() < 100
+        && error_code
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || c == '.');
+    is_code.then(|| error_code.to_owned())
 }
 
-/// The credentials in an answer: JSON, or the XML that STS speaks as well, of which four elements
-/// are of interest, none of which can hold markup.
-fn credentials(place: &str, answer: &Answer, passes: Passes) -> Result<Credentials, TokenError> {
-    const OF_STS: &str =
+/// Parses credentials from a JSON response or an STS XML response. Only four XML elements are
+/// needed and none can contain markup, so a substring search is sufficient.
+fn parse_credentials(
+    source: &str,
+    response: &TokenResponse,
+    is_transient: TransientCheck,
+) -> Result<Credentials, TokenError> {
+    const STS_CREDENTIALS_POINTER: &str =
         "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials";
-    if !answer.is_success() {
-        return Err(refused(place, answer, passes));
+    if !response.is_success() {
+        return Err(to_error(source, response, is_transient));
     }
-    let json: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-    let json = json.pointer(OF_STS).unwrap_or(&json);
+    let json: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    let json = json.pointer(STS_CREDENTIALS_POINTER).unwrap_or(&json);
     let field = |name: &str| match json.get(name) {
         Some(Value::String(text)) => Some(text.clone()),
         Some(Value::Number(number)) => Some(number.to_string()),
-        _ => tag(&answer.body, name).map(str::to_owned),
+        _ => element_text(&response.body, name).map(str::to_owned),
     };
     let Some((id, secret)) = field("AccessKeyId").zip(field("SecretAccessKey")) else {
-        let code = code(&answer.body).filter(|code| code != "Success");
+        let code = code(&response.body).filter(|code| code != "Success");
         return Err(TokenError::Malformed {
-            place: place.to_owned(),
+            place: source.to_owned(),
             why: match code {
-                Some(code) => format!("it has no credentials, but {code}"),
-                None => "it has no credentials".to_owned(),
+                Some(code) => {
+                    format!("the response contains error code {code} instead of credentials")
+                }
+                None => "the response contains no credentials".to_owned(),
             },
         });
     };
@@ -222,20 +235,20 @@ fn credentials(place: &str, answer: &Answer, passes: Passes) -> Result<Credentia
         id,
         secret,
         field("SessionToken").or_else(|| field("Token")),
-        field("Expiration").and_then(|text| moment(&text)),
+        field("Expiration").and_then(|text| parse_timestamp(&text)),
         "outboxd",
     ))
 }
 
-fn tag<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+fn element_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
 }
 
-/// A time as text, or the second after 1970, as STS has it in JSON.
-fn moment(text: &str) -> Option<SystemTime> {
+/// Parses an RFC 3339 timestamp, or the Unix timestamp that STS uses in JSON responses.
+fn parse_timestamp(text: &str) -> Option<SystemTime> {
     let seconds = match OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(moment) => u64::try_from(moment.unix_timestamp()).ok()?,
+        Ok(timestamp) => u64::try_from(timestamp.unix_timestamp()).ok()?,
         Err(_) => text.parse::<f64>().ok()? as u64,
     };
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
@@ -249,8 +262,8 @@ mod tests {
     use super::*;
     use crate::model::ErrorClass;
 
-    fn answer(status: u16, body: &str) -> Answer {
-        Answer {
+    fn response(status: u16, body: &str) -> TokenResponse {
+        TokenResponse {
             status,
             body: body.to_owned(),
         }
@@ -263,36 +276,38 @@ mod tests {
         <Expiration>2026-12-10T06:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
 
     #[test]
-    fn credentials_come_as_json_and_as_xml() {
-        let of_machine = r#"{"Code": "Success", "AccessKeyId": "A", "SecretAccessKey": "S", "Token": "T", "Expiration": "2026-12-10T06:00:00Z"}"#;
-        for body in [of_machine, JSON, XML] {
-            let found = credentials("x", &answer(200, body), of_metadata).unwrap();
-            assert_eq!(found.access_key_id(), "A");
-            assert_eq!(found.secret_access_key(), "S");
-            assert_eq!(found.session_token(), Some("T"));
+    fn parses_credentials_from_json_and_xml() {
+        let imds_body = r#"{"Code": "Success", "AccessKeyId": "A", "SecretAccessKey": "S", "Token": "T", "Expiration": "2026-12-10T06:00:00Z"}"#;
+        for body in [imds_body, JSON, XML] {
+            let credentials =
+                parse_credentials("x", &response(200, body), is_transient_metadata_error).unwrap();
+            assert_eq!(credentials.access_key_id(), "A");
+            assert_eq!(credentials.secret_access_key(), "S");
+            assert_eq!(credentials.session_token(), Some("T"));
             let expiry = SystemTime::UNIX_EPOCH + Duration::from_secs(1_796_882_400);
-            assert_eq!(found.expiry(), Some(expiry), "{body}");
+            assert_eq!(credentials.expiry(), Some(expiry), "{body}");
         }
-        let none = r#"{"Code": "AssumeRoleUnauthorizedAccess", "Message": "..."}"#;
-        let error = credentials("x", &answer(200, none), of_metadata).unwrap_err();
+        let error_body = r#"{"Code": "AssumeRoleUnauthorizedAccess", "Message": "..."}"#;
+        let error = parse_credentials("x", &response(200, error_body), is_transient_metadata_error)
+            .unwrap_err();
         assert!(error.to_string().contains("AssumeRoleUnauthorizedAccess"));
         assert_eq!(error.class(), ErrorClass::Retry);
     }
 
-    /// As STS does: JSON for whoever asks for it, and else XML.
+    /// Like STS, the mock server returns JSON if requested and XML otherwise.
     #[test]
-    fn a_web_identity_is_given_credentials() {
+    fn web_identity_token_is_exchanged_for_credentials() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let (mut request, mut buffer) = (String::new(), [0; 4096]);
             while !request.contains("WebIdentityToken=of-the-cluster") {
-                let read = stream.read(&mut buffer).unwrap();
-                request.push_str(&String::from_utf8_lossy(&buffer[..read]));
+                let bytes_read = stream.read(&mut buffer).unwrap();
+                request.push_str(&String::from_utf8_lossy(&buffer[..bytes_read]));
             }
-            let asks_for_json = request.to_lowercase().contains("accept: application/json");
-            let body = if asks_for_json { JSON } else { XML };
+            let accepts_json = request.to_lowercase().contains("accept: application/json");
+            let body = if accepts_json { JSON } else { XML };
             let length = body.len();
             write!(
                 stream,
@@ -307,15 +322,15 @@ mod tests {
             role: "arn:aws:iam::1:role/relay".to_owned(),
             endpoint: Some(endpoint),
         };
-        let found = identity.fetch("eu-central-1").unwrap();
-        assert_eq!(found.access_key_id(), "A");
+        let credentials = identity.fetch("eu-central-1").unwrap();
+        assert_eq!(credentials.access_key_id(), "A");
         server.join().unwrap();
     }
 
     #[test]
-    fn what_passes_by_itself_is_tried_again() {
-        let class = |status, body: &str, passes| {
-            let error = credentials("x", &answer(status, body), passes).unwrap_err();
+    fn only_transient_errors_are_retried() {
+        let class = |status, body: &str, is_transient| {
+            let error = parse_credentials("x", &response(status, body), is_transient).unwrap_err();
             (error.class(), error.to_string())
         };
         for (code, expected) in [
@@ -331,9 +346,9 @@ mod tests {
             let xml = format!("<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>");
             let json = format!(r#"{{"Error": {{"Code": "{code}", "Type": "Sender"}}}}"#);
             for body in [xml, json] {
-                let (class, said) = class(400, &body, of_sts);
+                let (class, message) = class(400, &body, is_transient_sts_error);
                 assert_eq!(class, expected, "{body}");
-                assert!(said.contains(code), "{said}");
+                assert!(message.contains(code), "{message}");
             }
         }
         for (status, expected) in [
@@ -344,7 +359,11 @@ mod tests {
             (429, ErrorClass::Retry),
             (500, ErrorClass::Retry),
         ] {
-            assert_eq!(class(status, "<html>", of_metadata).0, expected, "{status}");
+            assert_eq!(
+                class(status, "<html>", is_transient_metadata_error).0,
+                expected,
+                "{status}"
+            );
         }
     }
 }

@@ -16,14 +16,14 @@ KEY = "aW1pdGF0aW9uIG9mIENvc21vcyBEQiwgbm90IGEgc2VjcmV0IQ=="
 def arguments():
     parser = argparse.ArgumentParser(
         prog="dev/cosmos run", formatter_class=argparse.RawDescriptionHelpFormatter,
-        description="Imitates Azure Cosmos DB (API for NoSQL) on 127.0.0.1 until SIGTERM. Prints a line with its endpoint, and one with\n"
-                    "its key.",
+        description="Runs a mock Azure Cosmos DB (API for NoSQL) on 127.0.0.1 until SIGTERM. Prints its endpoint and key on\n"
+                    "separate lines.",
         epilog="example: dev/cosmos run shop/orders,key=/OrderId,ranges=2,ttl=-1")
     parser.add_argument("container", nargs="+",
-                        help="DATABASE/CONTAINER and, after commas, key=/PATH (/OrderId), ranges=N (1), ttl=SECONDS or ttl=-1 (off)")
-    parser.add_argument("--port", type=int, default=0, help="default: a free one")
-    parser.add_argument("--key", default=KEY, help="the account's key, in base64")
-    parser.add_argument("--token", action="append", default=[], help="a bearer token that is taken as well; may be repeated")
+                        help="DATABASE/CONTAINER[,key=/PATH][,ranges=N][,ttl=SECONDS|-1] (defaults: key=/OrderId, ranges=1, TTL off)")
+    parser.add_argument("--port", type=int, default=0, help="default: a free port")
+    parser.add_argument("--key", default=KEY, help="account key, in base64")
+    parser.add_argument("--token", action="append", default=[], help="a bearer token to accept in addition to the key; may be repeated")
     return parser.parse_args()
 
 

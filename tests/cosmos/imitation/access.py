@@ -23,13 +23,13 @@ class Access:
         given = dict(parse_qsl(unquote(request.headers.get("authorization", "")).replace("+", "%2B")))
         if given.get("type") == "aad":
             if given.get("sig") not in self.tokens:
-                raise Refused(401, "Unauthorized", "The token is not one of this account's identities.")
+                raise Refused(401, "Unauthorized", "The token does not belong to an identity of this account.")
             return
         date = request.headers.get("x-ms-date", "")
         try:
             skew = abs(parsedate_to_datetime(date).timestamp() - self.now())
         except ValueError:
-            raise Refused(401, "Unauthorized", f"The date '{date}' is none.") from None
+            raise Refused(401, "Unauthorized", f"The date '{date}' is invalid.") from None
         expected = self.signature(request.method, kind, link, date)
         if given.get("type") != "master" or not hmac.compare_digest(given.get("sig", ""), expected):
             raise Refused(401, "Unauthorized", "The input authorization token can't serve the request. The wrong key is being used "

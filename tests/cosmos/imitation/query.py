@@ -68,7 +68,7 @@ class Query:
             self.wrong()
 
     def wrong(self):
-        raise Refused(400, "BadRequest", f"Syntax error, incorrect syntax near '{self.peek()[1]}'. The imitation knows few forms.")
+        raise Refused(400, "BadRequest", f"Syntax error, incorrect syntax near '{self.peek()[1]}'. The mock supports limited syntax.")
 
     def either(self):
         one = self.both()

@@ -56,10 +56,10 @@ class Server:
         try:
             self.access.check(request, kind, link)
             if fault and fault.status != 200 and not fault.after:
-                raise Refused(fault.status, str(fault.status), "Ordered of the imitation.", fault.substatus)
+                raise Refused(fault.status, str(fault.status), "Fault injected by the mock.", fault.substatus)
             status, found, headers = self.handle(request, parts, kind, link, json.loads(body) if body else None)
             if fault and fault.status != 200:
-                raise Refused(fault.status, str(fault.status), "Ordered of the imitation.", fault.substatus)
+                raise Refused(fault.status, str(fault.status), "Fault injected by the mock.", fault.substatus)
         except Refused as refused:
             if not refused.status:
                 request.transport.abort()
@@ -100,7 +100,7 @@ class Server:
             more = {"x-ms-continuation": str(end)} if end < len(container.ranges) else {}
             return 200, {"_rid": "r", "PartitionKeyRanges": ranges, "_count": len(ranges)}, {"etag": '"1"'} | more
         if kind != "docs":
-            raise Refused(400, "BadRequest", f"The imitation does not know {kind}.")
+            raise Refused(400, "BadRequest", f"The mock does not support {kind}.")
         key = request.headers.get("x-ms-documentdb-partitionkey")
         key = json.loads(key) if key else UNDEFINED
         if request.headers.get("x-ms-documentdb-isquery", "").lower() == "true":
@@ -125,7 +125,7 @@ class Server:
 
     def query(self, request, container, key, body):
         if request.headers.get("x-ms-cosmos-is-query-plan-request", "").lower() == "true":
-            raise Refused(400, "BadRequest", "The imitation makes no query plans.")
+            raise Refused(400, "BadRequest", "The mock does not support query plans.")
         query = parse(body["query"], body.get("parameters") or ())
         name = request.headers.get("x-ms-documentdb-partitionkeyrangeid")
         if name:

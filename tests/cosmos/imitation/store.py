@@ -233,5 +233,5 @@ def patched(document, patch):
         elif operation in ("add", "set", "replace"):
             place[name] = change["value"]
         else:
-            raise Refused(400, "BadRequest", f"For Operation({number}): the imitation does not know {operation}.")
+            raise Refused(400, "BadRequest", f"For Operation({number}): the mock does not support {operation}.")
     return document

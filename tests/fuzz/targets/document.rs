@@ -1,11 +1,11 @@
-//! A file that is given for a configuration, whatever it is. Every key stands on a line that there
-//! is, and the same text in another encoding has the same keys.
+//! Fuzzes the configuration file readers with input in any format.
+//!
+//! Every reported line number must exist, and the same text in UTF-16 must yield the same keys.
 
-use outboxd::config::keys_of;
+use outboxd::config::parse_keys;
 
-/// See the module.
 pub fn target(input: &[u8]) {
-    let found = keys_of(input.to_vec());
+    let found = parse_keys(input.to_vec());
     let Ok(text) = std::str::from_utf8(input) else {
         return;
     };
@@ -16,7 +16,7 @@ pub fn target(input: &[u8]) {
     }
     if !text.contains('\0') && !text.starts_with('\u{feff}') {
         let units = text.encode_utf16().flat_map(u16::to_le_bytes);
-        let marked = [0xff, 0xfe].into_iter().chain(units).collect();
-        assert_eq!(keys_of(marked), found);
+        let utf16_with_bom = [0xff, 0xfe].into_iter().chain(units).collect();
+        assert_eq!(parse_keys(utf16_with_bom), found);
     }
 }

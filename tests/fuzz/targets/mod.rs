@@ -1,5 +1,6 @@
-//! What reads bytes or text from outside, each with what must hold of any input. A target panics
-//! when it does not.
+//! Fuzz targets for the parsers of external input.
+//!
+//! Each target panics if one of its invariants is violated.
 
 mod document;
 mod pgoutput;
@@ -8,10 +9,10 @@ mod properties;
 mod replication;
 mod topic;
 
-/// Takes any input.
+/// A function that accepts arbitrary input.
 pub type Target = fn(&[u8]);
 
-/// The targets by name; each has its inputs in the folder of that name below `tests/fuzz/corpus`.
+/// The targets by name. Each has a corpus directory of the same name in `tests/fuzz/corpus`.
 pub const TARGETS: [(&str, Target); 6] = [
     ("document", document::target),
     ("pgoutput", pgoutput::target),

@@ -1,6 +1,7 @@
-//! One message of the output plugin, as `pgoutput::decode` reads it. What it accepts is held
-//! against another project, `pg_walstream`: its decoder reads the same, and what its encoder
-//! writes of it is read back the same, in as many bytes.
+//! Fuzzes `pgoutput::decode`, with the `pg_walstream` crate as an oracle.
+//!
+//! For every accepted message, the oracle must decode the same content, and its re-encoding must
+//! have the same length and decode to the same message.
 
 use outboxd::model::{Row, Value};
 use outboxd::source::postgres::pgoutput::{DecodeError, Message, OldRow, decode};
@@ -12,36 +13,43 @@ use pg_walstream::{
 /// The schema that the server abbreviates to an empty name.
 const PG_CATALOG: &str = "pg_catalog";
 
-/// See the module.
 pub fn target(input: &[u8]) {
     let message = match decode(input) {
         Ok(message) => message,
-        Err(error) => return refused(input, error),
+        Err(error) => return check_error(input, error),
     };
-    borrows_from(input, &message);
-    let oracle = in_the_oracles_words(&message);
+    assert_borrows_from(input, &message);
+    let oracle = to_oracle_message(&message);
 
-    let theirs = LogicalReplicationParser::with_protocol_version(1)
+    let parsed = LogicalReplicationParser::with_protocol_version(1)
         .parse_wal_message(input)
-        .unwrap_or_else(|error| panic!("the oracle refuses what was read as {message:?}: {error}"));
-    assert_eq!(normal(theirs.message), oracle);
+        .unwrap_or_else(|error| {
+            panic!("the oracle rejects input that was decoded as {message:?}: {error}")
+        });
+    assert_eq!(normalise(parsed.message), oracle);
 
-    let again = encode_message_to_bytes(&oracle, 1);
-    let reread = decode(&again).expect("what the oracle writes");
-    assert_eq!(in_the_oracles_words(&reread), oracle);
-    let shortened = match &oracle {
-        Oracle::Relation { namespace, .. } => abbreviated(input, 5, namespace),
-        Oracle::Type { namespace, .. } => abbreviated(input, 5, namespace),
+    let encoded = encode_message_to_bytes(&oracle, 1);
+    let decoded = decode(&encoded).expect("the oracle's encoding can be decoded");
+    assert_eq!(to_oracle_message(&decoded), oracle);
+    let saved_bytes = match &oracle {
+        Oracle::Relation { namespace, .. } => abbreviated_bytes(input, 5, namespace),
+        Oracle::Type { namespace, .. } => abbreviated_bytes(input, 5, namespace),
         _ => 0,
     };
-    assert_eq!(again.len(), input.len() + shortened);
+    assert_eq!(encoded.len(), input.len() + saved_bytes);
 
-    let (_, cut) = input.split_last().expect("a message has a kind byte");
-    assert!(decode(cut).is_err(), "a cut message is accepted");
-    assert!(decode(&[input, &[0]].concat()).is_err(), "a prolonged one");
+    let (_, truncated) = input.split_last().expect("a message has a kind byte");
+    assert!(
+        decode(truncated).is_err(),
+        "a truncated message was accepted"
+    );
+    assert!(
+        decode(&[input, &[0]].concat()).is_err(),
+        "a trailing byte was accepted"
+    );
 }
 
-fn refused(input: &[u8], error: DecodeError) {
+fn check_error(input: &[u8], error: DecodeError) {
     let first = input.first().copied();
     let (found, at) = match error {
         DecodeError::Empty => (None, 0),
@@ -56,8 +64,8 @@ fn refused(input: &[u8], error: DecodeError) {
     assert!(at <= input.len(), "{error}");
 }
 
-/// How many bytes an empty schema at `offset` lacks.
-fn abbreviated(input: &[u8], offset: usize, schema: &str) -> usize {
+/// Returns the number of bytes saved if the schema at `offset` is an abbreviated `pg_catalog`.
+fn abbreviated_bytes(input: &[u8], offset: usize, schema: &str) -> usize {
     if schema == PG_CATALOG && input.get(offset) == Some(&0) {
         PG_CATALOG.len()
     } else {
@@ -65,32 +73,32 @@ fn abbreviated(input: &[u8], offset: usize, schema: &str) -> usize {
     }
 }
 
-/// Everything that is borrowed lies within the input.
-fn borrows_from(input: &[u8], message: &Message<'_>) {
-    let within = |part: &[u8]| {
+/// Asserts that every borrowed slice points into the input.
+fn assert_borrows_from(input: &[u8], message: &Message<'_>) {
+    let assert_within = |part: &[u8]| {
         let (outer, inner) = (input.as_ptr_range(), part.as_ptr_range());
         assert!(outer.start <= inner.start && inner.end <= outer.end);
     };
-    let row_within = |row: &Row<'_>| {
+    let assert_row_within = |row: &Row<'_>| {
         for value in values(row) {
             if let Value::Text(text) = value {
-                within(text);
+                assert_within(text);
             }
         }
     };
-    let old_within = |old: &OldRow<'_>| row_within(old_row(old).1);
+    let assert_old_row_within = |old: &OldRow<'_>| assert_row_within(old_row(old).1);
     match message {
         Message::Logical(logical) => {
-            within(logical.prefix.as_bytes());
-            within(logical.content);
+            assert_within(logical.prefix.as_bytes());
+            assert_within(logical.content);
         }
-        Message::Origin { name, .. } | Message::Type { name, .. } => within(name.as_bytes()),
-        Message::Insert { row, .. } => row_within(row),
+        Message::Origin { name, .. } | Message::Type { name, .. } => assert_within(name.as_bytes()),
+        Message::Insert { row, .. } => assert_row_within(row),
         Message::Update { old, new, .. } => {
-            old.as_deref().into_iter().for_each(old_within);
-            row_within(new);
+            old.as_deref().into_iter().for_each(assert_old_row_within);
+            assert_row_within(new);
         }
-        Message::Delete { old, .. } => old_within(old),
+        Message::Delete { old, .. } => assert_old_row_within(old),
         Message::Begin(_)
         | Message::Commit(_)
         | Message::Relation { .. }
@@ -100,7 +108,7 @@ fn borrows_from(input: &[u8], message: &Message<'_>) {
 
 fn values<'a>(row: &Row<'a>) -> impl Iterator<Item = Value<'a>> {
     assert!(row.get(row.len()).is_none());
-    (0..row.len()).map(|index| row.get(index).expect("a value below the row's length"))
+    (0..row.len()).map(|index| row.get(index).expect("an index within the row"))
 }
 
 fn old_row<'m, 'a>(old: &'m OldRow<'a>) -> (char, &'m Row<'a>) {
@@ -110,9 +118,9 @@ fn old_row<'m, 'a>(old: &'m OldRow<'a>) -> (char, &'m Row<'a>) {
     }
 }
 
-// === Our message as the oracle's ===
+// === Conversion to the oracle's types ===
 
-fn in_the_oracles_words(message: &Message<'_>) -> Oracle {
+fn to_oracle_message(message: &Message<'_>) -> Oracle {
     match message {
         Message::Begin(begin) => Oracle::Begin {
             final_lsn: begin.final_lsn.offset(),
@@ -202,9 +210,9 @@ fn tuple(row: &Row<'_>) -> TupleData {
     TupleData::new(values(row).map(column).collect())
 }
 
-/// Without what the oracle keeps and we do not: flags that nobody defined, and whether
-/// `pg_catalog` was abbreviated.
-fn normal(mut message: Oracle) -> Oracle {
+/// Removes details that only the oracle preserves: undefined flags, and whether `pg_catalog` was
+/// abbreviated.
+fn normalise(mut message: Oracle) -> Oracle {
     match &mut message {
         Oracle::Message { flags, .. } => *flags &= 1,
         Oracle::Truncate { flags, .. } => *flags &= 3,

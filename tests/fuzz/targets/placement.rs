@@ -1,9 +1,9 @@
-//! The list of `table.fields.additional.placement`.
+//! Fuzzes the parser of `table.fields.additional.placement`.
 
 use outboxd::router::{Place, PlacementError, parse_placements};
 
-/// See the module. A list that is accepted has a column and a header for each of its items, and
-/// is read the same when it is written anew; one that is refused names an item of it.
+/// Checks that an accepted list has a column and a name for each item and survives a round trip,
+/// and that an error names one of the list's items.
 pub fn target(input: &[u8]) {
     let text = &*String::from_utf8_lossy(input);
     match parse_placements(text) {
@@ -16,22 +16,25 @@ pub fn target(input: &[u8]) {
                     assert!(!part.contains([',', ':']) && text.contains(part));
                 }
             }
-            for (between, words) in [
+            for (separator, keywords) in [
                 (":", ["header", "envelope", "partition"]),
                 (" :\t", ["hEADER", "Envelope", "PARTITION"]),
             ] {
-                let anew: Vec<String> = placements
+                let formatted: Vec<String> = placements
                     .iter()
                     .map(|p| {
                         let place = match p.place {
-                            Place::Header => words[0],
-                            Place::Envelope => words[1],
-                            Place::Partition => words[2],
+                            Place::Header => keywords[0],
+                            Place::Envelope => keywords[1],
+                            Place::Partition => keywords[2],
                         };
-                        [&p.column, place, &p.name].join(between)
+                        [&p.column, place, &p.name].join(separator)
                     })
                     .collect();
-                assert_eq!(parse_placements(&anew.join(",")).as_ref(), Ok(&placements));
+                assert_eq!(
+                    parse_placements(&formatted.join(",")).as_ref(),
+                    Ok(&placements)
+                );
             }
         }
         Err(error) => {

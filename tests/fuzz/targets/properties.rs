@@ -1,11 +1,12 @@
-//! A `.properties` file. What is read is held against `java-properties`, and comes back when it
-//! is written as `java.util.Properties.store` writes it.
+//! Fuzzes the `.properties` parser, with the `java-properties` crate as an oracle.
+//!
+//! Parsed properties must also survive a round trip through the `java.util.Properties.store`
+//! format.
 
 use std::fmt::Write as _;
 
 use outboxd::config::properties::{Property, parse};
 
-/// See the module.
 pub fn target(input: &[u8]) {
     let text = &*String::from_utf8_lossy(input);
     let lines = text.split(['\n', '\r']).count();
@@ -17,9 +18,9 @@ pub fn target(input: &[u8]) {
             return;
         }
     };
-    let begins: Vec<usize> = properties.iter().map(|property| property.line).collect();
-    assert!(begins.iter().all(|line| (1..=lines).contains(line)));
-    assert!(begins.is_sorted_by(|line, next| line < next));
+    let start_lines: Vec<usize> = properties.iter().map(|property| property.line).collect();
+    assert!(start_lines.iter().all(|line| (1..=lines).contains(line)));
+    assert!(start_lines.is_sorted_by(|line, next| line < next));
 
     let mut stored = String::new();
     for Property { key, value, .. } in &properties {
@@ -28,12 +29,12 @@ pub fn target(input: &[u8]) {
         store(value, &mut stored);
         stored.push('\n');
     }
-    let again = parse(&stored).expect("what was stored is well-formed");
-    assert_eq!(pairs(&again), pairs(&properties));
-    let lines: Vec<usize> = again.iter().map(|property| property.line).collect();
+    let reparsed = parse(&stored).expect("the stored text is well-formed");
+    assert_eq!(pairs(&reparsed), pairs(&properties));
+    let lines: Vec<usize> = reparsed.iter().map(|property| property.line).collect();
     assert_eq!(lines, Vec::from_iter(1..=properties.len()));
 
-    as_the_oracle(text);
+    compare_with_oracle(text);
 }
 
 fn pairs(properties: &[Property]) -> Vec<(&str, &str)> {
@@ -43,7 +44,7 @@ fn pairs(properties: &[Property]) -> Vec<(&str, &str)> {
     pairs.collect()
 }
 
-/// Every character that means something is escaped, others than printable ASCII by `\u`.
+/// Escapes every special character, using `\u` for anything but printable ASCII.
 fn store(text: &str, out: &mut String) {
     for unit in text.encode_utf16() {
         match u8::try_from(unit) {
@@ -57,27 +58,27 @@ fn store(text: &str, out: &mut String) {
     }
 }
 
-/// Where both accept the text they read the same. Kept out is what the oracle reads otherwise
-/// than Java does.
-fn as_the_oracle(text: &str) {
-    let blank = |c: char| matches!(c, ' ' | '\t' | '\x0c');
-    // It reads Latin-1.
+/// Asserts that both parsers agree on text that both accept. Skips input on which the oracle
+/// differs from Java.
+fn compare_with_oracle(text: &str) {
+    let is_blank = |c: char| matches!(c, ' ' | '\t' | '\x0c');
+    // The oracle reads Latin-1.
     if !text.is_ascii()
-        // It takes the vertical tab for a blank.
+        // The oracle treats a vertical tab as whitespace.
         || text.contains('\x0b')
-        // It continues a comment that follows a line of nothing but a backslash.
-        || text.split(['\n', '\r']).any(|line| line.trim_matches(blank) == "\\")
+        // The oracle continues a comment that follows a line containing only a backslash.
+        || text.split(['\n', '\r']).any(|line| line.trim_matches(is_blank) == "\\")
     {
         return;
     }
-    // It drops a property that ends with the file in a backslash.
+    // The oracle drops the last property if the file ends with a backslash.
     let text = format!("{text}\nz=z");
-    let mut theirs = Vec::new();
+    let mut expected = Vec::new();
     let read = java_properties::PropertiesIter::new(text.as_bytes())
-        .read_into(|key, value| theirs.push((key, value)));
-    let ours = parse(&text);
-    if let (Ok(()), Ok(ours)) = (read, ours) {
-        let theirs = theirs.iter().map(|(key, value)| (&**key, &**value));
-        assert_eq!(pairs(&ours), Vec::from_iter(theirs));
+        .read_into(|key, value| expected.push((key, value)));
+    let actual = parse(&text);
+    if let (Ok(()), Ok(actual)) = (read, actual) {
+        let expected = expected.iter().map(|(key, value)| (&**key, &**value));
+        assert_eq!(pairs(&actual), Vec::from_iter(expected));
     }
 }

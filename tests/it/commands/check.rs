@@ -1,54 +1,53 @@
-//! `outboxd check` names everything that is wrong at once, each with how to fix it, and changes
-//! nothing.
+//! `outboxd check` reports all problems in one run, suggests a fix for each, and changes nothing.
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Said, Setup};
-use crate::support::services::{OwnPostgres, Services, postgres_version};
+use crate::support::outboxd::{CommandOutput, Setup};
+use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
 
-fn check(setup: &Setup) -> Said {
-    setup.tell("check", &[])
+fn check(setup: &Setup) -> CommandOutput {
+    setup.run_command("check", &[])
 }
 
-/// A role of the test's own, and the connector set to it.
-async fn with_role(database: &TestDatabase, attributes: &str) -> (Setup, String) {
+/// Creates a role for the test and returns a setup that connects as that role.
+async fn setup_with_role(database: &TestDatabase, attributes: &str) -> (Setup, String) {
     let role = format!("r_{}", uuid::Uuid::new_v4().simple());
     database
         .execute(&format!("CREATE ROLE {role} {attributes} PASSWORD 'pw'"))
         .await;
-    let mut setup = Setup::of(database);
+    let mut setup = Setup::new(database);
     setup.set("database.user", &role);
     setup.set("database.password", "pw");
     (setup, role)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_wrong_and_nothing_is_made() {
+async fn valid_setup_passes_and_nothing_is_created() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let said = check(&Setup::of(&database));
-    said.expect(
+    let output = check(&Setup::new(&database));
+    output.assert_exit(
         0,
         &[
             "ok: wal_level is logical",
-            "does not exist; `run` makes it at its first start",
+            "does not exist; `run` will create it on the first start",
             "ok: Table public.outbox has every column",
-            "ok: Kafka answers: 127.0.0.1:",
-            "errors: 0, to wait for: 0,",
+            "ok: Kafka is reachable: 127.0.0.1:",
+            "errors: 0, waiting: 0,",
         ],
     );
-    assert_eq!(database.slot("slot_name").await, None);
-    let publications = database.ask("SELECT count(*)::text FROM pg_publication");
+    assert_eq!(database.slot_column("slot_name").await, None);
+    let publications = database.query_text("SELECT count(*)::text FROM pg_publication");
     assert_eq!(publications.await.as_deref(), Some("0"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_missing_right_is_named_with_its_grant() {
+async fn each_missing_privilege_is_reported_with_its_grant() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute("REVOKE USAGE ON SCHEMA public FROM PUBLIC")
         .await;
-    let (setup, role) = with_role(&database, "LOGIN").await;
-    check(&setup).expect(
+    let (setup, role) = setup_with_role(&database, "LOGIN").await;
+    check(&setup).assert_exit(
         3,
         &[
             &format!(r#"ALTER ROLE "{role}" REPLICATION;"#),
@@ -67,29 +66,29 @@ async fn each_missing_right_is_named_with_its_grant() {
             database.name
         ))
         .await;
-    check(&setup).expect(
+    check(&setup).assert_exit(
         3,
         &[
             &format!(
                 r#"GRANT CONNECT ON DATABASE "{}" TO "{role}";"#,
                 database.name
             ),
-            "ok: Kafka answers",
+            "ok: Kafka is reachable",
         ],
     );
     database
         .execute(&format!("ALTER ROLE {role} NOLOGIN"))
         .await;
-    check(&setup).expect(3, &[&format!(r#"ALTER ROLE "{role}" LOGIN;"#)]);
+    check(&setup).assert_exit(3, &[&format!(r#"ALTER ROLE "{role}" LOGIN;"#)]);
     database
         .execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn login_replication_connect_and_select_are_enough_with_a_publication_made_beforehand() {
+async fn minimal_privileges_suffice_with_existing_publication() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let (setup, role) = with_role(&database, "LOGIN REPLICATION").await;
+    let (setup, role) = setup_with_role(&database, "LOGIN REPLICATION").await;
     let name = &database.name;
     database
         .execute(&format!(
@@ -98,19 +97,15 @@ async fn login_replication_connect_and_select_are_enough_with_a_publication_made
              CREATE PUBLICATION {name} FOR TABLE outbox WITH (publish = 'insert, update')"
         ))
         .await;
-    check(&setup).expect(0, &["has the rights it needs"]);
+    check(&setup).assert_exit(0, &["has the required privileges"]);
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     let topic = format!("{name}.claim.events");
     assert_eq!(topic::count(&database.services.kafka, &topic), 1);
-    check(&setup).expect(
+    check(&setup).assert_exit(
         0,
-        &[
-            "is read by the server process",
-            "application outboxd",
-            &topic,
-        ],
+        &["is in use by server process", "application outboxd", &topic],
     );
     assert_eq!(outboxd.stop().await, 0);
     database
@@ -119,9 +114,9 @@ async fn login_replication_connect_and_select_are_enough_with_a_publication_made
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slot_that_cannot_serve_is_named_with_the_reason() {
+async fn unusable_slot_is_reported_with_reason() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let name = &database.name;
     let other = TestDatabase::empty(Services::shared()).await;
     let drop_slot = format!("SELECT pg_drop_replication_slot('{name}')");
@@ -150,29 +145,34 @@ async fn a_slot_that_cannot_serve_is_named_with_the_reason() {
         session
             .execute(&format!("SELECT {}", creation.replace("NAME", name)))
             .await;
-        check(&setup).expect(3, &[name, reason]);
+        check(&setup).assert_exit(3, &[name, reason]);
         session.execute(&drop_slot).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_publication_that_withholds_events_is_named_with_what_mends_it() {
+async fn publication_that_omits_events_is_reported_with_fix() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("publication.autocreate.mode", "disabled");
     let name = &database.name;
-    check(&setup).expect(3, &[&format!(r#"CREATE PUBLICATION "{name}" FOR TABLE"#)]);
+    check(&setup).assert_exit(3, &[&format!(r#"CREATE PUBLICATION "{name}" FOR TABLE"#)]);
     database
         .execute("CREATE TABLE other (n int PRIMARY KEY)")
         .await;
     let version: u32 = database
-        .ask("SELECT current_setting('server_version_num')")
+        .query_text("SELECT current_setting('server_version_num')")
         .await
         .unwrap()
         .parse()
         .unwrap();
-    for (since, definition, code, words) in [
-        (0, "FOR TABLE other", 3, "is without table public.outbox"),
+    for (min_version, definition, code, expected) in [
+        (
+            0,
+            "FOR TABLE other",
+            3,
+            "does not include table public.outbox",
+        ),
         (
             0,
             "FOR TABLE outbox WITH (publish = 'delete')",
@@ -183,77 +183,80 @@ async fn a_publication_that_withholds_events_is_named_with_what_mends_it() {
             150_000,
             "FOR TABLE outbox (id, aggregate_type, aggregate_id, type)",
             3,
-            "'payload' of table public.outbox, which table.field.event.payload names, is not in the column list",
+            "'payload' of table public.outbox, specified by table.field.event.payload, is not in the column list",
         ),
         (
             150_000,
             "FOR TABLE outbox WHERE (aggregate_type = 'x') WITH (publish = 'insert')",
             0,
-            "only rows WHERE",
+            "only the rows of table public.outbox WHERE",
         ),
         (
             0,
             "FOR TABLE outbox",
             0,
-            "publishes the inserts of every outbox table",
+            "publishes inserts for every outbox table",
         ),
     ] {
-        if version >= since {
+        if version >= min_version {
             database
                 .execute(&format!("CREATE PUBLICATION {name} {definition}"))
                 .await;
-            check(&setup).expect(code, &[words]);
+            check(&setup).assert_exit(code, &[expected]);
             database.execute(&format!("DROP PUBLICATION {name}")).await;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_publication_that_may_be_younger_than_the_slot_is_told() {
-    // Beside other slots nothing can be told.
-    let postgres = OwnPostgres::start();
+async fn publication_possibly_newer_than_slot_is_reported() {
+    // Other slots on the server would make the check inconclusive.
+    let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let name = &database.name;
     database
         .execute(&format!(
             "SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')"
         ))
         .await;
-    check(&setup).expect(3, &["younger than the slot's position"]);
+    check(&setup).assert_exit(3, &["newer than the slot's position"]);
     database
         .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
         .await;
-    check(&setup).expect(
+    check(&setup).assert_exit(
         0,
-        &["warning: Publication", "perhaps made or changed after"],
+        &[
+            "warning: Publication",
+            "may have been created or altered after",
+        ],
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_that_does_not_fit_is_told_with_all_its_columns() {
+async fn every_missing_or_unsupported_column_is_reported() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let setup = Setup::of(&database);
-    check(&setup).expect(3, &["No table", "outboxd setup"]);
+    let setup = Setup::new(&database);
+    check(&setup).assert_exit(3, &["No table", "outboxd setup"]);
     database
         .execute("CREATE TABLE outbox (id name, aggregate_id text, payload jsonb)")
         .await;
-    check(&setup).expect(
+    check(&setup).assert_exit(
         3,
         &[
-            "no column 'aggregate_type', which route.by.field names",
-            "no column 'type', which table.fields.additional.placement names",
+            "Column 'aggregate_type' (specified by route.by.field) does not exist",
+            "Column 'type' (specified by table.fields.additional.placement) does not exist",
             "has no primary key",
         ],
     );
     database
         .execute("ALTER TABLE outbox ADD aggregate_type text, ADD type name")
         .await;
-    check(&setup).expect(3, &["its column id", "its column type"]);
+    check(&setup).assert_exit(3, &["column id: ", "column type: "]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payload_that_the_database_computes_is_not_in_the_stream() {
+async fn generated_payload_column_is_rejected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute(
@@ -261,19 +264,19 @@ async fn a_payload_that_the_database_computes_is_not_in_the_stream() {
                  ADD payload text GENERATED ALWAYS AS ('{' || aggregate_id || '}') STORED",
         )
         .await;
-    let words = [
+    let expected = [
         "Column 'payload' of table public.outbox",
         "is a generated column",
     ];
-    let setup = Setup::of(&database);
-    check(&setup).expect(3, &words);
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
-    assert!(said.contains(words[1]), "{said}");
+    let setup = Setup::new(&database);
+    check(&setup).assert_exit(3, &expected);
+    let (code, log) = setup.run_until_exit();
+    assert_eq!(code, 3, "{log}");
+    assert!(log.contains(expected[1]), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partitioned_outbox_has_to_be_published_as_one_table() {
+async fn partitioned_outbox_not_published_via_root_causes_warning() {
     let database = TestDatabase::empty(Services::shared()).await;
     database
         .execute(
@@ -282,16 +285,17 @@ async fn a_partitioned_outbox_has_to_be_published_as_one_table() {
              CREATE TABLE outbox_1 PARTITION OF outbox FOR VALUES FROM (0) TO (10)",
         )
         .await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let name = &database.name;
-    // One that `run` makes is made so.
-    check(&setup).expect(0, &["ok: Table public.outbox has every column"]);
+    // `run` creates its publication with `publish_via_partition_root`.
+    check(&setup).assert_exit(0, &["ok: Table public.outbox has every column"]);
     database
         .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
         .await;
-    check(&setup).expect(
-        3,
+    check(&setup).assert_exit(
+        0,
         &[
+            "warning: Table public.outbox is partitioned",
             "public.outbox_1",
             "ALTER PUBLICATION",
             "publish_via_partition_root = true",
@@ -302,45 +306,45 @@ async fn a_partitioned_outbox_has_to_be_published_as_one_table() {
             "ALTER PUBLICATION {name} SET (publish_via_partition_root = true)"
         ))
         .await;
-    check(&setup).expect(0, &["ok: Table public.outbox has every column"]);
+    check(&setup).assert_exit(0, &["ok: Table public.outbox has every column"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_end_that_is_down_keeps_nothing_of_the_other_back() {
+async fn database_and_broker_are_checked_independently() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
-    // Nobody listens on port 1.
+    let mut setup = Setup::new(&database);
+    // Nothing listens on port 1.
     setup.arguments = vec![
         "--set".to_owned(),
         "bootstrap.servers=127.0.0.1:1".to_owned(),
     ];
-    check(&setup).expect(
+    check(&setup).assert_exit(
         1,
         &[
-            "not now: Kafka cannot be reached",
+            "waiting: Kafka is unreachable",
             "bootstrap.servers",
             "ok: wal_level is logical",
         ],
     );
     setup.set("database.port", "1");
     setup.set("database.password", "S3cr3t");
-    let said = check(&setup);
-    said.expect(
+    let output = check(&setup);
+    output.assert_exit(
         1,
         &[
-            "not now: The database cannot be used",
-            "not now: Kafka cannot",
+            "waiting: Cannot use the database",
+            "waiting: Kafka is unreachable",
         ],
     );
-    assert!(!said.to_string().contains("S3cr3t"), "{said}");
+    assert!(!output.to_string().contains("S3cr3t"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kafka_s_refusals_have_names() {
+async fn kafka_tls_and_dns_failures_are_identified() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("producer.override.security.protocol", "SSL");
-    check(&setup).expect(1, &["not now: TLS with Kafka failed"]);
+    check(&setup).assert_exit(1, &["waiting: TLS with Kafka failed"]);
     setup
         .connector
         .remove("producer.override.security.protocol");
@@ -348,32 +352,32 @@ async fn kafka_s_refusals_have_names() {
         "--set".to_owned(),
         "bootstrap.servers=no-such-host.invalid:9092".to_owned(),
     ];
-    check(&setup).expect(
+    check(&setup).assert_exit(
         1,
         &[
-            "not now: A Kafka broker's host name is unknown",
+            "waiting: Could not resolve the host name of a Kafka broker",
             "no-such-host",
         ],
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_logins_are_told_apart() {
+async fn unknown_database_and_wrong_password_are_distinguished() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.dbname", "no_such_database");
-    check(&setup).expect(3, &[r#"CREATE DATABASE "no_such_database";"#]);
+    check(&setup).assert_exit(3, &[r#"CREATE DATABASE "no_such_database";"#]);
     setup.set("database.dbname", &database.name);
     setup.set("database.password", "S3cr3t-wrong");
-    let said = check(&setup);
-    said.expect(3, &["database.password", "outboxd setup"]);
-    assert!(!said.to_string().contains("S3cr3t"), "{said}");
+    let output = check(&setup);
+    output.assert_exit(3, &["database.password", "outboxd setup"]);
+    assert!(!output.to_string().contains("S3cr3t"), "{output}");
     setup.set("slot.name", "My-Slot");
     assert_eq!(check(&setup).code, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn server_settings_are_judged() {
+async fn unsuitable_server_settings_are_reported() {
     let version = postgres_version();
     let mut settings = vec![
         "wal_level=replica",
@@ -381,20 +385,20 @@ async fn server_settings_are_judged() {
         "max_slot_wal_keep_size=-1",
         "wal_sender_timeout=0",
         "synchronous_standby_names=*",
-        // Else the test's own commits would wait.
+        // Otherwise the test's own commits would block.
         "synchronous_commit=local",
     ];
-    // It came with 18.
+    // This setting was added in PostgreSQL 18.
     if version >= 18 {
         settings.push("idle_replication_slot_timeout=60");
     }
-    let postgres = OwnPostgres::start_with(&settings);
+    let postgres = DedicatedPostgres::start_with(&settings);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     database
         .execute("SELECT pg_create_physical_replication_slot('taken')")
         .await;
-    let said = check(&Setup::of(&database));
-    said.expect(
+    let output = check(&Setup::new(&database));
+    output.assert_exit(
         3,
         &[
             &format!("ok: PostgreSQL {version}"),
@@ -403,11 +407,11 @@ async fn server_settings_are_judged() {
             "max_replication_slots=1",
             "warning: max_slot_wal_keep_size is -1",
             "warning: wal_sender_timeout is 0",
-            "commits of the whole database would wait for the broker",
+            "every commit in the database would wait for the broker",
         ],
     );
     if version >= 18 {
-        said.expect(3, &["warning: idle_replication_slot_timeout is"]);
+        output.assert_exit(3, &["warning: idle_replication_slot_timeout is"]);
     }
     database
         .execute("SELECT pg_drop_replication_slot('taken')")
@@ -415,28 +419,28 @@ async fn server_settings_are_judged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_slot_is_told_with_the_size_of_the_gap() {
-    let postgres = OwnPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
+async fn lost_slot_is_reported_with_gap_size() {
+    let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
     assert_eq!(outboxd.stop().await, 0);
-    database.event("CLM-1", "{}").await;
+    database.insert_event("CLM-1", "{}").await;
     database
         .execute("CREATE TABLE filler AS SELECT repeat('x', 1000) FROM generate_series(1, 60000)")
         .await;
     database.execute("SELECT pg_switch_wal()").await;
     database.execute("CHECKPOINT").await;
-    check(&setup).expect(
+    check(&setup).assert_exit(
         3,
         &[
             &format!("Replication slot {} is lost", database.name),
-            "It had confirmed up to",
+            "The slot was confirmed up to",
             "bytes may be missing",
             "pg_drop_replication_slot",
         ],
     );
     setup
-        .tell("status", &[])
-        .expect(1, &["wal_status      lost", "is lost"]);
+        .run_command("status", &[])
+        .assert_exit(1, &["wal_status      lost", "is lost"]);
 }

@@ -1,4 +1,4 @@
-//! `outboxd init` leads from a database to a delivered event by what it prints.
+//! Following the instructions that `outboxd init` prints results in a delivered event.
 
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -6,31 +6,35 @@ use std::process::{Command, Output, Stdio};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{Services, scratch};
+use crate::support::services::{Services, scratch_dir};
 use crate::support::topic;
 
-/// Somebody with a folder, a database and a broker.
-struct Newcomer<'d> {
+/// A first-time user with a working directory, a database and a broker.
+struct NewUser<'d> {
     database: &'d TestDatabase,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
-impl<'d> Newcomer<'d> {
+impl<'d> NewUser<'d> {
     fn new(database: &'d TestDatabase) -> Self {
-        let folder = scratch("newcomer");
-        let program = env!("CARGO_BIN_EXE_outboxd");
-        std::os::unix::fs::symlink(program, folder.join("outboxd")).expect("a link");
-        Self { database, folder }
+        let directory = scratch_dir("newcomer");
+        let binary = env!("CARGO_BIN_EXE_outboxd");
+        std::os::unix::fs::symlink(binary, directory.join("outboxd"))
+            .expect("the symlink is created");
+        Self {
+            database,
+            directory,
+        }
     }
 
-    /// Types lines into a shell, and the password where one of them asks for it.
-    fn types(&self, lines: &str) -> Output {
+    /// Runs `lines` in a shell, supplying the password on stdin in case a command prompts for it.
+    fn run_in_shell(&self, lines: &str) -> Output {
         let path = std::env::var("PATH").expect("PATH");
         let script = format!("set -e\n{lines}\n");
         let mut shell = Command::new("bash")
             .args(["-c", &script])
-            .current_dir(&self.folder)
-            .env("PATH", format!("{}:{path}", self.folder.display()))
+            .current_dir(&self.directory)
+            .env("PATH", format!("{}:{path}", self.directory.display()))
             .env("OUTBOXD_HTTP_PORT", "0")
             .env_remove("PGPASSWORD")
             .stdin(Stdio::piped())
@@ -38,34 +42,34 @@ impl<'d> Newcomer<'d> {
             .stderr(Stdio::piped())
             .spawn()
             .expect("bash runs");
-        let mut keyboard = shell.stdin.take().expect("a pipe");
-        std::io::Write::write_all(&mut keyboard, b"postgres\n").expect("it reads");
-        drop(keyboard);
-        shell.wait_with_output().expect("it ends")
+        let mut stdin = shell.stdin.take().expect("a pipe");
+        std::io::Write::write_all(&mut stdin, b"postgres\n").expect("stdin is writable");
+        drop(stdin);
+        shell.wait_with_output().expect("bash exits")
     }
 
-    /// `outboxd init` for this database.
-    fn begins(&self) -> Output {
+    /// Runs `outboxd init` for this database.
+    fn run_init(&self) -> Output {
         let services = &self.database.services;
-        self.types(&format!(
+        self.run_in_shell(&format!(
             "outboxd init --database postgres://postgres:postgres@localhost:{}/{} --brokers {}",
             services.pg_port, self.database.name, services.kafka
         ))
     }
 
-    /// Does what was printed, but for the last line, which runs outboxd. That is done by the setup.
-    fn goes_on(&self, said: &str) -> Setup {
-        let (_, next) = said.split_once("Next:\n").expect(said);
+    /// Runs the printed commands except the final `outboxd run`, and returns a setup for that step.
+    fn follow_instructions(&self, stdout: &str) -> Setup {
+        let (_, next) = stdout.split_once("Next:\n").expect(stdout);
         let mut next: Vec<&str> = next.lines().map(str::trim).collect();
         assert_eq!(
             next.pop(),
             Some("outboxd run connector.properties"),
-            "{said}"
+            "{stdout}"
         );
-        let done = self.types(&next.join("\n"));
-        assert!(done.status.success(), "{next:?}: {done:?}");
-        let mut setup = Setup::bare(self.database).with_own_kafka();
-        setup.file = Some(self.folder.join("connector.properties"));
+        let output = self.run_in_shell(&next.join("\n"));
+        assert!(output.status.success(), "{next:?}: {output:?}");
+        let mut setup = Setup::minimal(self.database).with_bootstrap_override();
+        setup.file = Some(self.directory.join("connector.properties"));
         for (name, value) in [("PGPASSWORD", "postgres"), ("OUTBOXD_HTTP_PORT", "0")] {
             setup.environment.push((name.to_owned(), value.to_owned()));
         }
@@ -73,8 +77,8 @@ impl<'d> Newcomer<'d> {
     }
 }
 
-/// Nothing; a table for a service that polls it; one with names of its own. Each with an event, and how its
-/// topic ends.
+/// Initial schemas, each with an event and the expected topic suffix: no table, a table designed
+/// for polling, and a table with custom column names.
 const TABLES: [(&str, &str, &str); 3] = [
     (
         "",
@@ -99,25 +103,29 @@ const TABLES: [(&str, &str, &str); 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_it_prints_leads_to_an_event() {
+async fn following_printed_instructions_delivers_an_event() {
     for (table, event, topic) in TABLES {
         let database = TestDatabase::empty(Services::shared()).await;
         database.execute(table).await;
-        let newcomer = Newcomer::new(&database);
-        let began = newcomer.begins();
-        let said = String::from_utf8(began.stdout).expect("text");
-        assert_eq!(began.status.code(), Some(0), "{said}");
-        assert_eq!(said.contains("CREATE TABLE"), table.is_empty(), "{said}");
-        let file = newcomer.folder.join("connector.properties");
+        let user = NewUser::new(&database);
+        let first_run = user.run_init();
+        let stdout = String::from_utf8(first_run.stdout).expect("UTF-8 output");
+        assert_eq!(first_run.status.code(), Some(0), "{stdout}");
+        assert_eq!(
+            stdout.contains("CREATE TABLE"),
+            table.is_empty(),
+            "{stdout}"
+        );
+        let file = user.directory.join("connector.properties");
         let written = std::fs::read_to_string(&file).expect("the file");
         assert!(written.contains("database.password=${env:PGPASSWORD}"));
 
-        let again = newcomer.begins();
-        assert_eq!(again.status.code(), Some(2), "{again:?}");
+        let second_run = user.run_init();
+        assert_eq!(second_run.status.code(), Some(2), "{second_run:?}");
         assert_eq!(std::fs::read_to_string(&file).expect("the file"), written);
 
-        let outboxd = newcomer.goes_on(&said).spawn();
-        outboxd.ready_becomes(200).await;
+        let outboxd = user.follow_instructions(&stdout).spawn();
+        outboxd.wait_for_ready_status(200).await;
         database.execute(event).await;
         let topic = format!("{}{topic}", database.name);
         let record = eventually("the event arrives", async || {
@@ -134,34 +142,70 @@ async fn what_it_prints_leads_to_an_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_configuration_of_the_readme_works_when_pasted() {
+async fn first_readme_configuration_works_when_pasted() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let readme = include_str!("../../../README.md");
-    let (_, pasted) = readme.split_once("```properties\n").expect("a file");
-    let (pasted, _) = pasted.split_once("```").expect("its end");
-    let file = scratch("pasted").join("connector.properties");
-    std::fs::write(&file, pasted).expect("write it");
-    let mut setup = Setup::bare(&database);
+    let (_, pasted) = readme
+        .split_once("```properties\n")
+        .expect("a properties block");
+    let (pasted, _) = pasted.split_once("```").expect("a closing fence");
+    let file = scratch_dir("pasted").join("connector.properties");
+    std::fs::write(&file, pasted).expect("the file is written");
+    let mut setup = Setup::minimal(&database);
     setup.file = Some(file);
-    // Where this machine's servers are, and what other tests have too.
+    // Override the server address, and the names that would collide with other tests.
     let (port, name) = (database.services.pg_port, &database.name);
-    for here in [
+    for setting in [
         format!("database.port={port}"),
         format!("database.dbname={name}"),
         format!("slot.name={name}"),
         format!("publication.name={name}"),
         "outboxd.http.port=0".to_owned(),
     ] {
-        setup.arguments.extend(["--set".to_owned(), here]);
+        setup.arguments.extend(["--set".to_owned(), setting]);
     }
     let password = ("PGPASSWORD".to_owned(), "postgres".to_owned());
     setup.environment.push(password);
     let outboxd = setup.start().await;
-    let id = database.event("CLM-1", "{}").await.to_string();
-    database.all_confirmed().await;
-    assert_eq!(outboxd.complaints(), Vec::<String>::new());
+    let id = database.insert_event("CLM-1", "{}").await.to_string();
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.warnings_and_errors(), Vec::<String>::new());
     let records = topic::read_all(&database.services.kafka, "claims.claim.events");
-    let record = records.iter().find(|record| record.id() == id).expect("it");
+    let record = records
+        .iter()
+        .find(|record| record.id() == id)
+        .expect("the event is delivered");
     let event_type = record.header("eventType");
     assert_eq!(event_type.as_deref(), Some("ClaimSubmitted"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_of_existing_table_is_kept() {
+    let database = TestDatabase::empty(Services::shared()).await;
+    let (table, event, _) = TABLES[1];
+    let backdate = r#"UPDATE "OutboxMessages" SET "ProcessedOnUtc" = now() - interval '60 days'"#;
+    database
+        .execute(&format!("{table}; {event}; {backdate}; {event}"))
+        .await;
+    let user = NewUser::new(&database);
+    let stdout = String::from_utf8(user.run_init().stdout).expect("UTF-8 output");
+    assert!(
+        stdout.contains("outboxd.poll.keep.days=forever"),
+        "{stdout}"
+    );
+    let mut outboxd = user.follow_instructions(&stdout).spawn();
+    // Cleanup runs before the first row is read.
+    let marked = r#"SELECT count(*)::text FROM "OutboxMessages" WHERE "ProcessedOnUtc" > now() - interval '1 day'"#;
+    eventually("the pending row is marked", async || {
+        database
+            .query_text(marked)
+            .await
+            .filter(|count| count == "1")
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0);
+    let rows = database
+        .query_text(r#"SELECT count(*)::text FROM "OutboxMessages""#)
+        .await;
+    assert_eq!(rows.as_deref(), Some("2"));
 }

@@ -1,4 +1,4 @@
-//! `outboxd peek` shows what would be sent, and neither the slot nor its reader notices.
+//! `outboxd peek` shows the records that would be sent without affecting the slot or its reader.
 
 use serde_json::Value;
 
@@ -7,50 +7,55 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic;
 
-fn peeked(setup: &Setup, arguments: &[&str]) -> Vec<Value> {
-    let said = setup.tell("peek", &[&["--json"], arguments].concat());
-    assert_eq!(said.code, 0, "{said}");
-    let lines = said.output.lines();
+fn peek_json(setup: &Setup, arguments: &[&str]) -> Vec<Value> {
+    let output = setup.run_command("peek", &[&["--json"], arguments].concat());
+    assert_eq!(output.code, 0, "{output}");
+    let lines = output.stdout.lines();
     lines
         .map(|line| serde_json::from_str(line).unwrap())
         .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_shown_is_what_is_then_sent_and_the_slot_stays_where_it_is() {
+async fn peek_matches_delivered_records_and_does_not_advance_slot() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = database.services.kafka.clone();
     let topic = format!("{}.claim.events", database.name);
     topic::create(&kafka, &topic, 5).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.position.headers", "true");
-    let said = setup.tell("peek", &[]);
-    assert_eq!(said.code, 1, "{said}");
-    assert!(said.error.contains("does not exist"), "{said}");
+    let output = setup.run_command("peek", &[]);
+    assert_eq!(output.code, 1, "{output}");
+    assert!(output.stderr.contains("does not exist"), "{output}");
 
     assert_eq!(setup.start().await.stop().await, 0);
     for number in 0..20 {
         let payload = format!("{{\"n\": {number}, \"text\": \"Zoë\"}}");
-        database.event(&format!("CLM-{number}"), &payload).await;
+        database
+            .insert_event(&format!("CLM-{number}"), &payload)
+            .await;
     }
     database
         .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'no topic', 'k', 't', '{}')")
         .await;
-    let before = database.slot("confirmed_flush_lsn").await;
-    let shown = peeked(&setup, &["-n", "100"]);
+    let before = database.slot_column("confirmed_flush_lsn").await;
+    let shown = peek_json(&setup, &["-n", "100"]);
     assert_eq!(shown.len(), 21);
     let problem = shown[20]["problem"].as_str().unwrap();
-    assert!(problem.contains("which Kafka refuses"), "{problem}");
-    assert_eq!(peeked(&setup, &["-n", "3"]), shown[..3]);
+    assert!(
+        problem.contains("is not a valid Kafka topic name"),
+        "{problem}"
+    );
+    assert_eq!(peek_json(&setup, &["-n", "3"]), shown[..3]);
     setup
-        .tell("peek", &["-n", "1"])
-        .expect(0, &["1. ", &topic, "CLM-0", "when it is sent"]);
-    assert_eq!(database.slot("confirmed_flush_lsn").await, before);
+        .run_command("peek", &["-n", "1"])
+        .assert_exit(0, &["1. ", &topic, "CLM-0", "set when sent"]);
+    assert_eq!(database.slot_column("confirmed_flush_lsn").await, before);
 
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &format!("{}.dead", database.name));
     let mut outboxd = setup.start().await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let mut records = topic::read_all(&kafka, &topic);
     records.sort_by_key(|record| {
         let value: Value = serde_json::from_str(&record.value_text()).unwrap();
@@ -72,24 +77,24 @@ async fn what_is_shown_is_what_is_then_sent_and_the_slot_stays_where_it_is() {
         });
         assert_eq!(headers.collect::<Vec<_>>(), record.headers);
     }
-    // A slot that is being read can be looked into as well.
-    let pid = database.slot("active_pid").await;
+    // `peek` also works on an active slot.
+    let pid = database.slot_column("active_pid").await;
     assert!(pid.is_some());
-    setup.tell("peek", &[]).expect(0, &[]);
-    assert_eq!(database.slot("active_pid").await, pid);
-    database.event("CLM-20", "{}").await;
-    database.all_confirmed().await;
+    setup.run_command("peek", &[]).assert_exit(0, &[]);
+    assert_eq!(database.slot_column("active_pid").await, pid);
+    database.insert_event("CLM-20", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     let copies = "SELECT count(*)::text FROM pg_replication_slots WHERE temporary AND database = current_database()";
-    assert_eq!(database.ask(copies).await.as_deref(), Some("0"));
+    assert_eq!(database.query_text(copies).await.as_deref(), Some("0"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_numbered_as_they_are_sent() {
+async fn peek_sequence_numbers_match_delivered_records() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.position.headers", "true");
-    // A hub takes no event without a value.
+    // Events without a value cannot be sent to an event hub.
     let hub = format!("{}.hub", database.name);
     topic::create(&database.services.kafka, &hub, 1).await;
     for (key, value) in [
@@ -114,9 +119,9 @@ async fn events_are_numbered_as_they_are_sent() {
              COMMIT;",
         )
         .await;
-    let shown = peeked(&setup, &[]);
+    let shown = peek_json(&setup, &[]);
     let mut outboxd = setup.start().await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let sent = topic::read_all(&database.services.kafka, &hub);
     let name = "__outboxd.position.sequence";
     let sent: Vec<_> = sent.iter().map(|record| record.header(name)).collect();

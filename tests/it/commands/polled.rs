@@ -1,4 +1,4 @@
-//! What the commands do for outbox tables that are polled (`outboxd.source.mode=poll`).
+//! Tests of the commands against polled outbox tables (`outboxd.source.mode=poll`).
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -6,36 +6,42 @@ use std::process::{Command, Stdio};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::polled::Polled;
+use crate::support::polled::PolledOutbox;
 use crate::support::services::Services;
 use crate::support::topic;
 
 async fn database() -> TestDatabase {
-    Polled::claims(Services::shared()).await.database
+    PolledOutbox::with_claims(Services::shared()).await.database
 }
 
-/// A connector that polls this table.
+/// Returns the setup of a connector that polls `table`.
 fn setup(database: &TestDatabase, table: &str) -> Setup {
-    let mut setup = Setup::bare(database);
-    setup.set("outboxd.source.mode", "poll");
+    let mut setup = Setup::minimal(database);
+    setup.use_polling();
     setup.set("table.include.list", &format!("public.{table}"));
     setup.set("topic.prefix", &database.name);
     setup
 }
 
-fn polls(database: &TestDatabase) -> Setup {
+fn default_setup(database: &TestDatabase) -> Setup {
     setup(database, "outbox_messages")
 }
 
-/// Spoils the table, and runs what `check` prints below the finding, until nothing is left of it.
-async fn mends(database: &TestDatabase, setup: &Setup, spoil: &str, says: &str) {
-    database.execute(spoil).await;
-    let said = setup.tell("check", &[]);
-    let mut paragraphs = said.output.split("\n\n");
-    let finding = paragraphs.find(|it| it.contains(says));
-    let finding = finding.unwrap_or_else(|| panic!("{says} is missing after {spoil}: {said}"));
+/// Breaks the table, runs the SQL that `check` suggests, and asserts that the finding is resolved.
+async fn assert_suggested_sql_fixes(
+    database: &TestDatabase,
+    setup: &Setup,
+    breaking_sql: &str,
+    expected: &str,
+) {
+    database.execute(breaking_sql).await;
+    let output = setup.run_command("check", &[]);
+    let mut paragraphs = output.stdout.split("\n\n");
+    let finding = paragraphs.find(|paragraph| paragraph.contains(expected));
+    let finding =
+        finding.unwrap_or_else(|| panic!("{expected} is missing after {breaking_sql}: {output}"));
     let statements: Vec<&str> = finding.lines().skip(1).map(str::trim).collect();
-    // One by one: an index that is made beside writers takes no other statement with it.
+    // Run the statements separately: CREATE INDEX CONCURRENTLY cannot be part of a batch.
     let statements = statements.join("\n");
     match statements.contains("BEGIN") {
         true => database.execute(&statements).await,
@@ -45,35 +51,38 @@ async fn mends(database: &TestDatabase, setup: &Setup, spoil: &str, says: &str) 
             }
         }
     }
-    let said = setup.tell("check", &[]);
-    assert!(!said.output.contains(says), "{statements}\n{said}");
+    let output = setup.run_command("check", &[]);
+    assert!(!output.stdout.contains(expected), "{statements}\n{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_prints_what_mends_a_polled_table() {
+async fn check_suggests_sql_that_fixes_polled_table() {
     let database = database().await;
-    let polled = polls(&database);
-    polled.tell("check", &[]).expect(
+    let polled = default_setup(&database);
+    polled.run_command("check", &[]).assert_exit(
         0,
         &[
             "ok: Table public.outbox_messages can be polled",
-            "no rows wait",
-            "errors: 0, to wait for: 0, warnings: 0",
+            "no pending rows",
+            "errors: 0, waiting: 0, warnings: 0",
         ],
     );
-    for (spoil, says) in [
-        ("DROP INDEX ix_outbox_pending", "No index"),
+    for (breaking_sql, expected) in [
+        (
+            "DROP INDEX ix_outbox_pending",
+            "has no partial index on pending rows",
+        ),
         (
             "ALTER TABLE outbox_messages ALTER id SET CACHE 20",
-            "20 numbers at a time",
+            "caches 20 values per session",
         ),
         (
             "ALTER TABLE outbox_messages DROP attempts, DROP last_error",
-            "counts how often",
+            "no column for counting delivery attempts",
         ),
         (
             "ALTER TABLE outbox_messages DROP last_error",
-            "only the log has it",
+            "the reason is only logged",
         ),
         (
             "ALTER TABLE outbox_messages DROP created_on_utc",
@@ -81,35 +90,41 @@ async fn check_prints_what_mends_a_polled_table() {
         ),
         (
             "ALTER TABLE outbox_messages DROP processed_on_utc",
-            "which rows are delivered",
+            "no column that marks rows as delivered",
         ),
         (
             "ALTER TABLE outbox_messages DROP CONSTRAINT outbox_messages_pkey",
-            "no unique index of its own",
+            "no single-column unique index",
         ),
         ("ALTER TABLE outbox_messages DROP id", "no integer column"),
     ] {
-        mends(&database, &polled, spoil, says).await;
+        assert_suggested_sql_fixes(&database, &polled, breaking_sql, expected).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn run_refuses_a_polled_table_with_the_words_of_check() {
+async fn run_rejects_polled_table_with_same_message_as_check() {
     let database = database().await;
     database
         .execute("CREATE TABLE bare (id uuid PRIMARY KEY, type text, payload text)")
         .await;
-    for (table, says) in [
-        ("nowhere", &["No table of database"][..]),
-        ("bare", &["no integer column", "which rows are delivered"]),
+    for (table, expected) in [
+        ("nowhere", &["No table in database"][..]),
+        (
+            "bare",
+            &[
+                "no integer column",
+                "no column that marks rows as delivered",
+            ],
+        ),
     ] {
         let setup = setup(&database, table);
-        let said = setup.tell("check", &[]);
-        said.expect(3, says);
-        let (code, log) = setup.fails();
+        let output = setup.run_command("check", &[]);
+        output.assert_exit(3, expected);
+        let (code, log) = setup.run_until_exit();
         assert_eq!(code, 3, "{log}");
-        for words in says {
-            let line = said.output.lines().find(|line| line.contains(words));
+        for fragment in expected {
+            let line = output.stdout.lines().find(|line| line.contains(fragment));
             let sentence = line.unwrap().trim_start_matches("error: ");
             let sentence = sentence.trim_end_matches('.');
             assert!(log.contains(sentence), "{sentence}: {log}");
@@ -118,7 +133,7 @@ async fn run_refuses_a_polled_table_with_the_words_of_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_role_is_told_the_rights_it_lacks_and_polls_with_them() {
+async fn suggested_grants_allow_role_to_poll() {
     let database = database().await;
     let role = format!("r_{}", uuid::Uuid::new_v4().simple());
     database
@@ -127,12 +142,12 @@ async fn a_role_is_told_the_rights_it_lacks_and_polls_with_them() {
              ALTER TABLE outbox_messages ENABLE ROW LEVEL SECURITY"
         ))
         .await;
-    let mut polled = polls(&database);
+    let mut polled = default_setup(&database);
     polled.set("database.user", &role);
     polled.set("database.password", "pw");
-    let said = polled.tell("check", &[]);
+    let output = polled.run_command("check", &[]);
     let quoted = format!("\"{role}\"");
-    said.expect(
+    output.assert_exit(
         3,
         &[
             &format!("GRANT USAGE ON SCHEMA \"public\" TO {quoted};"),
@@ -142,17 +157,22 @@ async fn a_role_is_told_the_rights_it_lacks_and_polls_with_them() {
             &format!("ALTER ROLE {quoted} BYPASSRLS;"),
         ],
     );
-    let remedies = said.output.lines().filter(|line| line.starts_with("    "));
-    for remedy in remedies.filter(|line| line.contains(&role)) {
-        database.execute(remedy).await;
+    let fixes = output
+        .stdout
+        .lines()
+        .filter(|line| line.starts_with("    "));
+    for fix in fixes.filter(|line| line.contains(&role)) {
+        database.execute(fix).await;
     }
-    polled.tell("check", &[]).expect(0, &["errors: 0"]);
+    polled
+        .run_command("check", &[])
+        .assert_exit(0, &["errors: 0"]);
     database
         .execute("INSERT INTO outbox_messages (message_id, type, payload) VALUES (gen_random_uuid(), 'claims', '{}')")
         .await;
     let mut outboxd = polled.spawn();
     eventually("the row is marked", async || {
-        let marked = database.ask("SELECT max(processed_on_utc)::text FROM outbox_messages");
+        let marked = database.query_text("SELECT max(processed_on_utc)::text FROM outbox_messages");
         marked.await
     })
     .await;
@@ -162,36 +182,38 @@ async fn a_role_is_told_the_rights_it_lacks_and_polls_with_them() {
         .await;
 }
 
-/// Writes rows; those of the type `no topic` can go to no topic, so they are refused.
-async fn write(database: &TestDatabase, rows: &[(&str, &str)]) -> Vec<String> {
+/// Inserts rows and returns their IDs. The type `no topic` yields an invalid topic and is rejected.
+async fn insert_rows(database: &TestDatabase, rows: &[(&str, &str)]) -> Vec<String> {
     let mut ids = Vec::new();
     for (kind, key) in rows {
         let sql = format!(
             "INSERT INTO outbox_messages (message_id, type, payload, partition_key) VALUES (gen_random_uuid(), '{kind}', '{{\"secret\": 1}}', '{key}')
              RETURNING message_id::text"
         );
-        ids.extend(database.ask(&sql).await);
+        ids.extend(database.query_text(&sql).await);
     }
     ids
 }
 
-async fn all_marked_but(database: &TestDatabase, rows: i64) {
+async fn wait_for_unprocessed_rows(database: &TestDatabase, rows: i64) {
     eventually("rows are marked", async || {
         let sql = "SELECT count(*)::text FROM outbox_messages WHERE processed_on_utc IS NULL";
-        (database.ask(sql).await == Some(rows.to_string())).then_some(())
+        (database.query_text(sql).await == Some(rows.to_string())).then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_rows_are_listed_tried_again_and_discarded() {
+async fn dead_rows_are_listed_retried_and_discarded() {
     let database = database().await;
-    let mut polled = polls(&database);
+    let mut polled = default_setup(&database);
     polled.set("outboxd.poll.max.attempts", "1");
-    let dead = |order: &str, more: &[&str]| polled.order(&["dead", order], more);
-    dead("list", &[]).expect(0, &[]);
+    let dead = |subcommand: &str, arguments: &[&str]| {
+        polled.run_subcommand(&["dead", subcommand], arguments)
+    };
+    dead("list", &[]).assert_exit(0, &[]);
     let mut outboxd = polled.spawn();
-    let ids = write(
+    let ids = insert_rows(
         &database,
         &[
             ("no topic", "a"),
@@ -205,16 +227,17 @@ async fn dead_rows_are_listed_tried_again_and_discarded() {
     let [first, _, second, ..] = ids.as_slice() else {
         panic!("{ids:?}")
     };
-    all_marked_but(&database, 4).await;
+    wait_for_unprocessed_rows(&database, 4).await;
     let is_dead = async || {
-        let dead = database.ask("SELECT count(*)::text FROM outbox_messages WHERE attempts = 1");
+        let dead =
+            database.query_text("SELECT count(*)::text FROM outbox_messages WHERE attempts = 1");
         (dead.await.as_deref() == Some("2")).then_some(())
     };
-    eventually("both are dead", is_dead).await;
+    eventually("both rows are dead", is_dead).await;
     let listed = dead("list", &[]);
-    listed.expect(0, &[first, second, "key      a", "refused  1 times"]);
-    assert!(!listed.output.contains("secret"), "{listed}");
-    polled.tell("status", &[]).expect(
+    listed.assert_exit(0, &[first, second, "key      a", "attempts 1\n"]);
+    assert!(!listed.stdout.contains("secret"), "{listed}");
+    polled.run_command("status", &[]).assert_exit(
         1,
         &[
             "dead            2 rows",
@@ -222,46 +245,46 @@ async fn dead_rows_are_listed_tried_again_and_discarded() {
         ],
     );
     polled
-        .tell("check", &[])
-        .expect(0, &["Dead rows in table public.outbox_messages: 2."]);
-    // Mended, and tried again: the running process sees it, and what waited for the key goes on.
+        .run_command("check", &[])
+        .assert_exit(0, &["Dead rows in table public.outbox_messages: 2."]);
+    // Fix and retry the row. The running instance picks it up and unblocks its key.
     database
         .execute(&format!(
             "UPDATE outbox_messages SET type = 'claims' WHERE message_id = '{first}'"
         ))
         .await;
-    dead("retry", &["--id", &first.to_uppercase()]).expect(0, &["1 row is tried again."]);
-    all_marked_but(&database, 2).await;
-    dead("discard", &["--all", "--reason", "typed by hand"]).expect(0, &["1 row is discarded."]);
-    all_marked_but(&database, 0).await;
+    dead("retry", &["--id", &first.to_uppercase()]).assert_exit(0, &["1 row queued for retry."]);
+    wait_for_unprocessed_rows(&database, 2).await;
+    dead("discard", &["--all", "--reason", "typed by hand"]).assert_exit(0, &["1 row discarded."]);
+    wait_for_unprocessed_rows(&database, 0).await;
     let note =
         format!("SELECT last_error::text FROM outbox_messages WHERE message_id = '{second}'");
     assert_eq!(
-        database.ask(&note).await.as_deref(),
+        database.query_text(&note).await.as_deref(),
         Some("discarded: typed by hand")
     );
-    dead("discard", &["--id", second, "--reason", "again"]).expect(1, &["0 rows are discarded."]);
+    dead("discard", &["--id", second, "--reason", "again"]).assert_exit(1, &["0 rows discarded."]);
     polled
-        .tell("status", &[])
-        .expect(0, &["still to send   0 rows", "dead            0 rows"]);
+        .run_command("status", &[])
+        .assert_exit(0, &["pending         0 rows", "dead            0 rows"]);
     assert_eq!(outboxd.stop().await, 0);
     polled
-        .tell("status", &[])
-        .expect(0, &["published by    nobody"]);
+        .run_command("status", &[])
+        .assert_exit(0, &["published by    none"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peek_shows_the_next_rows_as_records_and_changes_nothing() {
+async fn peek_shows_pending_rows_as_records_without_side_effects() {
     let database = database().await;
-    let polled = polls(&database);
-    polled.tell("peek", &[]).expect(0, &[]);
-    let ids = write(
+    let polled = default_setup(&database);
+    polled.run_command("peek", &[]).assert_exit(0, &[]);
+    let ids = insert_rows(
         &database,
         &[("claims", "a"), ("no topic", "b"), ("claims", "c")],
     )
     .await;
-    let said = polled.tell("peek", &["-n", "2"]);
-    said.expect(
+    let output = polled.run_command("peek", &["-n", "2"]);
+    output.assert_exit(
         0,
         &[
             "1. outbox.event.claims",
@@ -270,19 +293,19 @@ async fn peek_shows_the_next_rows_as_records_and_changes_nothing() {
             "2. cannot be sent",
         ],
     );
-    assert!(!said.output.contains(&ids[2]), "{said}");
-    all_marked_but(&database, 3).await;
-    let rest = polled.tell("peek", &["--json"]);
-    let last = rest.output.lines().last().unwrap_or_default();
+    assert!(!output.stdout.contains(&ids[2]), "{output}");
+    wait_for_unprocessed_rows(&database, 3).await;
+    let rest = polled.run_command("peek", &["--json"]);
+    let last = rest.stdout.lines().last().unwrap_or_default();
     let record: serde_json::Value = serde_json::from_str(last).expect("JSON");
     assert_eq!(record["key"], "c");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_for_the_log_name_the_one_that_is_meant() {
+async fn command_for_other_source_mode_suggests_equivalent() {
     let database = database().await;
-    let polled = polls(&database);
-    for (command, arguments, meant) in [
+    let polled = default_setup(&database);
+    for (command, arguments, suggestion) in [
         (
             "skip",
             &["--lsn", "0/1", "--id", "x", "--reason", "y"][..],
@@ -290,77 +313,84 @@ async fn commands_for_the_log_name_the_one_that_is_meant() {
         ),
         ("adopt", &[], "outboxd setup"),
     ] {
-        let said = polled.tell(command, arguments);
-        assert!(said.code == 2 && said.error.contains(meant), "{said}");
+        let output = polled.run_command(command, arguments);
+        assert!(
+            output.code == 2 && output.stderr.contains(suggestion),
+            "{output}"
+        );
     }
-    let said = Setup::of(&database).order(&["dead", "list"], &[]);
+    let output = Setup::new(&database).run_subcommand(&["dead", "list"], &[]);
     assert!(
-        said.code == 2 && said.error.contains("outboxd skip"),
-        "{said}"
+        output.code == 2 && output.stderr.contains("outboxd skip"),
+        "{output}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replay_sends_delivered_rows_again_in_their_order() {
+async fn replay_resends_delivered_rows_in_order() {
     let database = database().await;
-    let polled = polls(&database);
+    let polled = default_setup(&database);
     let kind = format!("{}-claims", database.name);
     let rows = [(kind.as_str(), "a"), (&kind, "b"), (&kind, "a")];
-    let ids = write(&database, &rows).await;
+    let ids = insert_rows(&database, &rows).await;
     let mut outboxd = polled.spawn();
-    all_marked_but(&database, 0).await;
+    wait_for_unprocessed_rows(&database, 0).await;
     assert_eq!(outboxd.stop().await, 0);
     polled
-        .tell("replay", &["--aggregate", "a"])
-        .expect(0, &["2 events would be sent again"]);
+        .run_command("replay", &["--aggregate", "a"])
+        .assert_exit(0, &["2 events would be sent again"]);
     polled
-        .tell("replay", &["--since", "yesterday", "--apply"])
-        .expect(0, &["3 events sent again"]);
+        .run_command("replay", &["--since", "yesterday", "--apply"])
+        .assert_exit(0, &["3 events sent again"]);
     let topic = format!("outbox.event.{kind}");
     let sent = topic::read_all(&database.services.kafka, &topic);
     let sent: Vec<String> = sent.iter().map(topic::Record::id).collect();
     assert_eq!(sent, [ids.clone(), ids].concat());
 }
 
-/// A row that is marked and in no topic is missing, and one that is not marked waits.
+/// A processed row that is not in any topic is missing. An unprocessed row is pending.
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_tells_what_is_marked_and_was_not_sent() {
+async fn audit_reports_rows_marked_but_not_sent() {
     let database = database().await;
-    let polled = polls(&database);
+    let polled = default_setup(&database);
     let kind = format!("{}-claims", database.name);
-    write(&database, &[(kind.as_str(), "a"), (&kind, "b")]).await;
+    insert_rows(&database, &[(kind.as_str(), "a"), (&kind, "b")]).await;
     let mut outboxd = polled.spawn();
-    all_marked_but(&database, 0).await;
+    wait_for_unprocessed_rows(&database, 0).await;
     assert_eq!(outboxd.stop().await, 0);
-    let missing = write(&database, &[(kind.as_str(), "a")]).await;
+    let missing = insert_rows(&database, &[(kind.as_str(), "a")]).await;
     database
         .execute(
             "UPDATE outbox_messages SET processed_on_utc = now() WHERE processed_on_utc IS NULL",
         )
         .await;
-    write(&database, &[(kind.as_str(), "b")]).await;
-    polled.tell("audit", &["--all", "--send"]).expect(
-        0,
-        &[
-            "delivered      2",
-            "waiting        1",
-            "missing        1",
-            &missing[0],
-            "1 event sent",
-        ],
-    );
+    insert_rows(&database, &[(kind.as_str(), "b")]).await;
     polled
-        .tell("audit", &["--all"])
-        .expect(0, &["delivered      3", "missing        0"]);
-    let bury = "UPDATE outbox_messages SET attempts = 99 WHERE processed_on_utc IS NULL RETURNING message_id::text";
-    let dead = database.ask(bury).await.expect("an id");
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(
+            0,
+            &[
+                "delivered      2",
+                "pending        1",
+                "missing        1",
+                &missing[0],
+                "1 event sent",
+            ],
+        );
     polled
-        .tell("audit", &["--all"])
-        .expect(1, &["waiting        0", "dead           1"]);
-    polled.tell("audit", &["--aggregate", "a"]).expect(0, &[]);
+        .run_command("audit", &["--all"])
+        .assert_exit(0, &["delivered      3", "missing        0"]);
+    let mark_dead = "UPDATE outbox_messages SET attempts = 99 WHERE processed_on_utc IS NULL RETURNING message_id::text";
+    let dead = database.query_text(mark_dead).await.expect("an id");
     polled
-        .tell("find", &[&dead])
-        .expect(1, &["was refused too often"]);
+        .run_command("audit", &["--all"])
+        .assert_exit(1, &["pending        0", "dead           1"]);
+    polled
+        .run_command("audit", &["--aggregate", "a"])
+        .assert_exit(0, &[]);
+    polled
+        .run_command("find", &[&dead])
+        .assert_exit(1, &["was rejected too many times"]);
 }
 
 /// Runs a script as an administrator would.
@@ -375,49 +405,62 @@ fn psql(database: &TestDatabase, script: &str) {
         .spawn()
         .expect("psql runs");
     let mut input = psql.stdin.take().expect("a pipe");
-    input.write_all(script.as_bytes()).expect("psql reads");
+    input
+        .write_all(script.as_bytes())
+        .expect("stdin is writable");
     drop(input);
-    assert!(psql.wait().expect("psql ends").success(), "{script}");
+    assert!(psql.wait().expect("psql exits").success(), "{script}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setup_makes_table_role_and_trigger() {
+async fn setup_creates_table_role_and_trigger() {
     let database = TestDatabase::empty(Services::shared()).await;
     let role = format!("r_{}", uuid::Uuid::new_v4().simple());
-    let mut polled = polls(&database);
+    let mut polled = default_setup(&database);
     polled.set("database.user", &role);
     polled.set("database.password", "pw");
     let url = format!(
         "postgres://postgres:postgres@localhost:{}",
         database.services.pg_port
     );
-    psql(&database, &polled.tell("setup", &["--as", &url]).output);
-    polled.tell("check", &[]).expect(
+    psql(
+        &database,
+        &polled.run_command("setup", &["--as", &url]).stdout,
+    );
+    polled.run_command("check", &[]).assert_exit(
         0,
         &[
-            "A trigger tells of new rows",
-            "errors: 0, to wait for: 0, warnings: 0",
+            "notifies outboxd of new rows immediately",
+            "errors: 0, waiting: 0, warnings: 0",
         ],
     );
-    let again = polled.tell("setup", &["--as", &url, "--apply"]);
+    let again = polled.run_command("setup", &["--as", &url, "--apply"]);
     assert!(
-        again.code == 0 && !again.output.contains("done:"),
+        again.code == 0 && !again.stdout.contains("done:"),
         "{again}"
     );
     database
         .execute("ALTER TABLE outbox_messages DROP processed_on_utc, DROP attempts")
         .await;
-    polled.tell("setup", &["--as", &url, "--apply"]).expect(
-        0,
-        &["done: the columns", "done: the index", "done: the rights"],
-    );
-    polled.tell("check", &[]).expect(0, &["warnings: 0"]);
-    // Without the trigger it would be seen much later.
+    polled
+        .run_command("setup", &["--as", &url, "--apply"])
+        .assert_exit(
+            0,
+            &[
+                "done: the polling columns",
+                "done: the pending-row index",
+                "done: the privileges",
+            ],
+        );
+    polled
+        .run_command("check", &[])
+        .assert_exit(0, &["warnings: 0"]);
+    // Without the trigger, the row would not be seen until the next poll, a day later.
     polled.set("outboxd.poll.interval.ms", "86400000");
     let mut outboxd = polled.spawn();
-    outboxd.ready_becomes(200).await;
-    write(&database, &[("claims", "a")]).await;
-    all_marked_but(&database, 0).await;
+    outboxd.wait_for_ready_status(200).await;
+    insert_rows(&database, &[("claims", "a")]).await;
+    wait_for_unprocessed_rows(&database, 0).await;
     assert_eq!(outboxd.stop().await, 0);
     database
         .execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
@@ -425,28 +468,28 @@ async fn setup_makes_table_role_and_trigger() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setup_takes_a_table_from_the_log_to_polling_without_losing_an_event() {
+async fn setup_migrates_from_wal_to_polling_without_event_loss() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let log = Setup::of(&database);
-    let mut relay = log.start().await;
-    let mut ids = vec![database.event("CLM-1", "{}").await];
-    let mut polled = Setup::of(&database);
+    let wal = Setup::new(&database);
+    let mut relay = wal.start().await;
+    let mut ids = vec![database.insert_event("CLM-1", "{}").await];
+    let mut polled = Setup::new(&database);
     polled.set("outboxd.source.mode", "poll");
     polled.set("outboxd.poll.interval.ms", "100");
-    let script = polled.tell("setup", &[]);
-    script.expect(0, &["From the log to polling", "DEFAULT now()"]);
-    psql(&database, &script.output);
-    ids.push(database.event("CLM-1", "{}").await);
-    database.all_confirmed().await;
+    let script = polled.run_command("setup", &[]);
+    script.assert_exit(0, &["To switch from the WAL to polling", "DEFAULT now()"]);
+    psql(&database, &script.stdout);
+    ids.push(database.insert_event("CLM-1", "{}").await);
+    database.wait_until_confirmed().await;
     assert_eq!(relay.stop().await, 0);
-    ids.push(database.event("CLM-1", "{}").await);
+    ids.push(database.insert_event("CLM-1", "{}").await);
     polled
-        .tell("check", &[])
-        .expect(0, &["errors: 0", "2 rows wait"]);
+        .run_command("check", &[])
+        .assert_exit(0, &["errors: 0", "2 pending rows"]);
     let mut outboxd = polled.spawn();
     eventually("rows are marked", async || {
-        let waiting = "SELECT count(*)::text FROM outbox WHERE processed_on_utc IS NULL";
-        (database.ask(waiting).await.as_deref() == Some("0")).then_some(())
+        let pending = "SELECT count(*)::text FROM outbox WHERE processed_on_utc IS NULL";
+        (database.query_text(pending).await.as_deref() == Some("0")).then_some(())
     })
     .await;
     assert_eq!(outboxd.stop().await, 0);
@@ -458,7 +501,7 @@ async fn setup_takes_a_table_from_the_log_to_polling_without_losing_an_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flag_that_was_never_set_says_that_a_row_waits() {
+async fn row_with_null_processed_flag_is_pending() {
     let database = TestDatabase::empty(Services::shared()).await;
     database
         .execute(
@@ -467,13 +510,19 @@ async fn a_flag_that_was_never_set_says_that_a_row_waits() {
         )
         .await;
     let polled = setup(&database, "events");
-    mends(&database, &polled, "SELECT", "No index").await;
+    assert_suggested_sql_fixes(
+        &database,
+        &polled,
+        "SELECT",
+        "has no partial index on pending rows",
+    )
+    .await;
     polled
-        .tell("status", &[])
-        .expect(0, &["still to send   2 rows"]);
+        .run_command("status", &[])
+        .assert_exit(0, &["pending         2 rows"]);
     let mut outboxd = polled.spawn();
-    eventually("both are marked", async || {
-        let marked = database.ask("SELECT count(*)::text FROM events WHERE published");
+    eventually("both rows are marked", async || {
+        let marked = database.query_text("SELECT count(*)::text FROM events WHERE published");
         (marked.await.as_deref() == Some("3")).then_some(())
     })
     .await;

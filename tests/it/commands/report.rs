@@ -1,4 +1,4 @@
-//! `outboxd report` holds what whoever helps asks for first, and no secret.
+//! `outboxd report` contains the information needed for a support request, and no secrets.
 
 use serde_json::Value;
 
@@ -8,45 +8,48 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_holds_configuration_both_ends_and_what_the_process_lived_through() {
+async fn report_includes_configuration_status_and_errors_without_secrets() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("producer.override.statistics.interval.ms", "100");
     setup.set("producer.override.ssl.key.password", "hush-hush");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", r#"{"in the payload": 1}"#).await;
-    database.all_confirmed().await;
+    database
+        .insert_event("CLM-1", r#"{"in the payload": 1}"#)
+        .await;
+    database.wait_until_confirmed().await;
     database
         .execute(&format!(
             "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{}'",
             database.name
         ))
         .await;
-    let said: Value = eventually(
-        "it remembers the error, and the client speaks",
+    let report_json: Value = eventually(
+        "the report has the error and client statistics",
         async || {
             let (code, body) = outboxd.get("/report").await;
             assert_eq!(code, 200);
-            let said: Value = serde_json::from_str(&body).expect("JSON");
-            let connector = said["connectors"].get(0)?;
-            let is_back = connector["state"] == "streaming";
-            let whole =
-                is_back && connector["errors"].get(0).is_some() && connector["client"].is_object();
-            whole.then(|| connector.clone())
+            let report_json: Value = serde_json::from_str(&body).expect("JSON");
+            let connector = report_json["connectors"].get(0)?;
+            let is_streaming = connector["state"] == "streaming";
+            let is_complete = is_streaming
+                && connector["errors"].get(0).is_some()
+                && connector["client"].is_object();
+            is_complete.then(|| connector.clone())
         },
     )
     .await;
-    assert_eq!(said["errors"][0]["class"], "retry");
-    assert_eq!(said["client"]["sent_records"], 1);
-    let brokers = said["client"]["brokers"].as_array().unwrap();
+    assert_eq!(report_json["errors"][0]["class"], "retry");
+    assert_eq!(report_json["client"]["sent_records"], 1);
+    let brokers = report_json["client"]["brokers"].as_array().unwrap();
     assert!(
         brokers.iter().any(|broker| broker["state"] == "UP"),
-        "{said}"
+        "{report_json}"
     );
 
     let address = outboxd.http_address().unwrap();
-    let report = setup.tell("report", &["--http", &address]);
-    report.expect(
+    let report = setup.run_command("report", &["--http", &address]);
+    report.assert_exit(
         0,
         &[
             "librdkafka",
@@ -59,9 +62,9 @@ async fn it_holds_configuration_both_ends_and_what_the_process_lived_through() {
         ],
     );
     assert_eq!(outboxd.stop().await, 0);
-    let gone = setup.tell("report", &["--http", &address]);
-    gone.expect(0, &[&format!("not at {address}")]);
-    for report in [report, gone] {
+    let offline_report = setup.run_command("report", &["--http", &address]);
+    offline_report.assert_exit(0, &[&format!("unavailable at {address}")]);
+    for report in [report, offline_report] {
         for secret in ["hush-hush", "in the payload"] {
             assert!(!report.to_string().contains(secret), "{secret}: {report}");
         }

@@ -1,32 +1,32 @@
-//! `outboxd setup` prints, or runs, the SQL that a connector needs, again and again.
+//! `outboxd setup` prints or runs the SQL that a connector needs, and is idempotent.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::database::{TestDatabase, execute};
+use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::services::Services;
 use crate::support::topic;
 
 const PASSWORD: &str = "it's \"S3cr3t\"";
 
-/// A connector whose role does not exist yet.
-fn of_a_new_role(database: &TestDatabase) -> (Setup, String) {
+/// Returns the setup of a connector whose role does not exist yet, and the role name.
+fn setup_with_new_role(database: &TestDatabase) -> (Setup, String) {
     let role = format!("r_{}", uuid::Uuid::new_v4().simple());
-    let mut setup = Setup::of(database);
+    let mut setup = Setup::new(database);
     setup.set("database.user", &role);
     setup.set("database.password", PASSWORD);
     (setup, role)
 }
 
-fn superuser(database: &TestDatabase) -> String {
+fn superuser_url(database: &TestDatabase) -> String {
     format!(
         "postgres://postgres:postgres@localhost:{}",
         database.services.pg_port
     )
 }
 
-/// Runs a script as a person would.
+/// Runs a script through `psql`, as an administrator would.
 fn psql(database: &TestDatabase, script: &str) {
     let mut psql = Command::new("psql")
         .args([
@@ -63,13 +63,13 @@ fn psql(database: &TestDatabase, script: &str) {
     );
 }
 
-/// What was set up is in good order and delivers.
-async fn delivers(database: &TestDatabase, setup: &Setup) {
-    let said = setup.tell("check", &[]);
-    said.expect(0, &["errors: 0, to wait for: 0"]);
+/// Asserts that `check` passes and that an event is delivered.
+async fn assert_delivers(database: &TestDatabase, setup: &Setup) {
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(0, &["errors: 0, waiting: 0"]);
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &topic), 1);
@@ -82,44 +82,45 @@ async fn drop_role(database: &TestDatabase, role: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_printed_script_makes_everything_and_holds_no_password() {
+async fn printed_script_creates_everything_and_contains_no_password() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let (setup, role) = of_a_new_role(&database);
-    let as_superuser = superuser(&database);
-    let said = setup.tell("setup", &["--as", &as_superuser]);
-    said.expect(
+    let (setup, role) = setup_with_new_role(&database);
+    let as_superuser = superuser_url(&database);
+    let output = setup.run_command("setup", &["--as", &as_superuser]);
+    output.assert_exit(
         0,
         &["CREATE TABLE", "PASSWORD :'password'", "CREATE PUBLICATION"],
     );
-    assert!(!said.to_string().contains("S3cr3t"), "{said}");
+    assert!(!output.to_string().contains("S3cr3t"), "{output}");
     assert_eq!(
-        database.slot("slot_name").await,
+        database.slot_column("slot_name").await,
         None,
-        "printing makes nothing"
+        "printing the script creates nothing"
     );
-    psql(&database, &said.output);
-    delivers(&database, &setup).await;
+    psql(&database, &output.stdout);
+    assert_delivers(&database, &setup).await;
 
-    // As the connector's own role, which now exists, with nothing left to do.
-    let said = setup.tell("setup", &[]);
-    said.expect(0, &["There already: table public.outbox"]);
+    // Run again as the connector's own role, which now exists. Nothing is left to do.
+    let output = setup.run_command("setup", &[]);
+    output.assert_exit(0, &["Already exists: table public.outbox"]);
     assert!(
-        said.output
+        output
+            .stdout
             .lines()
             .all(|line| line.is_empty() || line.starts_with("--")),
-        "{said}"
+        "{output}"
     );
     drop_role(&database, &role).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn apply_makes_what_is_missing_and_says_what_is_there() {
+async fn apply_creates_missing_objects_and_reports_existing_ones() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let (setup, role) = of_a_new_role(&database);
-    let as_superuser = superuser(&database);
-    let apply = || setup.tell("setup", &["--apply", "--as", &as_superuser]);
-    let said = apply();
-    said.expect(
+    let (setup, role) = setup_with_new_role(&database);
+    let as_superuser = superuser_url(&database);
+    let apply = || setup.run_command("setup", &["--apply", "--as", &as_superuser]);
+    let output = apply();
+    output.assert_exit(
         0,
         &[
             "done: table public.outbox",
@@ -127,91 +128,178 @@ async fn apply_makes_what_is_missing_and_says_what_is_there() {
             "done: publication",
         ],
     );
-    assert!(!said.output.contains("there already"), "{said}");
-    assert!(!said.to_string().contains("S3cr3t"), "{said}");
-    delivers(&database, &setup).await;
-    let mark = database
-        .ask("SELECT obj_description(oid, 'pg_publication') FROM pg_publication")
+    assert!(!output.stdout.contains("already exists"), "{output}");
+    assert!(!output.to_string().contains("S3cr3t"), "{output}");
+    assert_delivers(&database, &setup).await;
+    let comment = database
+        .query_text("SELECT obj_description(oid, 'pg_publication') FROM pg_publication")
         .await;
     let expected = format!("outboxd slot={}", database.name);
-    assert_eq!(mark.unwrap().split("; ").next(), Some(expected.as_str()));
+    assert_eq!(comment.unwrap().split("; ").next(), Some(expected.as_str()));
 
-    let said = apply();
-    said.expect(
+    let output = apply();
+    output.assert_exit(
         0,
-        &["there already: replication slot", "there already: role"],
+        &["already exists: replication slot", "already exists: role"],
     );
-    assert!(!said.output.contains("done"), "{said}");
+    assert!(!output.stdout.contains("done"), "{output}");
 
-    // A slot that was in use is not recreated behind anybody's back.
+    // A slot that was in use is not silently recreated.
     database
         .execute(&format!(
             "SELECT pg_drop_replication_slot('{}')",
             database.name
         ))
         .await;
-    let said = apply();
-    assert_eq!(said.code, 3, "{said}");
-    assert!(said.error.contains("was in use"), "{said}");
+    let output = apply();
+    assert_eq!(output.code, 3, "{output}");
+    assert!(output.stderr.contains("was in use"), "{output}");
     setup
-        .tell("check", &[])
-        .expect(3, &["was in use", "pg_create_logical_replication_slot"]);
-    assert_eq!(database.slot("slot_name").await, None);
+        .run_command("check", &[])
+        .assert_exit(3, &["was in use", "pg_create_logical_replication_slot"]);
+    assert_eq!(database.slot_column("slot_name").await, None);
     drop_role(&database, &role).await;
 }
 
-/// As in a deployment whose connectors are set up by what was printed and reviewed beforehand.
+/// Models a deployment in which the scripts are generated and reviewed before any of them runs.
 #[tokio::test(flavor = "multi_thread")]
-async fn scripts_for_one_publication_keep_what_stands_in_its_comment() {
+async fn scripts_for_shared_publication_preserve_its_comment() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;
     let publication = format!(
         "CREATE PUBLICATION {name} FOR TABLE outbox; COMMENT ON PUBLICATION {name} IS 'of the claims team'"
     );
     database.execute(&publication).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     let scripts = ["a", "b"].map(|slot| {
         setup.set("slot.name", &format!("{name}_{slot}"));
-        setup.tell("setup", &[]).output
+        setup.run_command("setup", &[]).stdout
     });
     for script in scripts {
         psql(&database, &script);
     }
     let comment = database
-        .ask("SELECT obj_description(oid, 'pg_publication') FROM pg_publication")
+        .query_text("SELECT obj_description(oid, 'pg_publication') FROM pg_publication")
         .await;
     let expected = format!("of the claims team; outboxd slot={name}_a; outboxd slot={name}_b");
     assert_eq!(comment, Some(expected));
 }
 
-/// As where each replica has a container that sets up before it runs.
+/// Models a deployment in which each replica runs `setup` in an init container.
 #[tokio::test(flavor = "multi_thread")]
-async fn applied_twice_at_once_everything_is_made_once() {
+async fn concurrent_applies_create_each_object_once() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let (setup, role) = of_a_new_role(&database);
-    let as_superuser = superuser(&database);
+    let (setup, role) = setup_with_new_role(&database);
+    let as_superuser = superuser_url(&database);
     std::thread::scope(|scope| {
-        let apply = || setup.tell("setup", &["--apply", "--as", &as_superuser]);
-        let both = [scope.spawn(apply), scope.spawn(apply)];
-        for one in both {
-            one.join()
-                .expect("it ends")
-                .expect(0, &["replication slot"]);
+        let apply = || setup.run_command("setup", &["--apply", "--as", &as_superuser]);
+        let threads = [scope.spawn(apply), scope.spawn(apply)];
+        for thread in threads {
+            thread
+                .join()
+                .expect("the thread does not panic")
+                .assert_exit(0, &["replication slot"]);
         }
     });
-    delivers(&database, &setup).await;
+    assert_delivers(&database, &setup).await;
     drop_role(&database, &role).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_database_everything_is_printed_and_nothing_can_be_applied() {
+async fn unreachable_database_allows_printing_but_not_applying() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.port", "1");
-    setup
-        .tell("setup", &[])
-        .expect(0, &["could not be seen", "CREATE TABLE", "CREATE ROLE"]);
-    assert_eq!(setup.tell("setup", &["--apply"]).code, 1);
-    let said = setup.tell("setup", &["--as", "S3cr3t not a URL"]);
-    assert!(!said.to_string().contains("S3cr3t"), "{said}");
+    setup.run_command("setup", &[]).assert_exit(
+        0,
+        &["could not be inspected", "CREATE TABLE", "CREATE ROLE"],
+    );
+    assert_eq!(setup.run_command("setup", &["--apply"]).code, 1);
+    let output = setup.run_command("setup", &["--as", "S3cr3t not a URL"]);
+    assert!(!output.to_string().contains("S3cr3t"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn setup_does_not_suppress_initial_snapshot() {
+    for is_script_older_than_row in [false, true] {
+        let database = TestDatabase::with_outbox(Services::shared()).await;
+        let (mut setup, role) = setup_with_new_role(&database);
+        setup.set("snapshot.mode", "initial");
+        let url = superuser_url(&database);
+        let script = setup.run_command("setup", &["--as", &url]).stdout;
+        database.insert_event("CLM-0", "{}").await;
+        match is_script_older_than_row {
+            true => psql(&database, &script),
+            false => setup
+                .run_command("setup", &["--as", &url, "--apply"])
+                .assert_exit(0, &[]),
+        }
+        let mut outboxd = setup.start().await;
+        assert_eq!(outboxd.stop().await, 0);
+        assert!(
+            outboxd.log().contains("Snapshot: 1 rows sent"),
+            "{}",
+            outboxd.log()
+        );
+        drop_role(&database, &role).await;
+    }
+}
+
+/// Debezium's outbox extension deletes each row in the transaction that inserted it, so only a slot
+/// retains its events.
+#[tokio::test(flavor = "multi_thread")]
+async fn slot_is_created_immediately_for_empty_outbox() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set("snapshot.mode", "initial");
+    setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
+    assert!(database.slot_column("slot_name").await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_committed_during_slot_creation_is_left_to_snapshot() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set("snapshot.mode", "initial");
+    let application = database.open_session().await;
+    let insert =
+        "BEGIN; INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'CLM-0', 'T', '{}')";
+    execute(&application, insert).await;
+    let mut apply = setup.spawn_command("setup", &["--apply"]);
+    apply
+        .wait_for_log("is waiting for the server process")
+        .await;
+    execute(&application, "COMMIT").await;
+    assert_eq!(apply.wait_for_exit().await, 0, "{}", apply.log());
+    assert_eq!(database.slot_column("slot_name").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unrelated_slot_does_not_cause_rows_to_be_marked() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let _other_connector = Setup::new(&database).start().await;
+    database
+        .execute(
+            "CREATE TABLE messages (id serial PRIMARY KEY, type text, payload jsonb);
+             INSERT INTO messages (type, payload) SELECT 'T', '{}' FROM generate_series(1, 8)",
+        )
+        .await;
+    let mut setup = Setup::minimal(&database);
+    setup.set("outboxd.source.mode", "poll");
+    setup.set("table.include.list", "public.messages");
+    let assert_marks_nothing = |output: CommandOutput| {
+        output.assert_exit(0, &["Existing rows will be sent"]);
+        assert!(
+            !output.stdout.contains("pg_drop_replication_slot"),
+            "{output}"
+        );
+    };
+    // The setup refers to the other connector's slot, whose publication lacks the table.
+    assert_marks_nothing(setup.run_command("setup", &[]));
+    let add = format!("ALTER PUBLICATION {} ADD TABLE messages", database.name);
+    database.execute(&add).await;
+    setup.connector.remove("slot.name");
+    assert_marks_nothing(setup.run_command("setup", &["--apply"]));
+    let pending = "SELECT count(*)::text FROM messages WHERE processed_on_utc IS NULL";
+    assert_eq!(database.query_text(pending).await.as_deref(), Some("8"));
 }

@@ -1,28 +1,28 @@
-//! `outboxd skip` leaves out one event that can never be sent, and nothing else.
+//! `outboxd skip` skips exactly one poison event.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{Services, postgres_version};
 use crate::support::topic;
-use crate::support::{eventually, first_copies};
+use crate::support::{deduplicate, eventually};
 
-/// Goes to no topic.
-const POISON: &str = "00000000-0000-0000-0000-000000000bad";
+/// The ID of an event that cannot be routed to a valid topic.
+const POISON_ID: &str = "00000000-0000-0000-0000-000000000bad";
 
-/// Two events before the one that cannot be sent, both also of its transaction's beginning and
-/// end, and two behind.
-async fn write(database: &TestDatabase) {
-    database.event("1", "{}").await;
+/// Inserts a poison event with two valid events before it and two after it. Its two neighbours are
+/// in the same transaction.
+async fn insert_events(database: &TestDatabase) {
+    database.insert_event("1", "{}").await;
     database
         .execute(&format!(
             "BEGIN;
              INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', '2', 't', '{{}}');
-             INSERT INTO outbox VALUES ('{POISON}', 'no topic', 'k', 't', '{{}}');
+             INSERT INTO outbox VALUES ('{POISON_ID}', 'no topic', 'k', 't', '{{}}');
              INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', '3', 't', '{{}}');
              COMMIT;"
         ))
         .await;
-    database.event("4", "{}").await;
+    database.insert_event("4", "{}").await;
 }
 
 fn keys(database: &TestDatabase) -> Vec<String> {
@@ -33,97 +33,111 @@ fn keys(database: &TestDatabase) -> Vec<String> {
         .collect()
 }
 
-/// The position that the error about the event names.
-async fn position(outboxd: &mut Outboxd) -> String {
-    outboxd.says("Failed.").await;
+/// Waits for the poison event error and returns the LSN that it reports.
+async fn wait_for_poison_lsn(outboxd: &mut Outboxd) -> String {
+    outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
     let (_, rest) = log
         .split_once(&format!(
-            "the event {POISON} of table public.outbox, in the transaction that commits at "
+            "event {POISON_ID} from table public.outbox, in the transaction that commits at "
         ))
-        .unwrap_or_else(|| panic!("the event is not named: {log}"));
+        .unwrap_or_else(|| panic!("the log does not identify the event: {log}"));
     rest.split_once(',').expect("a comma").0.to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_event_is_left_out_and_the_failed_outboxd_goes_on_without_it() {
+async fn failed_instance_resumes_after_event_is_skipped() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    write(&database).await;
-    let lsn = position(&mut outboxd).await;
+    insert_events(&database).await;
+    let lsn = wait_for_poison_lsn(&mut outboxd).await;
     assert!(outboxd.log().contains("outboxd skip"), "{}", outboxd.log());
     assert_eq!(keys(&database), ["1", "2"]);
 
-    let arguments = ["--lsn", &lsn, "--id", POISON, "--reason", "a test order"];
-    let said = setup.tell("skip", &arguments);
-    said.expect(0, &[&format!("Skipped the event {POISON}"), &lsn]);
+    let arguments = ["--lsn", &lsn, "--id", POISON_ID, "--reason", "a test order"];
+    let output = setup.run_command("skip", &arguments);
+    output.assert_exit(0, &[&format!("Skipped event {POISON_ID}"), &lsn]);
     let warning = format!(
-        "The event {POISON} of table public.outbox, in the transaction that commits at {lsn}, is skipped and will not be sent: a test order"
+        "Event {POISON_ID} from table public.outbox, in the transaction that commits at {lsn}, was skipped and will not be sent: a test order"
     );
-    assert!(said.error.contains(&warning), "{said}");
-    // What precedes it in its own transaction could not be confirmed before, and comes twice.
+    assert!(output.stderr.contains(&warning), "{output}");
+    // The preceding event in the same transaction could not be confirmed, so it is duplicated.
     assert_eq!(keys(&database)[..4], ["1", "2", "2", "3"]);
 
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), ["1", "2", "2", "3", "4"]);
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
     assert_eq!(
         outboxd.metric("outboxd_skipped_events_total").await,
         Some(1.0)
     );
-    assert!(outboxd.log().contains("was skipped: the slot is past it"));
-    let again = setup.tell("skip", &arguments);
-    assert_eq!(again.code, 1, "{again}");
+    assert!(
+        outboxd
+            .log()
+            .contains("was skipped: the slot has advanced past that transaction")
+    );
+    let repeated = setup.run_command("skip", &arguments);
+    assert_eq!(repeated.code, 1, "{repeated}");
     assert_eq!(
-        again.error.matches("past the transaction").count(),
+        repeated.stderr.matches("past the transaction").count(),
         1,
-        "{again}"
+        "{repeated}"
     );
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_there_is_not_skipped_and_nothing_else_is() {
+async fn wrong_lsn_or_id_skips_nothing() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let skip = |lsn: &str, id: &str| {
-        let said = setup.tell("skip", &["--lsn", lsn, "--id", id, "--reason", "a test"]);
-        assert_eq!(said.code, 1, "{said}");
-        said.error
+        let output = setup.run_command("skip", &["--lsn", lsn, "--id", id, "--reason", "a test"]);
+        assert_eq!(output.code, 1, "{output}");
+        output.stderr
     };
-    let said = skip("0/1", POISON);
-    assert!(said.contains("does not exist"), "{said}");
-    assert_eq!(database.slot("slot_name").await, None, "it makes none");
+    let output = skip("0/1", POISON_ID);
+    assert!(output.contains("does not exist"), "{output}");
+    assert_eq!(
+        database.slot_column("slot_name").await,
+        None,
+        "skip creates no slot"
+    );
 
     let mut outboxd = setup.start().await;
-    write(&database).await;
-    let lsn = position(&mut outboxd).await;
+    insert_events(&database).await;
+    let lsn = wait_for_poison_lsn(&mut outboxd).await;
     outboxd.kill();
-    let said = skip(&lsn, "00000000-0000-0000-0000-000000000bae");
-    // It stops at the event that holds everything up, which is another one.
-    assert!(said.contains(&format!("the event {POISON}")), "{said}");
-    let said = skip("FFFFFFFF/0", POISON);
-    assert!(said.contains(&format!("the event {POISON}")), "{said}");
-    assert!(!database.confirmed(&lsn).await);
+    let output = skip(&lsn, "00000000-0000-0000-0000-000000000bae");
+    // The command stops at the actual poison event, which has a different ID.
+    assert!(
+        output.contains(&format!("event {POISON_ID} from table public.outbox")),
+        "{output}"
+    );
+    let output = skip("FFFFFFFF/0", POISON_ID);
+    assert!(
+        output.contains(&format!("event {POISON_ID} from table public.outbox")),
+        "{output}"
+    );
+    assert!(!database.is_confirmed(&lsn).await);
 
-    let no_reason = setup.tell("skip", &["--lsn", &lsn, "--id", POISON, "--reason", ""]);
+    let no_reason = setup.run_command("skip", &["--lsn", &lsn, "--id", POISON_ID, "--reason", ""]);
     assert_eq!(no_reason.code, 2, "{no_reason}");
 
-    // An event that could well be sent, if that is what is wanted.
-    let said = setup.tell(
+    // With the correct LSN and ID, the event is skipped.
+    let output = setup.run_command(
         "skip",
-        &["--lsn", &lsn, "--id", POISON, "--reason", "a test"],
+        &["--lsn", &lsn, "--id", POISON_ID, "--reason", "a test"],
     );
-    said.expect(0, &["Skipped the event"]);
-    eventually("the rest is delivered", async || {
-        database.confirmed(&lsn).await.then_some(())
+    output.assert_exit(0, &["Skipped event"]);
+    eventually("the remaining events are delivered", async || {
+        database.is_confirmed(&lsn).await.then_some(())
     })
     .await;
 }
 
-/// A value that the server can store and not put into words, as one of 540 MB in a bytea column.
-pub const UNSENDABLE: &str = "
+/// Adds a column whose values the server can store but not output, like a 540 MB `bytea` value.
+pub const ADD_UNSENDABLE_COLUMN: &str = "
     CREATE TYPE unsendable;
     CREATE FUNCTION unsendable_in(cstring) RETURNS unsendable LANGUAGE internal IMMUTABLE STRICT AS 'int4in';
     CREATE FUNCTION unsendable_out(unsendable) RETURNS cstring LANGUAGE internal IMMUTABLE STRICT AS 'any_out';
@@ -131,12 +145,12 @@ pub const UNSENDABLE: &str = "
     ALTER TABLE outbox ADD COLUMN more unsendable";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_the_server_cannot_send_is_named_and_can_be_passed_over() {
+async fn unsendable_transaction_is_reported_and_can_be_skipped() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    database.execute(UNSENDABLE).await;
-    let setup = Setup::of(&database);
+    database.execute(ADD_UNSENDABLE_COLUMN).await;
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    database.event("1", "{}").await;
+    database.insert_event("1", "{}").await;
     database
         .execute(
             "BEGIN;
@@ -147,12 +161,12 @@ async fn a_transaction_that_the_server_cannot_send_is_named_and_can_be_passed_ov
              COMMIT;",
         )
         .await;
-    database.event("4", "{}").await;
-    outboxd.says("Failed.").await;
+    database.insert_event("4", "{}").await;
+    outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
     let (_, rest) = log
         .split_once("PostgreSQL cannot send the transaction that commits at ")
-        .unwrap_or_else(|| panic!("the transaction is not named: {log}"));
+        .unwrap_or_else(|| panic!("the log does not identify the transaction: {log}"));
     let lsn = rest.split_once(':').expect("a colon").0;
     assert!(rest.contains("cannot display a value"), "{log}");
     assert!(
@@ -160,41 +174,43 @@ async fn a_transaction_that_the_server_cannot_send_is_named_and_can_be_passed_ov
         "{log}"
     );
     outboxd.kill();
-    let said = setup.tell("peek", &[]);
-    assert!(said.error.contains(lsn), "{said}");
+    let output = setup.run_command("peek", &[]);
+    assert!(output.stderr.contains(lsn), "{output}");
 
     let skip = |lsn: &str| {
         let arguments = ["--lsn", lsn, "--transaction", "--reason", "a test order"];
-        setup.tell("skip", &arguments)
+        setup.run_command("skip", &arguments)
     };
-    skip(lsn).expect(
+    skip(lsn).assert_exit(
         0,
         &[&format!("Skipped the transaction that commits at {lsn}")],
     );
     let mut outboxd = setup.start().await;
-    database.all_confirmed().await;
-    // What precedes the value in its own transaction could not be confirmed, and may come twice.
-    assert_eq!(first_copies(keys(&database)), ["1", "2", "4"]);
+    database.wait_until_confirmed().await;
+    // The preceding event in the same transaction could not be confirmed and may be duplicated.
+    assert_eq!(deduplicate(keys(&database)), ["1", "2", "4"]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 
-    // One that the server can send is not passed over as a whole.
-    write(&database).await;
+    // A transaction that the server can send is not skipped as a whole.
+    insert_events(&database).await;
     let mut outboxd = setup.start().await;
-    let lsn = position(&mut outboxd).await;
+    let lsn = wait_for_poison_lsn(&mut outboxd).await;
     outboxd.kill();
-    let said = skip(&lsn);
-    assert_eq!(said.code, 1, "{said}");
+    let output = skip(&lsn);
+    assert_eq!(output.code, 1, "{output}");
     assert!(
-        said.error.contains(&format!("the event {POISON}")),
-        "{said}"
+        output
+            .stderr
+            .contains(&format!("event {POISON_ID} from table public.outbox")),
+        "{output}"
     );
-    assert!(!database.confirmed(&lsn).await);
+    assert!(!database.is_confirmed(&lsn).await);
 }
 
-/// The server computes the filter before it says anything of the transaction, so there is no
-/// transaction to name.
+/// The server evaluates the filter before it sends any part of the transaction, so the error cannot
+/// identify the transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_filter_that_fails_is_named_with_the_way_past_it() {
+async fn failing_row_filter_is_reported_with_recovery_sql() {
     if postgres_version() < 15 {
         return;
     }
@@ -206,19 +222,21 @@ async fn a_row_filter_that_fails_is_named_with_the_way_past_it() {
              WHERE (1 / length(aggregate_id) >= 0) WITH (publish = 'insert')"
         ))
         .await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
     for id in ["1", "", "2"] {
-        database.event(id, "{}").await;
+        database.insert_event(id, "{}").await;
     }
     outboxd
-        .says("The cause is the publication's row filter")
+        .wait_for_log("could not evaluate the row filter (WHERE) of publication")
         .await;
     let log = outboxd.log();
-    let (_, rest) = log.split_once("was written until then with: ").unwrap();
-    let (pass_over, _) = rest.split_once(". A running outboxd").unwrap();
-    let peek = setup.tell("peek", &[]);
-    assert!(peek.error.contains("row filter"), "{peek}");
+    let (_, rest) = log
+        .split_once("everything else written so far, run: ")
+        .unwrap();
+    let (skip_sql, _) = rest.split_once(". If outboxd is running").unwrap();
+    let peek = setup.run_command("peek", &[]);
+    assert!(peek.stderr.contains("row filter"), "{peek}");
 
     database
         .execute(&format!(
@@ -226,9 +244,9 @@ async fn a_row_filter_that_fails_is_named_with_the_way_past_it() {
              ALTER PUBLICATION {publication} ADD TABLE outbox"
         ))
         .await;
-    database.execute(pass_over).await;
-    outboxd.says("2 events of public.outbox").await;
-    database.event("3", "{}").await;
-    database.all_confirmed().await;
+    database.execute(skip_sql).await;
+    outboxd.wait_for_log("2 events of public.outbox").await;
+    database.insert_event("3", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), ["1", "3"]);
 }

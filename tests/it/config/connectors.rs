@@ -1,4 +1,4 @@
-//! The configurations in `connectors/`, each as it stands there but for where the services are.
+//! Runs the example configurations in `connectors/`, overriding only the connection settings.
 
 use std::path::{Path, PathBuf};
 
@@ -7,13 +7,13 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
-pub fn folder() -> PathBuf {
+pub fn connectors_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors")
 }
 
-/// A file like those of `connectors/` on this database, with topics named after it.
-pub fn of_file(database: &TestDatabase, file: PathBuf) -> Setup {
-    let mut setup = as_it_stands(database, file);
+/// Returns a setup for an example file, with topics prefixed by the database name.
+pub fn setup_from_example(database: &TestDatabase, file: PathBuf) -> Setup {
+    let mut setup = setup_from_file(database, file);
     let topics = format!(
         "transforms.outbox.route.topic.replacement={}.${{routedByValue}}.events",
         database.name
@@ -24,9 +24,9 @@ pub fn of_file(database: &TestDatabase, file: PathBuf) -> Setup {
     setup
 }
 
-/// Somebody's file, which learns only where the services are.
-pub fn as_it_stands(database: &TestDatabase, file: PathBuf) -> Setup {
-    let mut setup = Setup::bare(database);
+/// Returns a setup for an existing connector file, overriding only the connection settings.
+pub fn setup_from_file(database: &TestDatabase, file: PathBuf) -> Setup {
+    let mut setup = Setup::minimal(database);
     setup.file = Some(file);
     let port = database.services.pg_port.to_string();
     for (key, value) in [
@@ -45,18 +45,18 @@ pub fn as_it_stands(database: &TestDatabase, file: PathBuf) -> Setup {
     setup
 }
 
-fn delivered(database: &TestDatabase, aggregate: &str) -> Vec<Record> {
+fn read_records(database: &TestDatabase, aggregate: &str) -> Vec<Record> {
     let topic = format!("{}.{aggregate}.events", database.name);
     topic::read_all(&database.services.kafka, &topic)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_of_them_runs_and_explains_itself() {
+async fn example_connectors_pass_explain_and_deliver_events() {
     for (file, id) in [
         ("claims-outbox.json", None),
         ("standalone.properties", None),
         ("multi-table.json", None),
-        // Debezium Server's headers are JSON with a schema where nothing is said.
+        // By default, Debezium Server encodes headers as JSON with a schema.
         (
             "debezium-server.properties",
             Some(
@@ -65,40 +65,40 @@ async fn each_of_them_runs_and_explains_itself() {
         ),
     ] {
         let database = TestDatabase::with_outbox(Services::shared()).await;
-        let mut setup = of_file(&database, folder().join(file));
+        let mut setup = setup_from_example(&database, connectors_dir().join(file));
         if file == "claims-outbox.json" {
-            let worker = folder().join("worker.properties");
+            let worker = connectors_dir().join("worker.properties");
             setup.worker = Some(std::fs::read_to_string(worker).unwrap());
         }
         database
             .execute("CREATE TABLE outbox_orders (LIKE outbox INCLUDING ALL)")
             .await;
-        let explained = setup.tell("explain", &[]);
-        explained.expect(0, &["honoured", "Where outboxd does other than Debezium"]);
-        let shown = explained.to_string();
-        assert!(!shown.contains("not the one"), "{file}: {shown}");
-        assert!(!shown.contains("    unknown"), "{file}: {shown}");
+        let output = setup.run_command("explain", &[]);
+        output.assert_exit(0, &["honoured", "Differences from Debezium"]);
+        let text = output.to_string();
+        assert!(!text.contains("not the one"), "{file}: {text}");
+        assert!(!text.contains("    unknown"), "{file}: {text}");
 
         let mut outboxd = setup.start().await;
-        let event = database.event("CLM-1", "{}").await;
+        let event = database.insert_event("CLM-1", "{}").await;
         database
             .execute(
                 "INSERT INTO outbox_orders (id, aggregate_type, aggregate_id, type, payload)
                  VALUES (gen_random_uuid(), 'order', 'ORD-1', 'Placed', '{}')",
             )
             .await;
-        database.all_confirmed().await;
-        let records = delivered(&database, "claim");
+        database.wait_until_confirmed().await;
+        let records = read_records(&database, "claim");
         assert_eq!(records.len(), 1, "{file}");
         let expected = match id {
             None => event.to_string(),
-            Some(begin) => format!("{begin}\"{event}\"}}"),
+            Some(prefix) => format!("{prefix}\"{event}\"}}"),
         };
         assert_eq!(records[0].header("id"), Some(expected), "{file}");
         assert_eq!(records[0].key_text(), "CLM-1", "{file}");
         let orders = format!("{}.order.events", database.name);
-        let are_there = topic::exists(&database.services.kafka, &orders);
-        assert_eq!(are_there, file == "multi-table.json", "{file}");
+        let has_orders_topic = topic::exists(&database.services.kafka, &orders);
+        assert_eq!(has_orders_topic, file == "multi-table.json", "{file}");
         assert_eq!(outboxd.stop().await, 0, "{file}: {}", outboxd.log());
     }
 }

@@ -1,53 +1,71 @@
-//! The connectors that the deployments in `docker/` come with.
+//! Tests the connector configurations of the deployment examples in `docker/`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::services::scratch;
+use crate::support::services::scratch_dir;
 
-/// The worker's file for brokers with an authority of their own, and the files of the pod that it names.
-fn with_secrets(folder: &Path) -> PathBuf {
-    let secrets = scratch("secrets");
-    let authority = std::env::var("OUTBOXD_TEST_PG_CA").expect("run by dev/with-services");
-    std::fs::copy(authority, secrets.join("ca.crt")).expect("an authority");
-    std::fs::write(secrets.join("password"), "hunter2").expect("a password");
-    let worker = folder.join("kubernetes-private-ca/worker.properties");
-    let worker = std::fs::read_to_string(worker).expect("the file");
-    let here = worker.replace("/run/secrets/kafka", secrets.to_str().expect("a path"));
+/// Writes a copy of the worker file for brokers with a private CA, together with the secret files
+/// that it references. Returns the path of the copy.
+fn write_private_ca_worker_file(docker_dir: &Path) -> PathBuf {
+    let secrets = scratch_dir("secrets");
+    let ca_file =
+        std::env::var("OUTBOXD_TEST_PG_CA").expect("run this test with dev/with-services");
+    std::fs::copy(ca_file, secrets.join("ca.crt")).expect("copy the CA certificate");
+    std::fs::write(secrets.join("password"), "hunter2").expect("write the password");
+    let worker = docker_dir.join("kubernetes-private-ca/worker.properties");
+    let worker = std::fs::read_to_string(worker).expect("read the worker file");
+    let content = worker.replace(
+        "/run/secrets/kafka",
+        secrets.to_str().expect("path should be valid UTF-8"),
+    );
     let file = secrets.join("worker.properties");
-    std::fs::write(&file, here).expect("write it");
+    std::fs::write(&file, content).expect("write the worker file");
     file
 }
 
 #[test]
-fn every_line_of_them_is_taken() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("docker");
-    for (place, worker) in [
-        ("", Some(folder.join("worker.properties"))),
+fn deployment_examples_have_no_rejected_or_unknown_options() {
+    let docker_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docker");
+    for (deployment, worker) in [
+        ("", Some(docker_dir.join("worker.properties"))),
         (
             "kubernetes",
-            Some(folder.join("kubernetes/worker.properties")),
+            Some(docker_dir.join("kubernetes/worker.properties")),
         ),
-        ("kubernetes", Some(with_secrets(&folder))),
+        (
+            "kubernetes",
+            Some(write_private_ca_worker_file(&docker_dir)),
+        ),
         ("azure", None),
     ] {
-        let place = folder.join(place);
+        let deployment = docker_dir.join(deployment);
         let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
         command.args(["explain", "--json"]);
-        command.arg(place.join("claims-outbox.json"));
+        command.arg(deployment.join("claims-outbox.json"));
         if let Some(worker) = worker {
             command.arg("--worker").arg(worker);
         }
-        // Where it is deployed, the password is a variable or a file.
+        // In a real deployment, the password comes from an environment variable or a file.
         command.args(["--set", "database.password=hunter2"]);
-        let output = command.output().expect("the binary starts");
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{}: {said}", place.display());
-        let explained: Value = serde_json::from_str(&said).expect("JSON");
-        for property in explained[0]["properties"].as_array().expect("a list") {
-            let status = property["status"].as_str().expect("a status");
+        let output = command.output().expect("run outboxd");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            output.status.success(),
+            "{}: {stdout}",
+            deployment.display()
+        );
+        let explanation: Value =
+            serde_json::from_str(&stdout).expect("output should be valid JSON");
+        for property in explanation[0]["properties"]
+            .as_array()
+            .expect("properties should be an array")
+        {
+            let status = property["status"]
+                .as_str()
+                .expect("status should be a string");
             assert!(!["refused", "unknown"].contains(&status), "{property}");
         }
     }

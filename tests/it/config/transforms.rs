@@ -1,62 +1,65 @@
-//! Connect's transforms and predicates around the event router.
+//! Tests Kafka Connect transforms and predicates applied before and after the event router.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic;
 
-const CONNECT: &str = "org.apache.kafka.connect.transforms";
+const TRANSFORMS_PACKAGE: &str = "org.apache.kafka.connect.transforms";
 
-fn predicate(setup: &mut Setup, alias: &str, class: &str) {
+fn add_predicate(setup: &mut Setup, alias: &str, class: &str) {
     setup.set("predicates", alias);
-    let class = format!("{CONNECT}.predicates.{class}");
+    let class = format!("{TRANSFORMS_PACKAGE}.predicates.{class}");
     setup.set(&format!("predicates.{alias}.type"), &class);
 }
 
-/// What the router leaves out, Debezium sends as change events; outboxd sends nothing else than
-/// outbox events.
+/// Debezium sends rows that bypass the router as change events, but outboxd sends only outbox
+/// events.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_that_the_routers_predicate_leaves_out_is_refused() {
+async fn table_excluded_by_router_predicate_is_rejected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute("CREATE TABLE audit (LIKE outbox INCLUDING ALL)")
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("table.include.list", "public.outbox,public.audit");
-    predicate(&mut setup, "isOutbox", "TopicNameMatches");
+    add_predicate(&mut setup, "isOutbox", "TopicNameMatches");
     setup.set("predicates.isOutbox.pattern", r"golden\.public\.outbox");
     setup.set("transforms.outbox.predicate", "isOutbox");
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
-    for words in ["public.audit", "golden.public.audit", "table.include.list"] {
-        assert!(said.contains(words), "{words}: {said}");
+    let (code, stderr) = setup.run_until_exit();
+    assert_eq!(code, 3, "{stderr}");
+    for expected in ["public.audit", "golden.public.audit", "table.include.list"] {
+        assert!(stderr.contains(expected), "{expected}: {stderr}");
     }
-    let of_outbox = "the changes of table public.outbox ";
-    assert!(!said.contains(of_outbox), "{said}");
+    let outbox_error = "changes to table public.outbox ";
+    assert!(!stderr.contains(outbox_error), "{stderr}");
     setup.set("transforms.outbox.negate", "true");
-    let (_, said) = setup.fails();
-    assert!(said.contains(of_outbox), "{said}");
+    let (_, stderr) = setup.run_until_exit();
+    assert!(stderr.contains(outbox_error), "{stderr}");
 
     setup.set("transforms.outbox.negate", "false");
     setup.set("table.include.list", "public.outbox");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     let name = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &name), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_and_topics_change_where_a_predicate_holds() {
+async fn transforms_apply_only_when_predicate_matches() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("transforms", "first,outbox,mark,drop,aside");
-    setup.set("transforms.first.type", &format!("{CONNECT}.InsertHeader"));
+    setup.set(
+        "transforms.first.type",
+        &format!("{TRANSFORMS_PACKAGE}.InsertHeader"),
+    );
     setup.set("transforms.first.header", "source");
     setup.set("transforms.first.value.literal", "claims");
     setup.set("transforms.outbox.route.tombstone.on.empty.payload", "true");
-    predicate(&mut setup, "isGone", "RecordIsTombstone");
+    add_predicate(&mut setup, "isGone", "RecordIsTombstone");
     for (alias, class) in [
         ("mark", "InsertHeader"),
         ("drop", "DropHeaders"),
@@ -64,7 +67,7 @@ async fn headers_and_topics_change_where_a_predicate_holds() {
     ] {
         setup.set(
             &format!("transforms.{alias}.type"),
-            &format!("{CONNECT}.{class}"),
+            &format!("{TRANSFORMS_PACKAGE}.{class}"),
         );
         setup.set(&format!("transforms.{alias}.predicate"), "isGone");
     }
@@ -80,8 +83,8 @@ async fn headers_and_topics_change_where_a_predicate_holds() {
              INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 't', NULL)",
         )
         .await;
-    database.all_confirmed().await;
-    let found = |topic: &str| {
+    database.wait_until_confirmed().await;
+    let read_headers = |topic: &str| {
         let topic = format!("{}.claim.{topic}", database.name);
         let records = topic::read_all(&database.services.kafka, &topic);
         let names = |record: &topic::Record| {
@@ -90,7 +93,10 @@ async fn headers_and_topics_change_where_a_predicate_holds() {
         };
         records.iter().map(names).collect::<Vec<_>>()
     };
-    assert_eq!(found("events"), [(true, "source id eventType".to_owned())]);
-    assert_eq!(found("gone"), [(false, "source id gone".to_owned())]);
+    assert_eq!(
+        read_headers("events"),
+        [(true, "source id eventType".to_owned())]
+    );
+    assert_eq!(read_headers("gone"), [(false, "source id gone".to_owned())]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

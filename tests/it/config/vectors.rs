@@ -1,5 +1,8 @@
-//! What java.util.regex makes of patterns, the Kafka client of keys, and Debezium's connector for SQL Server of
-//! values: `tests/vectors` holds what they were seen to do. `make vectors` asks the first two anew.
+//! Compares outboxd with the test vectors in `tests/vectors`.
+//!
+//! The vectors record how java.util.regex evaluates patterns, how the Java Kafka client partitions
+//! keys, and how Debezium's SQL Server connector converts values. `make vectors` regenerates the
+//! first two sets.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -8,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use outboxd::convert::{Column, Converter, DecimalFormat, Modes, TimeMode};
 use outboxd::model::{Case, ColumnType, JavaPattern, JavaReplacement};
-use outboxd::source::sqlserver::type_of;
+use outboxd::source::sqlserver::to_postgres_type;
 use serde_json::Value;
 
 use crate::support::database::TestDatabase;
@@ -16,24 +19,25 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic;
 
-fn folder() -> PathBuf {
-    let fresh = std::env::var_os("OUTBOXD_VECTORS").map(PathBuf::from);
-    fresh.unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors"))
+fn vectors_dir() -> PathBuf {
+    let override_dir = std::env::var_os("OUTBOXD_VECTORS").map(PathBuf::from);
+    override_dir.unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors"))
 }
 
-/// A pattern that is taken never gives another answer; what is refused here and not there is
-/// listed, and rare.
+/// An accepted pattern must give the same result as in Java. The few patterns that only outboxd
+/// rejects are printed.
 #[test]
-fn patterns_mean_what_they_mean_in_java_or_are_refused() {
-    let lines = std::fs::read_to_string(folder().join("regex.jsonl")).expect("the vectors");
-    let (mut equal, mut refused_by_both, mut different) = (0, 0, Vec::new());
-    let mut refused_here: BTreeMap<String, usize> = BTreeMap::new();
+fn regex_patterns_match_java_or_are_rejected() {
+    let lines =
+        std::fs::read_to_string(vectors_dir().join("regex.jsonl")).expect("read the test vectors");
+    let (mut equal, mut rejected_by_both, mut mismatches) = (0, 0, Vec::new());
+    let mut rejected_by_outboxd: BTreeMap<String, usize> = BTreeMap::new();
     for line in lines.lines() {
-        let vector: Value = serde_json::from_str(line).expect("JSON");
-        let text = |name: &str| vector[name].as_str().expect("text");
+        let vector: Value = serde_json::from_str(line).expect("parse JSON");
+        let text = |name: &str| vector[name].as_str().expect("field should be a string");
         let (pattern, replacement, input) = (text("pattern"), text("replacement"), text("input"));
-        let refused = vector["refused"] == true;
-        let found = JavaPattern::new(pattern, Case::Sensitive)
+        let is_rejected_by_java = vector["refused"] == true;
+        let actual = JavaPattern::new(pattern, Case::Sensitive)
             .map_err(|error| error.to_string())
             .and_then(|pattern| {
                 let replacement = JavaReplacement::parse(replacement, &pattern)
@@ -42,47 +46,56 @@ fn patterns_mean_what_they_mean_in_java_or_are_refused() {
                     .replace_whole(input, &replacement)
                     .map_err(|error| error.to_string())
             });
-        match found {
-            Err(_) if refused => refused_by_both += 1,
-            Err(why) => {
-                let what = format!("{pattern} with {replacement}: {why}");
-                *refused_here.entry(what).or_default() += 1;
+        match actual {
+            Err(_) if is_rejected_by_java => rejected_by_both += 1,
+            Err(reason) => {
+                let description = format!("{pattern} with {replacement}: {reason}");
+                *rejected_by_outboxd.entry(description).or_default() += 1;
             }
-            // Java tells a bad replacement only when something matches; here it is told at once.
-            Ok(found) => match (found.as_deref(), vector["replaced"].as_str()) {
-                (found, expected) if found == expected && !refused => equal += 1,
-                (found, expected) => different.push(format!(
-                    "{pattern:?} with {replacement:?} on {input:?}: {found:?} instead of {expected:?} (refused: {refused})"
+            // Java rejects an invalid replacement only on a match; outboxd rejects it up front.
+            Ok(actual) => match (actual.as_deref(), vector["replaced"].as_str()) {
+                (actual, expected) if actual == expected && !is_rejected_by_java => equal += 1,
+                (actual, expected) => mismatches.push(format!(
+                    "{pattern:?} with {replacement:?} on {input:?}: {actual:?} instead of {expected:?} (rejected by Java: {is_rejected_by_java})"
                 )),
             },
         }
     }
     println!(
-        "patterns: {equal} equal, {refused_by_both} refused by both, {} refused only here",
-        refused_here.values().sum::<usize>()
+        "patterns: {equal} equal, {rejected_by_both} rejected by both, {} rejected only by outboxd",
+        rejected_by_outboxd.values().sum::<usize>()
     );
-    for (what, count) in &refused_here {
-        println!("refused only here ({count}): {what}");
+    for (description, count) in &rejected_by_outboxd {
+        println!("rejected only by outboxd ({count}): {description}");
     }
     assert!(
-        different.is_empty(),
-        "{} different:\n{}",
-        different.len(),
-        different.join("\n")
+        mismatches.is_empty(),
+        "{} mismatches:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
     );
     assert!(equal > 200, "{equal}");
 }
 
-/// Keys of any bytes come to the partitions where the Java client puts them.
+/// Arbitrary binary keys are assigned to the same partitions as by the Java client.
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_come_to_the_partitions_of_the_java_client() {
-    let lines = std::fs::read_to_string(folder().join("keys.csv")).expect("the vectors");
+async fn key_partitioning_matches_java_client() {
+    let lines =
+        std::fs::read_to_string(vectors_dir().join("keys.csv")).expect("read the test vectors");
     let vectors: Vec<(Vec<u8>, [i32; 2])> = lines
         .lines()
         .map(|line| {
             let mut parts = line.split(',');
-            let key = STANDARD.decode(parts.next().unwrap()).expect("base64");
-            let mut partition = || parts.next().unwrap().parse().expect("a number");
+            let key = STANDARD
+                .decode(parts.next().unwrap())
+                .expect("decode base64");
+            let mut partition = || {
+                parts
+                    .next()
+                    .unwrap()
+                    .parse()
+                    .expect("value should be an integer")
+            };
             (key, [partition(), partition()])
         })
         .collect();
@@ -97,7 +110,7 @@ async fn keys_come_to_the_partitions_of_the_java_client() {
     for (name, partitions) in &topics {
         topic::create(kafka, name, *partitions).await;
     }
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup
         .connector
         .remove("transforms.outbox.table.fields.additional.placement");
@@ -106,9 +119,9 @@ async fn keys_come_to_the_partitions_of_the_java_client() {
         let rows: Vec<String> = chunk
             .iter()
             .enumerate()
-            .map(|(within, (key, _))| {
+            .map(|(offset, (key, _))| {
                 let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-                format!("({}, '\\x{hex}'::bytea)", index * 1000 + within)
+                format!("({}, '\\x{hex}'::bytea)", index * 1000 + offset)
             })
             .collect();
         database
@@ -118,44 +131,46 @@ async fn keys_come_to_the_partitions_of_the_java_client() {
             ))
             .await;
     }
-    database.all_confirmed().await;
-    for (of, (name, _)) in topics.iter().enumerate() {
-        let found: HashMap<usize, (Option<Vec<u8>>, i32)> = topic::read_all(kafka, name)
+    database.wait_until_confirmed().await;
+    for (topic_index, (name, _)) in topics.iter().enumerate() {
+        let actual: HashMap<usize, (Option<Vec<u8>>, i32)> = topic::read_all(kafka, name)
             .into_iter()
             .map(|record| (record.id().parse().unwrap(), (record.key, record.partition)))
             .collect();
-        assert_eq!(found.len(), vectors.len());
-        let mut elsewhere = BTreeSet::new();
+        assert_eq!(actual.len(), vectors.len());
+        let mut misplaced = BTreeSet::new();
         for (index, (key, partitions)) in vectors.iter().enumerate() {
-            let (found_key, partition) = &found[&index];
-            assert_eq!(found_key.as_ref(), Some(key));
-            if *partition != partitions[of] {
-                elsewhere.insert((key.len(), index));
+            let (actual_key, partition) = &actual[&index];
+            assert_eq!(actual_key.as_ref(), Some(key));
+            if *partition != partitions[topic_index] {
+                misplaced.insert((key.len(), index));
             }
         }
         assert_eq!(
-            elsewhere,
+            misplaced,
             BTreeSet::new(),
-            "(length, number) of keys in other partitions of {name}"
+            "(length, index) of keys in the wrong partition of {name}"
         );
     }
     println!(
-        "keys: {} in two topics, all where the Java client puts them",
+        "keys: {} in two topics, all in the partitions chosen by the Java client",
         vectors.len()
     );
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// What the source makes of a value is a text, and from there on it is one of a column as in PostgreSQL.
+/// The source renders each value as text, which is then converted like a PostgreSQL column value.
 #[test]
-fn values_of_sql_server_are_those_of_debeziums_connector() {
-    let stored = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/sqlserver.jsonl");
-    let lines = std::fs::read_to_string(stored).expect("the vectors");
+fn sql_server_values_match_debezium() {
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/sqlserver.jsonl");
+    let lines = std::fs::read_to_string(path).expect("read the test vectors");
     assert!(lines.lines().count() > 100);
     for line in lines.lines() {
-        let vector: Value = serde_json::from_str(line).expect("JSON");
-        let text = |name: &str| vector[name].as_str().expect("text");
-        let digits = |name: &str| u8::try_from(vector[name].as_u64().expect("a number")).unwrap();
+        let vector: Value = serde_json::from_str(line).expect("parse JSON");
+        let text = |name: &str| vector[name].as_str().expect("field should be a string");
+        let digits = |name: &str| {
+            u8::try_from(vector[name].as_u64().expect("value should be an integer")).unwrap()
+        };
         let modes = Modes {
             time: match text("mode") {
                 "adaptive" => TimeMode::Adaptive,
@@ -164,12 +179,14 @@ fn values_of_sql_server_are_those_of_debeziums_connector() {
                 "connect" => TimeMode::Connect,
                 "microseconds" => TimeMode::Microseconds,
                 "nanoseconds" => TimeMode::Nanoseconds,
-                other => panic!("another mode: {other}"),
+                other => panic!("unknown time mode: {other}"),
             },
             ..Modes::default()
         };
-        let (oid, modifier) = type_of(text("type"), digits("precision"), digits("scale"), None);
-        let column = Column::new(&ColumnType::of(oid, modifier), false, None, &modes).unwrap();
+        let (oid, modifier) =
+            to_postgres_type(text("type"), digits("precision"), digits("scale"), None);
+        let column =
+            Column::new(&ColumnType::from_oid(oid, modifier), false, None, &modes).unwrap();
         let data = column.read(text("text").as_bytes());
         let data = data.unwrap_or_else(|error| panic!("{error}: {line}"));
         let converter = Converter::Json {
@@ -180,7 +197,7 @@ fn values_of_sql_server_are_those_of_debeziums_connector() {
         let mut record = Vec::new();
         let is_written = converter.write(Some(column.schema()), &data, &mut record);
         assert!(is_written.unwrap());
-        let record: Value = serde_json::from_slice(&record).expect("JSON");
+        let record: Value = serde_json::from_slice(&record).expect("parse JSON");
         assert_eq!(record, vector["record"], "{line}");
     }
 }

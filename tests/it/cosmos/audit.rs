@@ -1,17 +1,17 @@
-//! `audit`, `find` and `replay` for the events of a container.
+//! `audit`, `find` and `replay` with a Cosmos DB container.
 
 use serde_json::{Value, json};
 
-use crate::support::cosmos::{Cosmos, event};
+use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::outboxd::Setup;
-use crate::support::polled::{Sequences, arrived, assert_same};
+use crate::support::polled::{Sequences, assert_sequences_eq, delivered_sequences};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
-/// A connector that sends to a topic of its own, and what reads that.
-fn into_kafka(cosmos: &Cosmos) -> (Setup, impl Fn() -> Vec<Record> + use<>) {
+/// Returns a connector that sends to a new topic, and a function that reads that topic.
+fn kafka_setup(cosmos: &MockCosmos) -> (Setup, impl Fn() -> Vec<Record> + use<>) {
     let topic = format!("orders-{}", uuid::Uuid::new_v4());
-    let mut setup = cosmos.read_by();
+    let mut setup = cosmos.connector_setup();
     setup.set(
         "azure.cosmos.source.containers.topicMap",
         &format!("{topic}#orders"),
@@ -26,22 +26,24 @@ fn id(event: &Value) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_marked_and_never_sent_is_found_and_sent_in_order() {
-    let cosmos = Cosmos::start(2, &[]);
-    let (setup, records) = into_kafka(&cosmos);
-    let delivered = cosmos.write(1, 3, 2);
+async fn audit_finds_missing_events_and_sends_them_in_order() {
+    let cosmos = MockCosmos::start(2, &[]);
+    let (setup, records) = kafka_setup(&cosmos);
+    let delivered = cosmos.write_orders(1, 3, 2);
     let mut outboxd = setup.spawn();
-    cosmos.all_published().await;
+    cosmos.wait_until_published().await;
     assert_eq!(outboxd.stop().await, 0);
-    let waiting = event("ORD-001", "OrderShipped", "{}");
-    cosmos.put(std::slice::from_ref(&waiting)).await;
+    let pending = event_document("ORD-001", "OrderShipped", "{}");
+    cosmos
+        .insert_documents(std::slice::from_ref(&pending))
+        .await;
 
-    // Few are asked for by their ids, and many fill several pages.
+    // A few events are queried by id; many span several pages.
     for count in [3, 2500] {
         let (mut lost, mut expected) = (Vec::new(), Sequences::new());
         for number in 0..count {
             let order = format!("LOST-{}", number % 7);
-            let mut event = event(&order, "OrderChanged", "{}");
+            let mut event = event_document(&order, "OrderChanged", "{}");
             event["Published"] = json!(true);
             expected
                 .entry(order)
@@ -50,51 +52,59 @@ async fn what_was_marked_and_never_sent_is_found_and_sent_in_order() {
             lost.push(event);
         }
         lost.reverse();
-        cosmos.put(&lost).await;
+        cosmos.insert_documents(&lost).await;
         let before = records().len();
-        let counts = format!("delivered      {before}\nwaiting        1\nmissing        {count}\n");
-        setup.tell("audit", &["--all"]).expect(1, &[&counts]);
+        let counts = format!("delivered      {before}\npending        1\nmissing        {count}\n");
         setup
-            .tell("find", &[id(&lost[0])])
-            .expect(1, &["is in no topic"]);
-        setup.tell("audit", &["--all", "--send"]).expect(0, &[]);
+            .run_command("audit", &["--all"])
+            .assert_exit(1, &[&counts]);
+        setup
+            .run_command("find", &[id(&lost[0])])
+            .assert_exit(1, &["is not in any topic"]);
+        setup
+            .run_command("audit", &["--all", "--send"])
+            .assert_exit(0, &[]);
         let sent = records().split_off(before);
         assert_eq!(sent.len(), count);
-        assert_same(&arrived(&sent), &expected);
+        assert_sequences_eq(&delivered_sequences(&sent), &expected);
     }
     setup
-        .tell("audit", &["--all"])
-        .expect(0, &["missing        0\n"]);
-    let words = [
+        .run_command("audit", &["--all"])
+        .assert_exit(0, &["missing        0\n"]);
+    let expected_output = [
         &delivered[0].1,
         "partition 0, offset",
-        id(&waiting),
-        "waits to be delivered",
+        id(&pending),
+        "is pending",
     ];
     setup
-        .tell("find", &["--aggregate", "ORD-001"])
-        .expect(0, &words);
-    assert_eq!(cosmos.pending().await, 1, "nothing is marked by all that");
+        .run_command("find", &["--aggregate", "ORD-001"])
+        .assert_exit(0, &expected_output);
+    assert_eq!(
+        cosmos.pending_count().await,
+        1,
+        "the commands should not mark any event"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_sent_again_by_key_and_by_time_however_these_are_written() {
-    let cosmos = Cosmos::start(2, &[]);
-    let (setup, records) = into_kafka(&cosmos);
+async fn replay_selects_by_key_and_time_in_any_format() {
+    let cosmos = MockCosmos::start(2, &[]);
+    let (setup, records) = kafka_setup(&cosmos);
     let events = [
         (json!("ORD-1"), json!("2020-03-04T05:00:00Z")),
         (json!("ORD-1"), json!("2020-03-04T08:00:00+02:00")),
         (json!(17), json!(1_583_305_200)),
     ];
     let events = events.map(|(order, created)| {
-        let mut event = event("", "OrderChanged", "{}");
+        let mut event = event_document("", "OrderChanged", "{}");
         (event["OrderId"], event["CreatedAt"]) = (order, created);
         event
     });
-    cosmos.put(&events).await;
+    cosmos.insert_documents(&events).await;
     let [five, six, seven] = events.each_ref().map(id);
     let mut expected = Vec::new();
-    for (choice, ids) in [
+    for (filter, ids) in [
         (&["--aggregate", "ORD-1"][..], &[five, six][..]),
         (&["--aggregate", "ORD-1", "--except", five], &[six]),
         (&["--aggregate", "17"], &[seven]),
@@ -105,15 +115,15 @@ async fn events_are_sent_again_by_key_and_by_time_however_these_are_written() {
         (&["--since", "CreateTime:1583305200000"], &[seven]),
     ] {
         setup
-            .tell("replay", &[choice, &["--apply"]].concat())
-            .expect(0, &[]);
+            .run_command("replay", &[filter, &["--apply"]].concat())
+            .assert_exit(0, &[]);
         expected.extend_from_slice(ids);
         let sent: Vec<String> = records().iter().map(Record::id).collect();
-        assert_eq!(sent, expected, "{choice:?}");
+        assert_eq!(sent, expected, "{filter:?}");
     }
-    let refused = setup.tell("replay", &["--since", "yesterday"]);
+    let output = setup.run_command("replay", &["--since", "yesterday"]);
     assert!(
-        refused.code == 1 && refused.error.contains("write it as"),
-        "{refused}"
+        output.code == 1 && output.stderr.contains("expected a UTC time such as"),
+        "{output}"
     );
 }

@@ -1,19 +1,24 @@
-//! What the source itself does, without a relay.
+//! Tests of the Cosmos DB source without a relay.
+
+#![expect(
+    deprecated,
+    reason = "marking by number runs the same requests as marking by version"
+)]
 
 use std::collections::BTreeMap;
 
 use outboxd::model::ErrorClass;
 use outboxd::source::cosmos::{
-    Account, Container, KeyPaths, Lease, Login, Memory, Outbox, OutboxOptions,
+    Account, Container, CosmosCredentials, EventTracker, KeyPaths, Lease, Outbox, OutboxOptions,
 };
 use outboxd::token::{Provider, Tokens};
 use serde_json::json;
 
-use crate::support::cosmos::{Cosmos, event};
+use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::eventually;
-use crate::support::services::scratch;
+use crate::support::services::scratch_dir;
 
-fn outbox(cosmos: &Cosmos, login: &Login) -> Outbox {
+fn outbox(cosmos: &MockCosmos, login: &CosmosCredentials) -> Outbox {
     let account = Account::new(&cosmos.endpoint, login).expect("a key");
     let container = Container::new(account, "shop", "orders");
     let options = OutboxOptions {
@@ -25,34 +30,37 @@ fn outbox(cosmos: &Cosmos, login: &Login) -> Outbox {
         KeyPaths::new(["/OrderId"]),
         vec!["EventType".to_owned()],
         options,
-        Memory::default(),
+        EventTracker::default(),
     )
 }
 
-fn key(cosmos: &Cosmos) -> Login {
-    Login::Key(cosmos.key.as_str().into())
+fn key(cosmos: &MockCosmos) -> CosmosCredentials {
+    CosmosCredentials::Key(cosmos.key.as_str().into())
 }
 
-/// Reads and marks everything, so many at a time; the ids of each order.
-async fn drain(outbox: &Outbox, most: usize) -> BTreeMap<String, Vec<String>> {
+/// Reads and marks all events in batches, and returns their ids grouped by order.
+async fn drain(outbox: &Outbox, batch_size: usize) -> BTreeMap<String, Vec<String>> {
     let mut sequences = BTreeMap::<String, Vec<String>>::new();
     loop {
-        let taken = outbox.take(most).await.expect("events");
-        let numbers: Vec<i64> = taken.events.iter().map(|(number, _)| *number).collect();
-        for (_, event) in taken.events {
+        let batch = outbox.take(batch_size).await.expect("events");
+        let numbers: Vec<i64> = batch.events.iter().map(|(number, _)| *number).collect();
+        for (_, event) in batch.events {
             sequences
                 .entry(event.key().to_owned())
                 .or_default()
                 .push(event.id);
         }
-        outbox.settle(&numbers).await.expect("they are marked");
-        if numbers.is_empty() && !taken.is_full && outbox.waiting().await.unwrap().pending == 0 {
+        outbox
+            .settle(&numbers)
+            .await
+            .expect("the events are marked");
+        if numbers.is_empty() && !batch.is_full && outbox.backlog().await.unwrap().pending == 0 {
             return sequences;
         }
     }
 }
 
-fn by_order(written: Vec<(String, String)>) -> BTreeMap<String, Vec<String>> {
+fn group_by_order(written: Vec<(String, String)>) -> BTreeMap<String, Vec<String>> {
     let mut sequences = BTreeMap::<String, Vec<String>>::new();
     for (order, id) in written {
         sequences.entry(order).or_default().push(id);
@@ -60,30 +68,30 @@ fn by_order(written: Vec<(String, String)>) -> BTreeMap<String, Vec<String>> {
     sequences
 }
 
-/// More wait than are read at a time, a tenth of the answers say that the server is busy, and in between the ranges
-/// split.
+/// The backlog exceeds the batch size, 10% of requests are throttled, and the ranges split between
+/// reads.
 #[tokio::test]
-async fn events_of_an_order_come_in_order_however_many_wait() {
-    let cosmos = Cosmos::start(2, &[]);
-    let mut written = by_order(cosmos.write(1, 40, 4));
+async fn large_backlog_is_read_in_key_order() {
+    let cosmos = MockCosmos::start(2, &[]);
+    let mut written = group_by_order(cosmos.write_orders(1, 40, 4));
     let outbox = outbox(&cosmos, &key(&cosmos));
-    let busy =
+    let throttling =
         json!({"status": 429, "substatus": 3200, "retry_after_ms": 5, "count": 1000, "share": 0.1});
-    cosmos.order("faults", busy).await;
-    // What was written in the very second of the first look may be incomplete, and waits.
+    cosmos.send_control("faults", throttling).await;
+    // Events written in the same second as the first poll are deferred, as some may be missing.
     let first = eventually("events are read", async || {
-        let taken = outbox.take(30).await.expect("events");
-        (!taken.events.is_empty()).then_some(taken)
+        let batch = outbox.take(30).await.expect("events");
+        (!batch.events.is_empty()).then_some(batch)
     })
     .await;
     assert!(first.is_full && first.events.len() <= 30);
-    assert_eq!(outbox.waiting().await.unwrap().pending, 160);
-    cosmos.order("split", json!({})).await;
+    assert_eq!(outbox.backlog().await.unwrap().pending, 160);
+    cosmos.send_control("split", json!({})).await;
     let mut read = drain(&outbox, 30).await;
-    // Nothing of the first look was marked, so all of it comes again.
+    // The first batch was not marked, so all of it is read again.
     assert_eq!(read, written);
 
-    written = by_order(cosmos.write(41, 3, 2));
+    written = group_by_order(cosmos.write_orders(41, 3, 2));
     read = drain(&outbox, 100).await;
     assert_eq!(read, written);
     for event in cosmos.events().await {
@@ -101,20 +109,20 @@ async fn events_of_an_order_come_in_order_however_many_wait() {
     }
 }
 
-/// .NET leaves out zeros at a moment's end, which changes where the server puts it. And an order whose first event is
-/// dead has more events than are read at a time.
+/// .NET trims trailing zeros from timestamps, which changes how the server sorts them. In addition,
+/// an order whose first event is dead has more events than fit in a batch.
 #[tokio::test]
-async fn neither_short_moments_nor_a_dead_event_in_front_disturb_others() {
-    let cosmos = Cosmos::start(1, &[]);
+async fn trimmed_timestamps_and_blocked_key_do_not_affect_ordering() {
+    let cosmos = MockCosmos::start(1, &[]);
     let mut documents = Vec::new();
     for number in 0..60 {
-        let mut event = event("DEAD", "OrderChanged", "{}");
+        let mut event = event_document("DEAD", "OrderChanged", "{}");
         event["Attempts"] = json!(10 * u8::from(number == 0));
         documents.push(event);
     }
     let mut written = Vec::new();
     for ticks in 1..=60 {
-        let mut event = event("ORD-1", "OrderChanged", "{}");
+        let mut event = event_document("ORD-1", "OrderChanged", "{}");
         let digits = format!("{ticks:07}");
         event["CreatedAt"] = json!(format!(
             "2026-12-18T10:00:00.{}Z",
@@ -123,106 +131,118 @@ async fn neither_short_moments_nor_a_dead_event_in_front_disturb_others() {
         written.push(event["id"].as_str().expect("an id").to_owned());
         documents.push(event);
     }
-    cosmos.put(&documents).await;
-    // What is written in the second of the first look waits.
-    cosmos.order("clock", json!({"advance": 2})).await;
+    cosmos.insert_documents(&documents).await;
+    // Events written in the same second as the first poll are deferred.
+    cosmos.send_control("clock", json!({"advance": 2})).await;
     let outbox = outbox(&cosmos, &key(&cosmos));
-    let (mut read, mut on_their_way) = (Vec::new(), Vec::new());
+    let (mut read, mut in_flight) = (Vec::new(), Vec::new());
     while read.len() < 30 {
         for (number, event) in outbox.take(7).await.expect("events").events {
-            on_their_way.push(number);
+            in_flight.push(number);
             read.push(event.id);
         }
     }
-    // They are marked while they are read once more, and must not come again.
-    outbox.start_again().await;
+    // In-flight events that are marked during a rescan must not be returned again.
+    outbox.restart().await;
     while outbox.take(7).await.expect("events").events.is_empty() {}
-    outbox.settle(&on_their_way).await.expect("they are marked");
+    outbox
+        .settle(&in_flight)
+        .await
+        .expect("the events are marked");
     while read.len() < written.len() {
-        let taken = outbox.take(7).await.expect("events");
+        let batch = outbox.take(7).await.expect("events");
         assert!(
-            taken.is_full || read.len() + taken.events.len() == written.len(),
+            batch.is_full || read.len() + batch.events.len() == written.len(),
             "{read:?}"
         );
-        let numbers: Vec<i64> = taken.events.iter().map(|(number, _)| *number).collect();
-        read.extend(taken.events.into_iter().map(|(_, event)| event.id));
-        outbox.settle(&numbers).await.expect("they are marked");
+        let numbers: Vec<i64> = batch.events.iter().map(|(number, _)| *number).collect();
+        read.extend(batch.events.into_iter().map(|(_, event)| event.id));
+        outbox
+            .settle(&numbers)
+            .await
+            .expect("the events are marked");
     }
     assert_eq!(read, written);
-    let waiting = outbox.waiting().await.expect("numbers");
+    let backlog = outbox.backlog().await.expect("backlog counts");
     assert_eq!(
-        (waiting.pending, waiting.dead),
+        (backlog.pending, backlog.dead),
         (119, 1),
-        "as the reading began"
+        "counts should date from the start of the scan"
     );
 }
 
-/// The server does what it was asked, and its answer is lost.
+/// The server applies the patch, but its response is lost.
 #[tokio::test]
-async fn a_mark_whose_answer_is_lost_is_known_for_our_own() {
-    let cosmos = Cosmos::start(1, &[]);
-    cosmos.write(1, 1, 1);
+async fn own_mark_is_recognised_after_lost_response() {
+    let cosmos = MockCosmos::start(1, &[]);
+    cosmos.write_orders(1, 1, 1);
     let outbox = outbox(&cosmos, &key(&cosmos));
-    let taken = outbox.take(10).await.expect("events");
-    cosmos.fault("PATCH", 503, 1, true).await;
+    let batch = outbox.take(10).await.expect("events");
+    cosmos.inject_fault("PATCH", 503, 1, true).await;
     assert_eq!(
-        outbox.settle(&[taken.events[0].0]).await.expect("marked"),
+        outbox.settle(&[batch.events[0].0]).await.expect("marked"),
         1
     );
-    let requests = cosmos.requests().await;
+    let requests = cosmos.request_counts().await;
     assert_eq!(
         requests["PATCH docs 412"], 1,
-        "the second try finds another ETag: {requests}"
+        "the retry should find a different ETag: {requests}"
     );
 
-    // Another instance was faster.
-    cosmos.write(2, 1, 1);
+    // Another instance marks the event first.
+    cosmos.write_orders(2, 1, 1);
     let other = self::outbox(&cosmos, &key(&cosmos));
-    let (ours, theirs) = (
+    let (own_batch, other_batch) = (
         outbox.take(10).await.unwrap(),
         other.take(10).await.unwrap(),
     );
     assert_eq!(
-        other.settle(&[theirs.events[0].0]).await.expect("marked"),
+        other
+            .settle(&[other_batch.events[0].0])
+            .await
+            .expect("marked"),
         1
     );
     assert_eq!(
-        outbox.settle(&[ours.events[0].0]).await.expect("no error"),
+        outbox
+            .settle(&[own_batch.events[0].0])
+            .await
+            .expect("no error"),
         0
     );
 }
 
 #[tokio::test]
-async fn a_refused_event_counts_its_attempts_and_holds_its_order_once_it_is_dead() {
-    let cosmos = Cosmos::start(1, &[]);
-    cosmos.write(1, 2, 2);
+async fn rejected_event_counts_attempts_and_blocks_key_when_dead() {
+    let cosmos = MockCosmos::start(1, &[]);
+    cosmos.write_orders(1, 2, 2);
     let outbox = outbox(&cosmos, &key(&cosmos));
     for attempt in 1..=10 {
-        let taken = outbox.take(10).await.expect("events");
-        assert_eq!(taken.events.len(), 4);
-        let (number, event) = &taken.events[0];
+        let batch = outbox.take(10).await.expect("events");
+        assert_eq!(batch.events.len(), 4);
+        let (number, event) = &batch.events[0];
         assert_eq!((event.key(), event.attempts), ("ORD-001", attempt - 1));
         assert_eq!(
             outbox.refuse(*number, "too large").await.unwrap(),
             Some(attempt)
         );
     }
-    let taken = outbox.take(10).await.expect("events");
+    let batch = outbox.take(10).await.expect("events");
     assert!(
-        taken
+        batch
             .events
             .iter()
             .all(|(_, event)| event.key() == "ORD-002")
     );
     assert_eq!(
-        (taken.events.len(), outbox.waiting().await.unwrap().dead),
+        (batch.events.len(), outbox.backlog().await.unwrap().dead),
         (2, 1)
     );
     let events = cosmos.events().await;
     let dead = events
         .iter()
         .find(|event| event["Attempts"] == 10)
-        .expect("a dead one");
+        .expect("a dead event");
     assert_eq!(
         (&dead["LastError"], &dead["Published"]),
         (&json!("too large"), &json!(false))
@@ -230,14 +250,14 @@ async fn a_refused_event_counts_its_attempts_and_holds_its_order_once_it_is_dead
 }
 
 #[tokio::test]
-async fn a_token_opens_the_account_and_a_wrong_login_says_what_to_mend() {
-    let token = scratch("cosmos").join("token");
+async fn token_authenticates_and_wrong_key_error_names_setting() {
+    let token = scratch_dir("cosmos").join("token");
     std::fs::write(&token, "a.b+c/d==").unwrap();
-    let cosmos = Cosmos::start(1, &["--token", "a.b+c/d=="]);
-    cosmos.write(1, 1, 1);
-    let login = Login::Tokens(Tokens::new(Provider::File(token), None));
+    let cosmos = MockCosmos::start(1, &["--token", "a.b+c/d=="]);
+    cosmos.write_orders(1, 1, 1);
+    let login = CosmosCredentials::Tokens(Tokens::new(Provider::File(token), None));
     assert_eq!(drain(&outbox(&cosmos, &login), 10).await.len(), 1);
-    let wrong = outbox(&cosmos, &Login::Key("d3Jvbmc=".into()));
+    let wrong = outbox(&cosmos, &CosmosCredentials::Key("d3Jvbmc=".into()));
     let error = wrong.take(10).await.expect_err("a wrong key");
     assert_eq!(error.class(), ErrorClass::Fatal);
     assert!(
@@ -247,22 +267,30 @@ async fn a_token_opens_the_account_and_a_wrong_login_says_what_to_mend() {
 }
 
 #[tokio::test]
-async fn one_instance_has_the_lease_until_it_gives_it_back_or_is_gone() {
-    let cosmos = Cosmos::start(1, &[]);
+async fn lease_is_exclusive_until_released_or_expired() {
+    let cosmos = MockCosmos::start(1, &[]);
     let account = Account::new(&cosmos.endpoint, &key(&cosmos)).expect("a key");
     let container = Container::new(account, "shop", "orders");
     let key = KeyPaths::new(["/OrderId"]);
     let lease = |holder| Lease::new(container.clone(), &key, "OutboxEvent", holder);
     let (mut first, mut second) = (lease("a"), lease("b"));
-    assert!(first.hold().await.unwrap() && !second.hold().await.unwrap());
-    first.give_back().await.unwrap();
+    assert!(first.try_acquire().await.unwrap() && !second.try_acquire().await.unwrap());
+    first.release().await.unwrap();
     let mut second = lease("b");
-    assert!(second.hold().await.unwrap());
-    assert!(!lease("a").hold().await.unwrap());
-    cosmos.order("clock", json!({"advance": 31})).await;
-    assert!(lease("a").hold().await.unwrap(), "nobody has renewed it");
-    let losing = eventually("it would be renewed", async || second.hold().await.err());
-    let lost = losing.await;
-    assert_eq!(lost.class(), ErrorClass::Retry, "{lost}");
-    assert!(!second.hold().await.unwrap(), "it is somebody else's");
+    assert!(second.try_acquire().await.unwrap());
+    assert!(!lease("a").try_acquire().await.unwrap());
+    cosmos.send_control("clock", json!({"advance": 31})).await;
+    assert!(
+        lease("a").try_acquire().await.unwrap(),
+        "the lease should have expired"
+    );
+    let renewal_error = eventually("the lease renewal fails", async || {
+        second.try_acquire().await.err()
+    });
+    let error = renewal_error.await;
+    assert_eq!(error.class(), ErrorClass::Retry, "{error}");
+    assert!(
+        !second.try_acquire().await.unwrap(),
+        "another instance should hold the lease"
+    );
 }

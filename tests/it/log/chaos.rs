@@ -1,55 +1,56 @@
-//! Nothing is lost and nothing comes out of order, whatever breaks (rules R1 to R4): a seeded
-//! schedule of faults under a seeded workload, judged by three oracles.
+//! Chaos tests: no fault causes lost or reordered events (rules R1 to R4).
 //!
-//! `make chaos SEED=n MINUTES=m` runs it for longer; `BROKERS=3` changes leaders instead, and
-//! `BREAK=confirm-on-enqueue` makes outboxd break the rule that the bench is there for. `GAPS=1` also
-//! takes events from the stream, which outboxd has to say, with what sends them; `GAPS=only` does
-//! that once in each kind, and nothing else.
+//! A seeded fault schedule runs against a seeded workload, and three oracles check the result.
+//!
+//! `make chaos SEED=n MINUTES=m` starts a longer run. `BROKERS=3` injects leader changes instead.
+//! `BREAK=confirm-on-enqueue` makes outboxd violate the rule under test. `GAPS=1` also removes
+//! events from the stream, which outboxd must report along with a command that replays them.
+//! `GAPS=only` injects one gap of each kind and no other faults.
 
-mod keeper;
 mod outcome;
 mod sampler;
 mod schedule;
-mod world;
+mod supervisor;
+mod testbed;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use self::outcome::{Outcome, Sent};
+use self::outcome::{Deliveries, Outcome};
 use self::sampler::Sampler;
-use self::schedule::{Fault, GAPS, Lane};
-use self::world::{Effect, World};
+use self::schedule::{Fault, GAP_KINDS, Lane};
+use self::testbed::{Effect, Testbed};
 use crate::support::second_slot::SecondSlot;
 use crate::support::workload::{self, Workload};
-use crate::support::{PATIENCE, topic};
+use crate::support::{WAIT_TIMEOUT, topic};
 
-/// Fewer faults than this that really took effect say nothing.
-const ENOUGH_FAULTS: usize = 10;
+/// A run is inconclusive if fewer faults than this took effect.
+const MIN_EFFECTIVE_FAULTS: usize = 10;
 const WRITERS: u64 = 4;
 
-/// What is asked for.
+/// The parameters of a chaos run.
 #[derive(Debug, Clone)]
-struct Bench {
+struct ChaosRun {
     seed: u64,
     minutes: f64,
     brokers: usize,
-    gaps: Gaps,
-    /// A failpoint that makes outboxd break a rule.
-    breaking: Option<String>,
+    gaps: GapMode,
+    /// A failpoint that makes outboxd violate a rule.
+    failpoint: Option<String>,
 }
 
-/// Whether events are taken from the stream.
+/// Controls whether events are removed from the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Gaps {
+enum GapMode {
     Never,
-    AmongOtherFaults,
-    /// Nothing else happens, and each kind of it once, however long it takes.
-    Alone,
+    Mixed,
+    /// One gap of each kind and no other faults, regardless of the configured duration.
+    Only,
 }
 
-impl Bench {
-    /// As the environment says (`dev/chaos`), with these where it says nothing.
+impl ChaosRun {
+    /// Reads the variables set by `dev/chaos`, using the arguments as defaults.
     fn from_environment(seed: u64, minutes: f64) -> Self {
         let variable = |name: &str| {
             let value = std::env::var(format!("OUTBOXD_CHAOS_{name}")).ok();
@@ -58,221 +59,243 @@ impl Bench {
         let number = |name: &str| {
             variable(name).map(|text| {
                 text.parse::<f64>()
-                    .unwrap_or_else(|_| panic!("{name} is a number"))
+                    .unwrap_or_else(|_| panic!("{name} must be a number"))
             })
         };
         Self {
-            seed: variable("SEED").map_or(seed, |text| text.parse().expect("SEED is a number")),
+            seed: variable("SEED")
+                .map_or(seed, |text| text.parse().expect("SEED must be a number")),
             minutes: number("MINUTES").unwrap_or(minutes),
             brokers: match number("BROKERS") {
                 Some(3.0) => 3,
                 None | Some(1.0) => 1,
-                Some(other) => panic!("BROKERS is 1 or 3, not {other}"),
+                Some(other) => panic!("BROKERS must be 1 or 3, not {other}"),
             },
             gaps: match variable("GAPS").as_deref() {
-                None => Gaps::Never,
-                Some("1") => Gaps::AmongOtherFaults,
-                Some("only") => Gaps::Alone,
-                Some(other) => panic!("GAPS is 1 or only, not {other}"),
+                None => GapMode::Never,
+                Some("1") => GapMode::Mixed,
+                Some("only") => GapMode::Only,
+                Some(other) => panic!("GAPS must be 1 or only, not {other}"),
             },
-            breaking: variable("BREAK"),
+            failpoint: variable("BREAK"),
         }
     }
 
     async fn run(&self) -> Outcome {
-        println!("again: {self}");
+        println!("to reproduce: {self}");
         let mut random = fastrand::Rng::with_seed(self.seed);
-        let (world, mut database) = World::start(self.brokers, self.breaking.as_deref()).await;
-        let world = Arc::new(world);
-        let second = SecondSlot::create(&database).await;
+        let (testbed, mut database) = Testbed::start(self.brokers, self.failpoint.as_deref()).await;
+        let testbed = Arc::new(testbed);
+        let second_slot = SecondSlot::create(&database).await;
         let writers = match self.gaps {
-            // What is taken from the stream is sent again with all that came since.
-            Gaps::Alone => 1,
+            // Replaying a gap also resends all later events, so keep the load low.
+            GapMode::Only => 1,
             _ => WRITERS,
         };
-        let load = Workload::start_rough(&database, writers, random.u64(..)).await;
-        let sampler = Sampler::start(&database, &world.topic, world::PARTITIONS);
+        let load = Workload::start_mixed(&database, writers, random.u64(..)).await;
+        let sampler = Sampler::start(&database, &testbed.topic, testbed::PARTITIONS);
 
-        let begun = Instant::now();
+        let started = Instant::now();
         let schedule = Arc::new(Schedule {
-            until: match self.gaps {
-                Gaps::Alone => begun + PATIENCE,
-                _ => begun + Duration::from_secs_f64(60.0 * self.minutes),
+            deadline: match self.gaps {
+                GapMode::Only => started + WAIT_TIMEOUT,
+                _ => started + Duration::from_secs_f64(60.0 * self.minutes),
             },
             required: self.required_faults(),
             effective: AtomicUsize::new(0),
         });
         let lanes = self.lanes(&mut random).into_iter();
-        let lanes =
-            lanes.map(|lane| tokio::spawn(suffer(Arc::clone(&world), lane, Arc::clone(&schedule))));
+        let lanes = lanes
+            .map(|lane| tokio::spawn(run_lane(Arc::clone(&testbed), lane, Arc::clone(&schedule))));
         let lanes: Vec<_> = lanes.collect();
         let mut faults = Vec::new();
         for lane in lanes {
-            faults.extend(lane.await.expect("the lane works"));
+            faults.extend(lane.await.expect("the lane should not panic"));
         }
-        world.mend();
-        let lasted = begun.elapsed();
+        testbed.clear_faults();
+        let duration = started.elapsed();
 
         database.reconnect().await;
-        let transactions = load.transactions();
-        let written = load.end(&database).await;
-        database.all_confirmed().await;
-        let caught_up = begun.elapsed() - lasted;
-        if self.gaps != Gaps::Never {
-            world.do_as_told().await.expect("missing events are sent");
+        let transactions = load.committed_transactions();
+        let written = load.finish(&database).await;
+        database.wait_until_confirmed().await;
+        let catch_up_time = started.elapsed() - duration;
+        if self.gaps != GapMode::Never {
+            testbed
+                .run_suggested_replays()
+                .await
+                .expect("missing events should be replayed");
         }
-        let records = topic::read_all(&database.services.kafka, &world.topic);
-        let mut samples = sampler.end().await;
-        let log = second.read(&database).await;
-        let (events, events_by_the_log) = (written.len(), log.events().count());
-        let sent = Sent::of(records);
+        let records = topic::read_all(&database.services.kafka, &testbed.topic);
+        let mut samples = sampler.stop().await;
+        let log = second_slot.read(&database).await;
+        let (events, wal_events) = (written.len(), log.events().count());
+        let sent = Deliveries::from_records(records);
         let (written, log) = (
             sent.without_replayed(written),
             sent.log_without_replayed(log),
         );
-        let world = Arc::into_inner(world).expect("the lanes have ended");
-        let moved = world.moved.into_inner().expect("no panic");
+        let testbed = Arc::into_inner(testbed).expect("all lanes should have finished");
+        let moved = testbed.moved_lsns.into_inner().expect("mutex poisoned");
         samples.retain(|sample| !moved.contains(&sample.confirmed));
-        let whole_log = world.keeper.log();
-        let (exit_code, endings) = world.keeper.end().await;
+        let full_log = testbed.supervisor.log();
+        let (exit_code, exit_counts) = testbed.supervisor.stop().await;
         Outcome {
-            bench: self.clone(),
+            chaos_run: self.clone(),
             faults,
-            by_numbers: workload::judge(&written, &sent.streamed),
-            by_the_log: log.judge(&sent.streamed),
-            too_early: sampler::confirmed_too_early(&samples, &log, &sent.streamed),
+            sequence_verdict: workload::verify_delivery(&written, &sent.streamed),
+            wal_verdict: log.verify(&sent.streamed),
+            premature_samples: sampler::count_premature_confirmations(
+                &samples,
+                &log,
+                &sent.streamed,
+            ),
             samples: samples.len(),
             events,
-            events_by_the_log,
+            wal_events,
             replayed: sent.replayed.len(),
             transactions,
-            lasted,
-            caught_up,
-            endings,
+            duration,
+            catch_up_time,
+            exit_counts,
             exit_code,
-            log: whole_log,
+            log: full_log,
         }
     }
 
     fn required_faults(&self) -> usize {
         match self.gaps {
-            Gaps::Alone => GAPS,
-            _ => ENOUGH_FAULTS,
+            GapMode::Only => GAP_KINDS,
+            _ => MIN_EFFECTIVE_FAULTS,
         }
     }
 
-    /// What goes on at the same time.
+    /// Returns the fault sequences that run concurrently.
     fn lanes(&self, random: &mut fastrand::Rng) -> Vec<Faults> {
-        let relay = Lane::of_the_relay(random.fork(), self.brokers);
-        let mut services = |gaps| Lane::of_the_services(random.fork(), self.brokers, gaps);
+        let relay = Lane::with_relay_faults(random.fork(), self.brokers);
+        let mut services = |gaps| Lane::with_service_faults(random.fork(), self.brokers, gaps);
         match self.gaps {
-            Gaps::Never => vec![Box::new(relay), Box::new(services(false))],
-            Gaps::AmongOtherFaults => vec![Box::new(relay), Box::new(services(true))],
-            Gaps::Alone => vec![Box::new(Lane::of_gaps(random.fork()))],
+            GapMode::Never => vec![Box::new(relay), Box::new(services(false))],
+            GapMode::Mixed => vec![Box::new(relay), Box::new(services(true))],
+            GapMode::Only => vec![Box::new(Lane::gap_sequence(random.fork()))],
         }
     }
 }
 
-/// One after the other, each after a rest.
+/// A sequence of faults, each paired with the delay that precedes it.
 type Faults = Box<dyn Iterator<Item = (Duration, Fault)> + Send>;
 
-/// The command that does the same again.
-impl std::fmt::Display for Bench {
+/// Formats the command that reproduces the run.
+impl std::fmt::Display for ChaosRun {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "make chaos SEED={} MINUTES={}", self.seed, self.minutes)?;
         if self.brokers > 1 {
             write!(f, " BROKERS={}", self.brokers)?;
         }
         match self.gaps {
-            Gaps::Never => {}
-            Gaps::AmongOtherFaults => write!(f, " GAPS=1")?,
-            Gaps::Alone => write!(f, " GAPS=only")?,
+            GapMode::Never => {}
+            GapMode::Mixed => write!(f, " GAPS=1")?,
+            GapMode::Only => write!(f, " GAPS=only")?,
         }
-        match &self.breaking {
+        match &self.failpoint {
             Some(failpoint) => write!(f, " BREAK={failpoint}"),
             None => Ok(()),
         }
     }
 }
 
-/// Decides when the lanes end.
+/// The stop condition shared by all lanes.
 struct Schedule {
-    until: Instant,
+    deadline: Instant,
     required: usize,
-    /// Faults that took effect, in all lanes.
+    /// The number of faults that took effect, across all lanes.
     effective: AtomicUsize,
 }
 
 impl Schedule {
-    /// A slow machine fits fewer faults into the time, so it continues until enough took effect.
+    /// Returns whether the lanes should stop. A slow machine injects fewer faults in the same time,
+    /// so the deadline is extended until enough have taken effect.
     fn is_over(&self) -> bool {
         let has_enough = self.effective.load(Ordering::Relaxed) >= self.required;
-        Instant::now() >= self.until + if has_enough { Duration::ZERO } else { PATIENCE }
+        Instant::now()
+            >= self.deadline
+                + if has_enough {
+                    Duration::ZERO
+                } else {
+                    WAIT_TIMEOUT
+                }
     }
 }
 
-/// One fault after the other until the schedule is over.
-async fn suffer(world: Arc<World>, lane: Faults, schedule: Arc<Schedule>) -> Vec<(String, Effect)> {
-    let mut suffered = Vec::new();
-    for (rest, fault) in lane {
-        tokio::time::sleep(rest).await;
+/// Injects the faults of a lane in order until the schedule ends.
+async fn run_lane(
+    testbed: Arc<Testbed>,
+    lane: Faults,
+    schedule: Arc<Schedule>,
+) -> Vec<(String, Effect)> {
+    let mut effects = Vec::new();
+    for (delay, fault) in lane {
+        tokio::time::sleep(delay).await;
         if schedule.is_over() {
             break;
         }
-        let effect = world.suffer(fault).await;
+        let effect = testbed.inject(fault).await;
         println!("{fault:?}: {effect:?}");
         let effective = usize::from(effect.is_ok());
         schedule.effective.fetch_add(effective, Ordering::Relaxed);
-        suffered.push((fault.kind(), effect));
+        effects.push((fault.kind(), effect));
     }
-    suffered
+    effects
 }
 
-/// Nothing may be wrong in the end.
-async fn passes(bench: Bench) -> Outcome {
-    let enough = bench.required_faults();
-    let outcome = bench.run().await;
+/// Runs the chaos test and asserts that it finds no violations.
+async fn run_and_verify(chaos_run: ChaosRun) -> Outcome {
+    let required = chaos_run.required_faults();
+    let outcome = chaos_run.run().await;
     outcome.print();
-    let wrong = outcome.wrong();
-    if !wrong.is_empty() {
-        println!("--- what outboxd said\n{}", outcome.log);
+    let violations = outcome.violations();
+    if !violations.is_empty() {
+        println!("--- outboxd log\n{}", outcome.log);
     }
-    assert_eq!(wrong, [""; 0], "again: {bench}");
+    assert_eq!(violations, [""; 0], "to reproduce: {chaos_run}");
     assert_eq!(outcome.exit_code, 0, "{}", outcome.log);
-    let effective = outcome.effective();
-    assert!(effective >= enough, "only {effective} faults took effect");
+    let effective = outcome.effective_faults();
+    assert!(effective >= required, "only {effective} faults took effect");
     outcome
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seeded_schedule_of_faults_loses_nothing_and_keeps_the_order() {
-    passes(Bench::from_environment(1, 0.5)).await;
+async fn seeded_faults_do_not_lose_or_reorder_events() {
+    run_and_verify(ChaosRun::from_environment(1, 0.5)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_taken_from_the_stream_is_said_to_be_missing() {
-    let outcome = passes(Bench {
+async fn stream_gaps_are_reported_as_missing_events() {
+    let outcome = run_and_verify(ChaosRun {
         seed: 1,
         minutes: 0.5,
         brokers: 1,
-        gaps: Gaps::Alone,
-        breaking: None,
+        gaps: GapMode::Only,
+        failpoint: None,
     })
     .await;
-    assert!(outcome.replayed > 0, "no event was missing");
+    assert!(outcome.replayed > 0, "the gaps caused no missing events");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outboxd_that_confirms_what_it_has_only_enqueued_is_found_out() {
-    let bench = Bench {
+async fn sampler_detects_confirmation_before_acknowledgement() {
+    let chaos_run = ChaosRun {
         seed: 1,
         minutes: 0.2,
         brokers: 1,
-        gaps: Gaps::Never,
-        breaking: Some("confirm-on-enqueue".to_owned()),
+        gaps: GapMode::Never,
+        failpoint: Some("confirm-on-enqueue".to_owned()),
     };
-    let outcome = bench.run().await;
+    let outcome = chaos_run.run().await;
     outcome.print();
-    println!("found: {:?}", outcome.wrong());
-    assert!(outcome.too_early > 0, "the sampler does not notice");
+    println!("violations: {:?}", outcome.violations());
+    assert!(
+        outcome.premature_samples > 0,
+        "the sampler did not detect a premature confirmation"
+    );
 }

@@ -1,4 +1,4 @@
-//! Nothing is lost and nothing comes out of order, whenever outboxd is killed (rules R1 to R4).
+//! Killing outboxd at any time does not lose or reorder events (rules R1 to R4).
 
 use std::time::{Duration, Instant};
 
@@ -6,21 +6,21 @@ use tokio_postgres::types::PgLsn;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::second_slot::{Log, SecondSlot};
+use crate::support::second_slot::{CommitLog, SecondSlot};
 use crate::support::services::Services;
 use crate::support::topic::Record;
-use crate::support::workload::{self, Verdict, Workload};
+use crate::support::workload::{self, Anomalies, Workload};
 
 const KILLS: usize = 30;
-/// Longest time between a start and its kill.
-const LONGEST_LIFE: Duration = Duration::from_millis(1500);
+/// The maximum time between starting and killing a process.
+const MAX_LIFETIME: Duration = Duration::from_millis(1500);
 
-/// What came twice is allowed here; all else is not.
+/// Asserts that the verdict contains no anomalies other than duplicates.
 #[track_caller]
-fn nothing_but_duplicates(verdict: &Verdict) {
-    let Verdict {
+fn assert_only_duplicates(verdict: &Anomalies) {
+    let Anomalies {
         missing,
-        invented,
+        unexpected: invented,
         out_of_order,
         duplicates: _,
     } = verdict;
@@ -32,52 +32,56 @@ fn nothing_but_duplicates(verdict: &Verdict) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thirty_kills_at_random_moments_under_load_lose_nothing_and_keep_the_order() {
+async fn random_kills_under_load_do_not_lose_or_reorder_events() {
     let seed = match std::env::var("OUTBOXD_TEST_SEED") {
-        Ok(seed) => seed.parse().expect("OUTBOXD_TEST_SEED is a number"),
+        Ok(seed) => seed.parse().expect("OUTBOXD_TEST_SEED must be a number"),
         Err(_) => fastrand::u64(..),
     };
-    println!("OUTBOXD_TEST_SEED={seed} chooses the same moments and transactions");
+    println!("OUTBOXD_TEST_SEED={seed} reproduces the kill times and transactions");
     let mut random = fastrand::Rng::with_seed(seed);
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
-    // What is committed before outboxd's slot exists is not its to deliver.
+    let setup = Setup::new(&database);
+    // Create the slot first: outboxd does not deliver events committed before the slot exists.
     assert_eq!(setup.start().await.stop().await, 0);
-    let second = SecondSlot::create(&database).await;
+    let second_slot = SecondSlot::create(&database).await;
     let load = Workload::start_seeded(&database, 8, random.u64(..)).await;
 
-    let begun = Instant::now();
-    let mut while_starting = 0;
+    let started = Instant::now();
+    let mut startup_kills = 0;
     for _ in 0..KILLS {
         let mut outboxd = setup.spawn();
-        // The moment is what this test is about: it comes when it comes, also during the start.
-        // Squared, so that short lives are as much tried as long ones.
-        tokio::time::sleep(LONGEST_LIFE.mul_f64(random.f64().powi(2))).await;
+        // The kill time is deliberately random and may fall within startup. Squaring the factor
+        // gives short lifetimes as much coverage as long ones.
+        tokio::time::sleep(MAX_LIFETIME.mul_f64(random.f64().powi(2))).await;
         outboxd.kill();
-        while_starting += usize::from(!outboxd.log().contains("Streaming "));
+        startup_kills += usize::from(!outboxd.log().contains("Streaming "));
     }
-    let rate = load.transactions() as f64 / begun.elapsed().as_secs_f64();
+    let rate = load.committed_transactions() as f64 / started.elapsed().as_secs_f64();
     let _outboxd = setup.start().await;
-    let (written, records) = load.delivered(&database).await;
-    let log = second.read(&database).await;
+    let (written, records) = load.finish_and_read(&database).await;
+    let log = second_slot.read(&database).await;
 
-    let by_numbers = workload::judge(&written, &records);
-    let by_the_log = log.judge(&records);
-    let (median, largest) = log.median_and_largest();
+    let sequence_verdict = workload::verify_delivery(&written, &records);
+    let wal_verdict = log.verify(&records);
+    let (median, largest) = log.median_and_max_size();
     println!(
-        "{KILLS} x kill -9 at random moments, {while_starting} of them before it streamed, \
-         under {rate:.0} transactions/s of {median} events in the median and {largest} at most: \
-         {} events, {by_numbers:?}; by the second slot: {} events, {by_the_log:?}",
+        "{KILLS} x kill -9 at random times, {startup_kills} of them during startup, \
+         at {rate:.0} transactions/s (events per transaction: median {median}, max {largest}): \
+         {} events, {sequence_verdict:?}; second slot: {} events, {wal_verdict:?}",
         written.len(),
         log.events().count(),
     );
-    nothing_but_duplicates(&by_numbers);
-    nothing_but_duplicates(&by_the_log);
-    assert_eq!(written.len(), log.events().count(), "the oracles agree");
+    assert_only_duplicates(&sequence_verdict);
+    assert_only_duplicates(&wal_verdict);
+    assert_eq!(
+        written.len(),
+        log.events().count(),
+        "the oracles should agree"
+    );
 }
 
 #[test]
-fn the_oracles_notice_what_is_missing_invented_repeated_or_out_of_order() {
+fn oracles_detect_missing_unexpected_duplicate_and_reordered_events() {
     let record = |id: &str, number: u64| Record {
         topic: String::new(),
         partition: 0,
@@ -100,14 +104,18 @@ COMMIT 9
 BEGIN 10
 table public.outbox: INSERT: id[uuid]:'d' aggregate_type[text]:'load'
 COMMIT 10";
-    let log = Log::of(
+    let log = CommitLog::from_changes(
         text.lines()
             .zip(1..)
-            .map(|(line, at)| (PgLsn::from(at), line)),
+            .map(|(line, lsn)| (PgLsn::from(lsn), line)),
     );
     let events: Vec<&str> = log.events().collect();
     assert_eq!(events, ["a", "b", "c", "d"]);
-    let ends: Vec<u64> = log.transactions.iter().map(|one| one.end).collect();
+    let ends: Vec<u64> = log
+        .transactions
+        .iter()
+        .map(|transaction| transaction.end_lsn)
+        .collect();
     assert_eq!(ends, [5, 10, 13]);
     let written = events.iter().map(|id| (*id).to_owned()).collect();
     let (a, b, c, d) = (
@@ -125,13 +133,13 @@ COMMIT 10";
     ] {
         let topic: Vec<Record> = topic.into_iter().cloned().collect();
         let [missing, invented, duplicates, out_of_order] = expected;
-        let expected = Verdict {
+        let expected = Anomalies {
             missing,
-            invented,
+            unexpected: invented,
             duplicates,
             out_of_order,
         };
-        assert_eq!(log.judge(&topic), expected);
-        assert_eq!(workload::judge(&written, &topic), expected);
+        assert_eq!(log.verify(&topic), expected);
+        assert_eq!(workload::verify_delivery(&written, &topic), expected);
     }
 }

@@ -1,30 +1,30 @@
-//! From the real Debezium to outboxd and back, under load, with one configuration.
+//! Cutover from a real Debezium to outboxd and back, under load and with the same configuration.
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
-use crate::support::connect::Connect;
+use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::{Said, Setup};
-use crate::support::services::{OwnKafka, Services};
+use crate::support::outboxd::{CommandOutput, Setup};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
-use crate::support::workload::{Workload, judge};
+use crate::support::workload::{Workload, verify_delivery};
 
-const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
-/// Rows of the workload's largest transaction.
-const MOST_ROWS: usize = 50;
-/// How many events each of the three delivers at least.
-const TURN: i64 = 1000;
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+/// The number of rows in the workload's largest transaction.
+const MAX_TRANSACTION_ROWS: usize = 50;
+/// The minimum number of events delivered in each of the three phases.
+const EVENTS_PER_PHASE: i64 = 1000;
 
-struct CutOver {
-    kafka: OwnKafka,
+struct Cutover {
+    kafka: DedicatedKafka,
     database: TestDatabase,
     topic: String,
 }
 
-impl CutOver {
+impl Cutover {
     fn delivered(&self) -> i64 {
         topic::count(&self.kafka.address(), &self.topic)
     }
@@ -33,38 +33,41 @@ impl CutOver {
         topic::read_all(&self.kafka.address(), &self.topic)
     }
 
-    /// Waits until a turn's events came after these.
-    async fn a_turn_after(&self, delivered: i64) {
+    /// Waits until a phase's worth of events has been delivered in addition to `delivered`.
+    async fn wait_for_phase(&self, delivered: i64) {
         eventually("events are delivered", async || {
-            (self.delivered() > delivered + TURN).then_some(())
+            (self.delivered() > delivered + EVENTS_PER_PHASE).then_some(())
         })
         .await;
     }
 
-    /// Waits until the server has no log any more from before now.
-    async fn old_log_is_let_go(&self) {
+    /// Waits until the slot no longer retains any WAL written before this call.
+    async fn wait_for_wal_release(&self) {
         let now = self.database.wal_end().await;
-        eventually("the server lets go of its log", async || {
+        eventually("the slot releases the old WAL", async || {
             self.database.execute("CHECKPOINT").await;
-            let past = self.database.slot("restart_lsn").await.unwrap();
-            let is_past = format!("SELECT ('{past}'::pg_lsn > '{now}'::pg_lsn)::text");
-            (self.database.ask(&is_past).await.as_deref() == Some("true")).then_some(())
+            let restart_lsn = self.database.slot_column("restart_lsn").await.unwrap();
+            let is_past = format!("SELECT ('{restart_lsn}'::pg_lsn > '{now}'::pg_lsn)::text");
+            (self.database.query_text(&is_past).await.as_deref() == Some("true")).then_some(())
         })
         .await;
     }
 }
 
-/// What is shown is what Debezium sends, in the same partitions and in the order it has there.
-fn shown_as_sent(said: &Said, records: &[Record]) -> usize {
-    let sent: HashMap<String, &Record> = records.iter().map(|it| (it.id(), it)).collect();
+/// Asserts that `peek` output matches Debezium's records, partitions and order. Returns the count.
+fn assert_peek_matches(output: &CommandOutput, records: &[Record]) -> usize {
+    let sent: HashMap<String, &Record> =
+        records.iter().map(|record| (record.id(), record)).collect();
     let text = |bytes: &Option<Vec<u8>>| {
         Value::from(bytes.clone().map(|bytes| String::from_utf8(bytes).unwrap()))
     };
-    let mut last: HashMap<i32, i64> = HashMap::new();
+    let mut last_offsets: HashMap<i32, i64> = HashMap::new();
     let mut count = 0;
-    for line in said.output.lines() {
-        let shown: Value = serde_json::from_str(line).expect("JSON");
-        let headers = shown["headers"].as_array().expect("headers");
+    for line in output.stdout.lines() {
+        let shown: Value = serde_json::from_str(line).expect("each line should be JSON");
+        let headers = shown["headers"]
+            .as_array()
+            .expect("headers should be an array");
         let id = headers.iter().find(|header| header["name"] == "id");
         let record = sent[id.unwrap()["value"].as_str().unwrap()];
         assert_eq!(shown["partition"], record.partition);
@@ -75,108 +78,131 @@ fn shown_as_sent(said: &Said, records: &[Record]) -> usize {
             assert_eq!(header["name"], name.as_str());
             assert_eq!(header["value"], text(value));
         }
-        let offset = last.entry(record.partition).or_insert(-1);
-        assert!(record.offset > *offset, "in Debezium's order");
+        let offset = last_offsets.entry(record.partition).or_insert(-1);
+        assert!(
+            record.offset > *offset,
+            "events should be in Debezium's order"
+        );
         *offset = record.offset;
         count += 1;
     }
     count
 }
 
-/// The number before these words.
-fn number_before(text: &str, words: &str) -> usize {
-    let (before, _) = text.split_once(words).unwrap_or_else(|| panic!("{text}"));
+/// Parses the number that precedes `words` in `text`.
+fn number_before(text: &str, marker: &str) -> usize {
+    let (before, _) = text.split_once(marker).unwrap_or_else(|| panic!("{text}"));
     let number = before.split_whitespace().next_back();
-    number.and_then(|it| it.parse().ok()).expect("a number")
+    number
+        .and_then(|digits| digits.parse().ok())
+        .expect("expected a number")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_debezium_to_outboxd_and_back_nothing_is_missing_and_keys_keep_order_and_partition() {
-    let kafka = OwnKafka::start_with(&["--prop", "num.partitions=3"]);
-    let connect = Connect::start(&kafka);
+async fn cutover_and_rollback_preserve_events_order_and_partitions() {
+    let kafka = DedicatedKafka::start_with(&["--prop", "num.partitions=3"]);
+    let connect = ConnectWorker::start(&kafka);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let over = CutOver {
+    let cutover = Cutover {
         topic: format!("{}.load.events", database.name),
         kafka,
         database,
     };
-    let database = &over.database;
-    let mut setup = Setup::of(database);
-    setup.set("key.converter", STRING);
-    setup.set("value.converter", STRING);
+    let database = &cutover.database;
+    let mut setup = Setup::new(database);
+    setup.set("key.converter", STRING_CONVERTER);
+    setup.set("value.converter", STRING_CONVERTER);
 
-    connect.run(&setup.connector).await;
-    let load = Workload::start_calm(database, 2).await;
-    over.a_turn_after(0).await;
-    let reader = database.slot("active_pid").await;
-    let shown = setup.tell("peek", &["--json", "-n", "300"]);
+    connect.start_connector(&setup.connector).await;
+    let load = Workload::start_throttled(database, 2).await;
+    cutover.wait_for_phase(0).await;
+    let reader = database.slot_column("active_pid").await;
+    let shown = setup.run_command("peek", &["--json", "-n", "300"]);
     assert_eq!(shown.code, 0, "{shown}");
-    let said = setup.tell("adopt", &[]);
-    assert_eq!(said.code, 3, "{said}");
-    assert!(said.error.contains("/connectors/test/stop"), "{said}");
-    let delivered = over.delivered();
-    over.a_turn_after(delivered).await;
-    assert_eq!(database.slot("active_pid").await, reader, "not disturbed");
+    let output = setup.run_command("adopt", &[]);
+    assert_eq!(output.code, 3, "{output}");
+    assert!(output.stderr.contains("/connectors/test/stop"), "{output}");
+    let delivered = cutover.delivered();
+    cutover.wait_for_phase(delivered).await;
+    assert_eq!(
+        database.slot_column("active_pid").await,
+        reader,
+        "Debezium should not be interrupted"
+    );
     connect.stop_connector().await;
-    let by_debezium = over.records();
-    let peeked = shown_as_sent(&shown, &by_debezium);
+    let after_debezium = cutover.records();
+    let peeked = assert_peek_matches(&shown, &after_debezium);
     assert!(peeked > 0);
 
-    let said = setup.tell("adopt", &[]);
-    said.expect(0, &["Taking over is safe", "topic connect-offsets"]);
-    let repeats = match said.output.contains("repeats            none") {
+    let output = setup.run_command("adopt", &[]);
+    output.assert_exit(0, &["Taking over is safe", "topic connect-offsets"]);
+    let predicted_duplicates = match output.stdout.contains("duplicates         none") {
         true => 0,
-        false => number_before(&said.output, " event"),
+        false => number_before(&output.stdout, " event"),
     };
     let mut outboxd = setup.start().await;
-    over.a_turn_after(i64::try_from(by_debezium.len()).unwrap())
+    cutover
+        .wait_for_phase(i64::try_from(after_debezium.len()).unwrap())
         .await;
-    // Debezium's own offset is of no use any more then.
-    over.old_log_is_let_go().await;
+    // This makes Debezium's stored offset unusable.
+    cutover.wait_for_wal_release().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    let by_outboxd = over.records();
-    let ids: HashSet<String> = by_outboxd.iter().map(Record::id).collect();
-    // Of rows that share a position, as those of one COPY do, some may have been delivered.
-    let came_again = by_outboxd.len() - ids.len();
+    let after_outboxd = cutover.records();
+    let ids: HashSet<String> = after_outboxd.iter().map(Record::id).collect();
+    // Some rows that share an LSN, such as those of one COPY, may already have been delivered.
+    let duplicates = after_outboxd.len() - ids.len();
     assert!(
-        came_again <= repeats && repeats < came_again + MOST_ROWS,
-        "{came_again} came again: {said}"
+        duplicates <= predicted_duplicates
+            && predicted_duplicates < duplicates + MAX_TRANSACTION_ROWS,
+        "{duplicates} duplicates: {output}"
     );
 
-    let said = setup.tell("adopt", &[]);
-    said.expect(0, &["the slot is past Debezium's offset"]);
-    let (_, body) = said.output.split_once("-d '").expect("a request");
-    let (body, _) = body.split_once('\'').expect("its end");
-    connect.tell("PATCH", "offsets", body).await;
-    connect.tell("PUT", "resume", "").await;
-    connect.is_running().await;
-    over.a_turn_after(i64::try_from(by_outboxd.len()).unwrap())
+    let output = setup.run_command("adopt", &[]);
+    output.assert_exit(0, &["the slot is past Debezium's offset"]);
+    let (_, body) = output
+        .stdout
+        .split_once("-d '")
+        .expect("the output should contain a request body");
+    let (body, _) = body
+        .split_once('\'')
+        .expect("the request body should have a closing quote");
+    connect.connector_request("PATCH", "offsets", body).await;
+    connect.connector_request("PUT", "resume", "").await;
+    connect.wait_until_running().await;
+    cutover
+        .wait_for_phase(i64::try_from(after_outboxd.len()).unwrap())
         .await;
-    let written = load.end(database).await;
+    let written = load.finish(database).await;
     let records = eventually("Debezium delivers the rest", async || {
-        let records = over.records();
+        let records = cutover.records();
         let ids: HashSet<String> = records.iter().map(Record::id).collect();
         written.is_subset(&ids).then_some(records)
     })
     .await;
     connect.stop_connector().await;
 
-    let verdict = judge(&written, &records);
+    let verdict = verify_delivery(&written, &records);
     println!(
-        "cut-over under load: {} events; Debezium sent {}, outboxd {} ({came_again} a second time, at most {repeats} adopt said), Debezium {}; {verdict:?}; {peeked} events shown beside Debezium are what it sent",
+        "cutover under load: {} events; Debezium sent {}, outboxd {} ({duplicates} duplicates, adopt \
+         predicted at most {predicted_duplicates}), then Debezium {}; {verdict:?}; {peeked} peeked events match \
+         Debezium's records",
         written.len(),
-        by_debezium.len(),
-        by_outboxd.len() - by_debezium.len(),
-        records.len() - by_outboxd.len(),
+        after_debezium.len(),
+        after_outboxd.len() - after_debezium.len(),
+        records.len() - after_outboxd.len(),
     );
     assert_eq!(
-        (verdict.missing, verdict.invented, verdict.out_of_order),
+        (verdict.missing, verdict.unexpected, verdict.out_of_order),
         (0, 0, 0)
     );
     let mut partitions: HashMap<String, HashSet<i32>> = HashMap::new();
     for record in &records {
-        let of_key = partitions.entry(record.key_text()).or_default();
-        of_key.insert(record.partition);
+        let key_partitions = partitions.entry(record.key_text()).or_default();
+        key_partitions.insert(record.partition);
     }
-    assert!(partitions.values().all(|of_key| of_key.len() == 1));
+    assert!(
+        partitions
+            .values()
+            .all(|key_partitions| key_partitions.len() == 1)
+    );
 }

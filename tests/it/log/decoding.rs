@@ -1,4 +1,4 @@
-//! What else there is in the stream beside ordinary rows of ordinary types.
+//! Stream contents other than ordinary rows with built-in types.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
@@ -15,51 +15,51 @@ fn keys(database: &TestDatabase) -> Vec<String> {
     records.iter().map(Record::key_text).collect()
 }
 
-fn event(key: &str) -> String {
+fn insert_sql(key: &str) -> String {
     format!("INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', '{key}', 't', '{{}}');")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logical_messages_of_others_are_passed_over_wherever_they_stand() {
+async fn unrelated_logical_messages_are_skipped_at_any_position() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    let beside = database.session().await;
+    let other_session = database.open_session().await;
     let transactional = "SELECT pg_logical_emit_message(true, 'app', 'x');";
     let immediate = "SELECT pg_logical_emit_message(false, 'other', 'y');";
     let mut expected = Vec::new();
     for round in 0..20 {
-        let key = |place: &str| format!("{place}-{round}");
-        beside
-            .batch_execute(&format!("BEGIN; {}", event(&key("open"))))
+        let key = |label: &str| format!("{label}-{round}");
+        other_session
+            .batch_execute(&format!("BEGIN; {}", insert_sql(&key("open"))))
             .await
             .unwrap();
         database
             .execute(&format!(
                 "{immediate} BEGIN; {transactional} {} {immediate} {} COMMIT; {immediate}",
-                event(&key("first")),
-                event(&key("second")),
+                insert_sql(&key("first")),
+                insert_sql(&key("second")),
             ))
             .await;
-        beside
+        other_session
             .batch_execute(&format!("{immediate} {transactional} COMMIT"))
             .await
             .unwrap();
         expected.extend([key("first"), key("second"), key("open")]);
         if round % 10 == 5 {
-            database.all_confirmed().await;
+            database.wait_until_confirmed().await;
             outboxd.kill();
             outboxd = setup.start().await;
         }
     }
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), expected);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// Truncations, origins and types of the user's own come as messages of their own kinds.
+/// Truncations, origins and user-defined types each have their own message type.
 #[tokio::test(flavor = "multi_thread")]
-async fn truncations_origins_and_types_disturb_nothing() {
+async fn truncate_origin_and_type_messages_do_not_affect_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;
     database
@@ -69,7 +69,7 @@ async fn truncations_origins_and_types_disturb_nothing() {
              CREATE PUBLICATION {name} FOR TABLE outbox"
         ))
         .await;
-    let mut outboxd = Setup::of(&database).start().await;
+    let mut outboxd = Setup::new(&database).start().await;
     database
         .execute(&format!(
             "SELECT pg_replication_origin_create('{name}');
@@ -77,20 +77,20 @@ async fn truncations_origins_and_types_disturb_nothing() {
              {} TRUNCATE outbox; {}
              SELECT pg_replication_origin_session_reset();
              {} SELECT pg_replication_origin_drop('{name}')",
-            event("from elsewhere"),
-            event("too"),
-            event("from here"),
+            insert_sql("from elsewhere"),
+            insert_sql("too"),
+            insert_sql("from here"),
         ))
         .await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), ["from elsewhere", "too", "from here"]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// Two types of one name, one that grows while running, a domain and an array, in columns that
-/// nothing is configured for.
+/// Covers two types with the same name, an enum extended at runtime, a domain and an array, all in
+/// columns that the configuration does not use.
 #[tokio::test(flavor = "multi_thread")]
-async fn types_of_the_users_own_disturb_nothing_and_may_change() {
+async fn user_defined_types_can_change_without_affecting_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute(
@@ -101,7 +101,7 @@ async fn types_of_the_users_own_disturb_nothing_and_may_change() {
              ALTER TABLE outbox ADD ours kind, ADD theirs other.kind, ADD reference reference, ADD tags text[]",
         )
         .await;
-    let mut outboxd = Setup::of(&database).start().await;
+    let mut outboxd = Setup::new(&database).start().await;
     let columns = "id, aggregate_type, aggregate_id, type, payload, ours, theirs, reference, tags";
     database
         .execute(&format!(
@@ -118,18 +118,18 @@ async fn types_of_the_users_own_disturb_nothing_and_may_change() {
              VALUES (gen_random_uuid(), 'claim', '2', 't', '{{}}', 'second', 'two', NULL, NULL)"
         ))
         .await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), ["1", "2"]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn times_beyond_all_calendars_disturb_nothing() {
+async fn extreme_timestamps_do_not_affect_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute("ALTER TABLE outbox ADD local timestamp, ADD day date")
         .await;
-    let mut outboxd = Setup::of(&database).start().await;
+    let mut outboxd = Setup::new(&database).start().await;
     let times = [
         "infinity",
         "-infinity",
@@ -144,7 +144,7 @@ async fn times_beyond_all_calendars_disturb_nothing() {
             ))
             .await;
     }
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), times);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

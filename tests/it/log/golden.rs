@@ -1,5 +1,6 @@
-//! The same bytes as Debezium: recordings of the real one (`tests/golden/README.md`), each done
-//! again with outboxd and compared. `make golden CASE=name` runs one, and shows what differs.
+//! Compares outboxd's records byte for byte with recordings of a real Debezium.
+//!
+//! See `tests/golden/README.md`. `make golden CASE=name` runs one case and shows the differences.
 
 pub mod case;
 pub mod compare;
@@ -15,48 +16,52 @@ use tokio::task::JoinSet;
 use case::Case;
 use compare::Expected;
 
-/// So many cases run side by side.
-const LANES: usize = 8;
+/// The maximum number of cases that run concurrently.
+const MAX_CONCURRENT_CASES: usize = 8;
 
-pub fn folder() -> PathBuf {
+pub fn golden_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
-/// How a case went.
+/// The result of a case.
 enum Verdict {
-    /// As Debezium recorded it.
+    /// The output matches the Debezium recording.
     Equal,
-    /// As `differences.json` says.
+    /// The output matches the entry in `differences.json`.
     Allowed,
-    /// In this way otherwise.
+    /// The output differs unexpectedly, as described.
     Different(String),
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_recording_is_equal_or_a_difference_with_a_reason() {
-    let only = std::env::var("OUTBOXD_GOLDEN_CASE")
+async fn output_matches_recordings_or_documented_differences() {
+    let prefix = std::env::var("OUTBOXD_GOLDEN_CASE")
         .ok()
-        .filter(|only| !only.is_empty());
+        .filter(|prefix| !prefix.is_empty());
     let differences = compare::differences();
     let names: Vec<String> = all_cases()
         .into_iter()
         .filter(|name| {
-            only.as_ref()
-                .is_none_or(|only| name.starts_with(only.as_str()))
+            prefix
+                .as_ref()
+                .is_none_or(|prefix| name.starts_with(prefix.as_str()))
         })
         .collect();
-    assert!(!names.is_empty(), "no recording begins with {only:?}");
+    assert!(
+        !names.is_empty(),
+        "no recording name starts with {prefix:?}"
+    );
 
-    // Those whose topics cannot be told apart by a prefix go one after the other.
-    let alone = Arc::new(Mutex::new(()));
-    let verdicts = side_by_side(names, move |name| {
+    // Cases whose topics cannot be isolated by a prefix run sequentially.
+    let serial_lock = Arc::new(Mutex::new(()));
+    let verdicts = run_concurrently(names, move |name| {
         let difference = differences.get(&name).cloned();
-        let alone = Arc::clone(&alone);
+        let serial_lock = Arc::clone(&serial_lock);
         async move {
             let case = Case::load(&name);
-            let _alone = match case.has_topics_of_its_own() {
+            let _guard = match case.has_isolated_topics() {
                 true => None,
-                false => Some(alone.lock_owned().await),
+                false => Some(serial_lock.lock_owned().await),
             };
             verdict(case, difference).await
         }
@@ -69,24 +74,24 @@ async fn every_recording_is_equal_or_a_difference_with_a_reason() {
         match verdict.unwrap_or_else(Verdict::Different) {
             Verdict::Equal => equal += 1,
             Verdict::Allowed => allowed += 1,
-            Verdict::Different(how) => {
-                different.insert(name, how);
+            Verdict::Different(diff) => {
+                different.insert(name, diff);
             }
         }
     }
     println!(
-        "recordings: {equal} equal, {allowed} different for a reason in DIFFERENCES.md, {} different",
+        "recordings: {equal} equal, {allowed} with differences documented in DIFFERENCES.md, {} different",
         different.len()
     );
-    let shown: Vec<String> = different
+    let diffs: Vec<String> = different
         .iter()
-        .map(|(name, how)| format!("=== {name}\n{how}"))
+        .map(|(name, diff)| format!("=== {name}\n{diff}"))
         .collect();
-    assert!(different.is_empty(), "{}", shown.join("\n"));
+    assert!(different.is_empty(), "{}", diffs.join("\n"));
 }
 
-/// Does the same for each name, [`LANES`] at a time; what came of it, or why the test itself failed.
-pub async fn side_by_side<T, F>(
+/// Runs `work` for each name, [`MAX_CONCURRENT_CASES`] at a time. Returns each result or panic message.
+pub async fn run_concurrently<T, F>(
     names: Vec<String>,
     work: impl Fn(String) -> F + Clone + Send + 'static,
 ) -> Vec<(String, Result<T, String>)>
@@ -94,38 +99,41 @@ where
     T: Send + 'static,
     F: Future<Output = T>,
 {
-    let lanes = Arc::new(Semaphore::new(LANES));
-    let mut running = JoinSet::new();
+    let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT_CASES));
+    let mut tasks = JoinSet::new();
     for name in names {
-        let (lanes, handle, work) = (Arc::clone(&lanes), Handle::current(), work.clone());
-        running.spawn(async move {
-            let _lane = lanes.acquire_owned().await.expect("the lanes stay open");
-            let its_name = name.clone();
-            let run = move || handle.block_on(work(its_name));
-            let done = tokio::task::spawn_blocking(run).await;
-            let done = done.map_err(|panic| format!("the test itself failed: {panic}"));
-            (name, done)
+        let (semaphore, handle, work) = (Arc::clone(&semaphore), Handle::current(), work.clone());
+        tasks.spawn(async move {
+            let _permit = semaphore
+                .acquire_owned()
+                .await
+                .expect("the semaphore is never closed");
+            let task_name = name.clone();
+            let run = move || handle.block_on(work(task_name));
+            let result = tokio::task::spawn_blocking(run).await;
+            let result = result.map_err(|panic| format!("the test panicked: {panic}"));
+            (name, result)
         });
     }
-    running.join_all().await
+    tasks.join_all().await
 }
 
 async fn verdict(case: Case, difference: Option<compare::Difference>) -> Verdict {
-    let found = case.run().await;
+    let actual = case.run().await;
     let recorded = case.recorded();
-    let against_recording = compare::difference(&recorded, &found);
+    let against_recording = compare::difference(&recorded, &actual);
     match (difference, against_recording) {
         (None, None) => Verdict::Equal,
-        (None, Some(how)) => Verdict::Different(format!("{}\n{how}", case.description())),
+        (None, Some(diff)) => Verdict::Different(format!("{}\n{diff}", case.description())),
         (Some(_), None) => {
-            Verdict::Different("it is equal: take it out of differences.json".to_owned())
+            Verdict::Different("matches the recording; remove it from differences.json".to_owned())
         }
         (Some(difference), Some(_)) => {
             let expected: Expected = difference.expected();
-            match compare::difference(&expected, &found) {
+            match compare::difference(&expected, &actual) {
                 None => Verdict::Allowed,
-                Some(how) => Verdict::Different(format!(
-                    "neither as recorded nor as differences.json says ({})\n{how}",
+                Some(diff) => Verdict::Different(format!(
+                    "matches neither the recording nor differences.json ({})\n{diff}",
                     difference.reason
                 )),
             }
@@ -133,31 +141,32 @@ async fn verdict(case: Case, difference: Option<compare::Difference>) -> Verdict
     }
 }
 
-/// Every difference is explained to people, and nothing is explained that is none.
+/// `DIFFERENCES.md` and `differences.json` list the same cases, and each case has a recording.
 #[test]
-fn differences_are_written_down_for_people() {
-    let text = std::fs::read_to_string(folder().join("DIFFERENCES.md")).expect("DIFFERENCES.md");
-    let told: BTreeSet<&str> = text
+fn every_allowed_difference_is_documented() {
+    let text =
+        std::fs::read_to_string(golden_dir().join("DIFFERENCES.md")).expect("DIFFERENCES.md");
+    let documented: BTreeSet<&str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split_once('`'))
         .map(|(name, _)| name)
         .collect();
     let differences = compare::differences();
     let known: BTreeSet<&str> = differences.keys().map(String::as_str).collect();
-    assert_eq!(told, known);
+    assert_eq!(documented, known);
     let cases = all_cases();
     for name in known {
         assert!(
             cases.iter().any(|case| case == name),
-            "{name} is no recording"
+            "{name} is not a recording"
         );
     }
 }
 
 fn all_cases() -> Vec<String> {
-    let mut names: Vec<String> = std::fs::read_dir(folder().join("recordings"))
-        .expect("the recordings")
-        .map(|entry| entry.expect("a file").path())
+    let mut names: Vec<String> = std::fs::read_dir(golden_dir().join("recordings"))
+        .expect("failed to list the recordings")
+        .map(|entry| entry.expect("failed to read a directory entry").path())
         .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())
         .collect();
     names.sort();

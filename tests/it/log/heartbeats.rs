@@ -1,30 +1,31 @@
-//! Heartbeats are those of the real Debezium, and no event depends on them.
+//! Heartbeats match those of a real Debezium, and event delivery does not depend on them.
 
 use serde_json::Value;
 
-use crate::support::connect::Connect;
+use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
 
-const EVERY: &str = "300";
+const INTERVAL_MS: &str = "300";
 
 /// Partition, key, value and headers.
 type Content = (i32, String, Value, Vec<(String, Option<Vec<u8>>)>);
 
-/// All there is to a heartbeat but when it was.
+/// Returns the content of a heartbeat without its timestamp.
 fn content(record: &Record) -> Content {
-    let mut value: Value = serde_json::from_str(&record.value_text()).expect("JSON");
+    let mut value: Value =
+        serde_json::from_str(&record.value_text()).expect("the heartbeat should be valid JSON");
     let time = match value.get("payload") {
         Some(_) => &mut value["payload"]["ts_ms"],
         None => &mut value["ts_ms"],
     };
-    let millis = time.as_i64().expect("when it was");
-    // Within a minute of what the broker knows.
+    let millis = time.as_i64().expect("ts_ms should be an integer");
+    // `ts_ms` must be within a minute of the record timestamp.
     assert!(
-        millis.abs_diff(record.timestamp.expect("a timestamp")) < 60_000,
+        millis.abs_diff(record.timestamp.expect("missing record timestamp")) < 60_000,
         "{millis} {:?}",
         record.timestamp
     );
@@ -34,21 +35,21 @@ fn content(record: &Record) -> Content {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_are_what_debezium_sends() {
-    let kafka = OwnKafka::start_with(&["--prop", "num.partitions=3"]);
-    let connect = Connect::start(&kafka);
+async fn heartbeat_records_match_debezium() {
+    let kafka = DedicatedKafka::start_with(&["--prop", "num.partitions=3"]);
+    let connect = ConnectWorker::start(&kafka);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     database.execute("CREATE TABLE beats (n int)").await;
     for (schemas, transforms) in [("true", "outbox"), ("false", "stamp,outbox,elsewhere")] {
-        let mut setup = Setup::of(&database);
+        let mut setup = Setup::new(&database);
         for part in ["key", "value"] {
             let converter = format!("{part}.converter");
             setup.set(&converter, "org.apache.kafka.connect.json.JsonConverter");
             setup.set(&format!("{converter}.schemas.enable"), schemas);
         }
-        setup.set("heartbeat.interval.ms", EVERY);
+        setup.set("heartbeat.interval.ms", INTERVAL_MS);
         setup.set("heartbeat.action.query", "INSERT INTO beats VALUES (1)");
-        // Other offsets of Debezium's.
+        // A different prefix gives Debezium separate offsets.
         setup.set("topic.prefix", &format!("golden-{schemas}"));
         setup.set("topic.heartbeat.prefix", &format!("beat-{schemas}"));
         setup.set("transforms", transforms);
@@ -72,8 +73,8 @@ async fn they_are_what_debezium_sends() {
             "true" => "beat-true.golden-true",
             _ => "other-false.golden-false",
         };
-        let beats = async |more_than: usize| {
-            eventually("heartbeats come", async || {
+        let wait_for_heartbeats = async |more_than: usize| {
+            eventually("heartbeats arrive", async || {
                 if !topic::exists(&kafka.address(), topic) {
                     return None;
                 }
@@ -82,22 +83,22 @@ async fn they_are_what_debezium_sends() {
             })
             .await
         };
-        connect.run_again(&setup.connector).await;
-        // Debezium looks for whether one is due whenever something comes.
-        database.event("CLM-1", "{}").await;
-        beats(0).await;
+        connect.resume_connector(&setup.connector).await;
+        // Debezium checks whether a heartbeat is due whenever it receives a change.
+        database.insert_event("CLM-1", "{}").await;
+        wait_for_heartbeats(0).await;
         connect.stop_connector().await;
-        let by_debezium = topic::read_all(&kafka.address(), topic);
-        let acted = "SELECT count(*)::text FROM beats";
-        let acted_before = database.ask(acted).await;
-        assert_ne!(acted_before.as_deref(), Some("0"));
+        let debezium_records = topic::read_all(&kafka.address(), topic);
+        let count_actions = "SELECT count(*)::text FROM beats";
+        let actions_before = database.query_text(count_actions).await;
+        assert_ne!(actions_before.as_deref(), Some("0"));
 
         let mut outboxd = setup.start().await;
-        let records = beats(by_debezium.len()).await;
+        let records = wait_for_heartbeats(debezium_records.len()).await;
         assert_eq!(outboxd.stop().await, 0);
-        assert_ne!(database.ask(acted).await, acted_before);
-        let expected = content(&by_debezium[0]);
-        println!("a heartbeat: {expected:?}");
+        assert_ne!(database.query_text(count_actions).await, actions_before);
+        let expected = content(&debezium_records[0]);
+        println!("heartbeat: {expected:?}");
         for record in &records {
             assert_eq!(content(record), expected);
         }
@@ -111,32 +112,32 @@ async fn they_are_what_debezium_sends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ones_that_fail_hold_nothing_up() {
-    let kafka = OwnKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+async fn failed_heartbeats_do_not_block_delivery() {
+    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let events = format!("{}.claim.events", database.name);
     topic::create(&kafka.address(), &events, 1).await;
-    let mut setup = Setup::of(&database);
-    setup.set("heartbeat.interval.ms", EVERY);
+    let mut setup = Setup::new(&database);
+    setup.set("heartbeat.interval.ms", INTERVAL_MS);
     setup.set("heartbeat.action.query", "INSERT INTO beats VALUES (1)");
     setup.set("producer.override.topic.metadata.propagation.max.ms", "300");
     let mut outboxd = setup.start().await;
-    outboxd.says("A heartbeat failed").await;
-    outboxd.says("heartbeat.action.query").await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    outboxd.wait_for_log("A heartbeat failed").await;
+    outboxd.wait_for_log("heartbeat.action.query").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     database.execute("CREATE TABLE beats (n int)").await;
-    outboxd.says("__debezium-heartbeat.golden").await;
+    outboxd.wait_for_log("__debezium-heartbeat.golden").await;
     topic::create(&kafka.address(), "__debezium-heartbeat.golden", 1).await;
-    eventually("the next one comes", async || {
+    eventually("the next heartbeat arrives", async || {
         let count = topic::count(&kafka.address(), "__debezium-heartbeat.golden");
         (count > 0).then_some(())
     })
     .await;
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
     assert_eq!(topic::count(&kafka.address(), &events), 1);
     assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
-    let complaints = outboxd.complaints();
-    assert!(complaints.len() <= 4, "{complaints:?}");
+    let warnings = outboxd.warnings_and_errors();
+    assert!(warnings.len() <= 4, "{warnings:?}");
     assert_eq!(outboxd.stop().await, 0);
 }

@@ -1,51 +1,51 @@
-//! An idle outbox holds back no log, however busy the rest of the server is (rule R2).
+//! An idle outbox does not retain WAL, however busy the rest of the server is (rule R2).
 
 use std::time::Instant;
 
-use crate::support::database::{OUTBOX, TestDatabase};
+use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnPostgres, Services};
+use crate::support::services::{DedicatedPostgres, Services};
 
-/// How much log the others write, in MB.
-const WRITTEN: i64 = 500;
-/// How much of it may be unconfirmed, or be kept because of the slot.
-const BOUND: i64 = 32;
+/// The amount of unrelated WAL to write, in MB.
+const UNRELATED_WAL_MB: i64 = 500;
+/// The maximum amount of WAL that may be unconfirmed or retained by the slot, in MB.
+const MAX_LAG_MB: i64 = 32;
 
-/// Not compressed, so that what is written is what the log grows by.
-const ELSEWHERE: &str = "CREATE TABLE elsewhere (content text);
+/// Compression is disabled so that the WAL grows by the amount of data written.
+const CREATE_UNRELATED_TABLE: &str = "CREATE TABLE elsewhere (content text);
      ALTER TABLE elsewhere ALTER content SET STORAGE EXTERNAL";
 
-/// Writes about 1 MB of log into a table of this database.
-async fn write_elsewhere(database: &TestDatabase) {
+/// Writes about 1 MB of WAL to an unrelated table in this database.
+async fn write_unrelated_wal(database: &TestDatabase) {
     let sql = "INSERT INTO elsewhere SELECT repeat('x', 100000) FROM generate_series(1, 10)";
     database.execute(sql).await;
 }
 
-/// How far the server has decoded the log for outboxd.
-const DECODED: &str = "(SELECT sent_lsn FROM pg_stat_replication WHERE pid = active_pid)";
+/// The LSN up to which the server has decoded the WAL for outboxd.
+const DECODED_LSN: &str = "(SELECT sent_lsn FROM pg_stat_replication WHERE pid = active_pid)";
 
-/// A difference of two positions in KiB.
-async fn kib(database: &TestDatabase, later: &str, earlier: &str) -> i64 {
+/// Returns the distance between two LSN expressions in KiB.
+async fn lsn_diff_kib(database: &TestDatabase, later: &str, earlier: &str) -> i64 {
     let sql = format!(
         "SELECT (pg_wal_lsn_diff({later}, {earlier}) / 1024)::bigint::text FROM pg_replication_slots WHERE slot_name = '{}'",
         database.name
     );
-    database.ask(&sql).await.unwrap().parse().unwrap()
+    database.query_text(&sql).await.unwrap().parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_server_is_not_held_back_by_an_idle_outbox() {
-    // Its own, so that nobody else writes or makes checkpoints.
-    let postgres = OwnPostgres::start();
+async fn idle_outbox_does_not_retain_wal_on_busy_server() {
+    // Use a dedicated server so that no other test writes WAL or triggers checkpoints.
+    let postgres = DedicatedPostgres::start();
     let services = Services::shared().with_postgres(&postgres);
     let database = TestDatabase::empty(services.clone()).await;
     let other = TestDatabase::empty(services).await;
-    database.execute(OUTBOX).await;
+    database.execute(OUTBOX_DDL).await;
     for written in [&database, &other] {
-        written.execute(ELSEWHERE).await;
+        written.execute(CREATE_UNRELATED_TABLE).await;
     }
-    // No more rights than it needs: it could not write a heartbeat.
+    // The role has minimal privileges, so outboxd cannot write a heartbeat.
     database
         .execute(&format!(
             "CREATE ROLE reader LOGIN REPLICATION PASSWORD 'reader';
@@ -54,68 +54,69 @@ async fn a_busy_server_is_not_held_back_by_an_idle_outbox() {
             database.name
         ))
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.user", "reader");
     setup.set("database.password", "reader");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
 
-    let begin = database.wal_end().await;
-    let begun = Instant::now();
-    let (mut samples, mut most_unconfirmed, mut most_retained) = (0, 0, 0);
+    let start_lsn = database.wal_end().await;
+    let started = Instant::now();
+    let (mut samples, mut max_unconfirmed, mut max_retained) = (0, 0, 0);
     let end = "pg_current_wal_lsn()";
-    while kib(&database, end, &format!("'{begin}'")).await < WRITTEN * 1024 {
-        write_elsewhere(if samples % 2 == 0 { &database } else { &other }).await;
-        let unconfirmed = kib(&database, end, "confirmed_flush_lsn").await;
+    while lsn_diff_kib(&database, end, &format!("'{start_lsn}'")).await < UNRELATED_WAL_MB * 1024 {
+        write_unrelated_wal(if samples % 2 == 0 { &database } else { &other }).await;
+        let unconfirmed = lsn_diff_kib(&database, end, "confirmed_flush_lsn").await;
         assert!(
-            unconfirmed < BOUND * 1024,
+            unconfirmed < MAX_LAG_MB * 1024,
             "{unconfirmed} KiB are unconfirmed after {samples} MB"
         );
-        // The server tells how far it is when it has decoded what there was, and on a busy machine
-        // it decodes more slowly than we write. That is not what this test is about.
-        eventually("the server keeps up", async || {
-            (kib(&database, end, DECODED).await < BOUND * 1024 / 8).then_some(())
+        // The server reports its position once it has decoded the available WAL. On a busy machine
+        // decoding is slower than writing, which is not under test, so wait for it to catch up.
+        eventually("decoding catches up", async || {
+            (lsn_diff_kib(&database, end, DECODED_LSN).await < MAX_LAG_MB * 1024 / 8).then_some(())
         })
         .await;
-        most_unconfirmed = most_unconfirmed.max(unconfirmed);
-        most_retained = most_retained.max(kib(&database, end, "restart_lsn").await);
+        max_unconfirmed = max_unconfirmed.max(unconfirmed);
+        max_retained = max_retained.max(lsn_diff_kib(&database, end, "restart_lsn").await);
         samples += 1;
     }
-    let written = begun.elapsed();
+    let written = started.elapsed();
 
-    // The server moves what it keeps at its own pace: with a note of running transactions in the
-    // log, every 15 s or at a checkpoint.
-    let begun = Instant::now();
-    let retained = eventually("the server lets go of the log", async || {
-        let retained = kib(&database, end, "restart_lsn").await;
-        (retained < BOUND * 1024).then_some(retained)
+    // The server advances `restart_lsn` only after a running-transactions record, which it writes
+    // every 15 s or at a checkpoint.
+    let started = Instant::now();
+    let retained = eventually("the slot releases the WAL", async || {
+        let retained = lsn_diff_kib(&database, end, "restart_lsn").await;
+        (retained < MAX_LAG_MB * 1024).then_some(retained)
     })
     .await;
     println!(
-        "{WRITTEN} MB of log written by others in {written:.1?} ({samples} samples): at most {most_unconfirmed} KiB unconfirmed and {most_retained} KiB retained; \
-         {retained} KiB retained {:.1?} after the end",
-        begun.elapsed()
+        "{UNRELATED_WAL_MB} MB of unrelated WAL written in {written:.1?} ({samples} samples): \
+         at most {max_unconfirmed} KiB unconfirmed and {max_retained} KiB retained; \
+         {retained} KiB retained {:.1?} after the last write",
+        started.elapsed()
     );
     assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// BR-024: nothing but the server's own records, and no heartbeat that would move anything.
+/// BR-024: the WAL contains only the server's own records, and no heartbeat advances the slot.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_on_which_nothing_happens_keeps_no_log_for_an_idle_outbox() {
-    const SEGMENT: i64 = 16 * 1024;
-    let postgres = OwnPostgres::start();
+async fn idle_outbox_does_not_retain_wal_on_idle_server() {
+    const SEGMENT_KIB: i64 = 16 * 1024;
+    let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let mut outboxd = Setup::of(&database).start().await;
-    let begin = database.wal_end().await;
+    let mut outboxd = Setup::new(&database).start().await;
+    let start_lsn = database.wal_end().await;
     let end = "pg_current_wal_lsn()";
-    while kib(&database, end, &format!("'{begin}'")).await < 30 * SEGMENT {
+    while lsn_diff_kib(&database, end, &format!("'{start_lsn}'")).await < 30 * SEGMENT_KIB {
         database.execute("SELECT pg_switch_wal(); CHECKPOINT").await;
     }
-    eventually("the server lets go of the log", async || {
+    eventually("the slot releases the WAL", async || {
         database.execute("CHECKPOINT").await;
-        (kib(&database, end, "restart_lsn").await < 10 * SEGMENT).then_some(())
+        (lsn_diff_kib(&database, end, "restart_lsn").await < 10 * SEGMENT_KIB).then_some(())
     })
     .await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());

@@ -1,4 +1,4 @@
-//! Rule R5: memory is bounded, however large a transaction and however slow the broker.
+//! Memory use is bounded regardless of transaction size and broker speed (rule R5).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,19 +6,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{memory, topic};
 
 const ROWS: i64 = 1_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_of_a_million_rows_needs_no_more_than_64_mib_also_with_a_slow_broker() {
-    let kafka = OwnKafka::start_to_halt();
+async fn million_row_transaction_fits_in_64_mib_with_slow_broker() {
+    let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.bulk.events", database.name);
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let outboxd = setup.start().await;
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
     let idle = outboxd.peak_memory_kib();
     database
         .execute(&format!(
@@ -31,47 +31,49 @@ async fn a_transaction_of_a_million_rows_needs_no_more_than_64_mib_also_with_a_s
     let address = kafka.address();
     wait_for_records(&address, &topic, ROWS / 2).await;
 
-    // The broker answers only a fifth of the time from here on.
-    let slow = Arc::new(AtomicBool::new(true));
-    let slowing = {
-        let slow = Arc::clone(&slow);
-        let halting = Halting(kafka);
+    // From here on, the broker runs only 20% of the time.
+    let is_throttled = Arc::new(AtomicBool::new(true));
+    let throttler = {
+        let is_throttled = Arc::clone(&is_throttled);
+        let guard = ResumeGuard(kafka);
         std::thread::spawn(move || {
-            while slow.load(Ordering::Relaxed) {
-                halting.0.halt();
+            while is_throttled.load(Ordering::Relaxed) {
+                guard.0.suspend();
                 std::thread::park_timeout(std::time::Duration::from_millis(200));
-                halting.0.go_on();
+                guard.0.resume();
                 std::thread::park_timeout(std::time::Duration::from_millis(50));
             }
-            halting
+            guard
         })
     };
     wait_for_records(&address, &topic, ROWS).await;
-    database.all_confirmed().await;
-    slow.store(false, Ordering::Relaxed);
-    let kafka = slowing.join().expect("the broker goes on");
+    database.wait_until_confirmed().await;
+    is_throttled.store(false, Ordering::Relaxed);
+    let kafka = throttler
+        .join()
+        .expect("the throttling thread should not panic");
 
     let peak = outboxd.peak_memory_kib();
     assert_eq!(topic::count(&kafka.0.address(), &topic), ROWS);
     memory::assert_bounded(idle, peak);
 }
 
-/// Waits for as long as records keep arriving: the total time depends on the machine.
+/// Waits for `count` records. Only a lack of progress times out, because machine speeds vary.
 async fn wait_for_records(kafka: &str, topic: &str, count: i64) {
-    let reader = topic::Reader::open(kafka, topic);
+    let reader = topic::TopicReader::open(kafka, topic);
     let mut arrived = 0;
     while arrived < count {
         let next = count.min(arrived + ROWS / 20);
-        let more = async || Some(reader.end()).filter(|end| *end >= next);
-        arrived = eventually("more records arrive", more).await;
+        let check_progress = async || Some(reader.end_offset_sum()).filter(|end| *end >= next);
+        arrived = eventually("more records arrive", check_progress).await;
     }
 }
 
-/// Never leaves the broker halted.
-struct Halting(OwnKafka);
+/// A guard that resumes the broker when dropped.
+struct ResumeGuard(DedicatedKafka);
 
-impl Drop for Halting {
+impl Drop for ResumeGuard {
     fn drop(&mut self) {
-        self.0.go_on();
+        self.0.resume();
     }
 }

@@ -1,22 +1,22 @@
-//! An outbox without a table: events that `pg_logical_emit_message` writes.
+//! An outbox without a table, whose events are written with `pg_logical_emit_message`.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::proxy::Proxy;
 use crate::support::services::Services;
 use crate::support::topic;
-use crate::support::{eventually, first_copies};
+use crate::support::{deduplicate, eventually};
 
-const DECODE: &str =
+const DECODE_TRANSFORM: &str =
     "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent";
-/// Goes to no topic.
+/// An aggregate type that produces an invalid topic name.
 const POISON: &str = "no topic";
 
-/// Nothing but messages: there is no table, and the publication is empty.
-fn without_table(database: &TestDatabase) -> Setup {
-    let mut setup = Setup::bare(database);
+/// Returns a configuration for logical messages only, with no table and an empty publication.
+fn message_only_setup(database: &TestDatabase) -> Setup {
+    let mut setup = Setup::minimal(database);
     setup.set("transforms", "decode,outbox");
-    setup.set("transforms.decode.type", DECODE);
+    setup.set("transforms.decode.type", DECODE_TRANSFORM);
     let router = "io.debezium.transforms.outbox.EventRouter";
     setup.set("transforms.outbox.type", router);
     let replacement = format!("{}.${{routedByValue}}.events", database.name);
@@ -27,7 +27,7 @@ fn without_table(database: &TestDatabase) -> Setup {
     setup
 }
 
-fn message(transactional: bool, prefix: &str, kind: &str, number: usize) -> String {
+fn emit_sql(transactional: bool, prefix: &str, kind: &str, number: usize) -> String {
     format!(
         "SELECT pg_logical_emit_message({transactional}, '{prefix}', jsonb_build_object(
             'id', 'event-{number}', 'aggregatetype', '{kind}', 'aggregateid', '{number}',
@@ -44,58 +44,60 @@ fn keys(database: &TestDatabase) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_of_the_listed_prefix_are_events_and_need_no_table() {
+async fn messages_with_included_prefix_are_delivered_without_table() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let mut setup = without_table(&database);
+    let mut setup = message_only_setup(&database);
     setup.set("message.prefix.include.list", "outbox");
-    let said = setup.tell("setup", &[]);
-    said.expect(0, &["CREATE PUBLICATION"]);
-    assert!(!said.output.contains("CREATE TABLE"), "{said}");
+    let output = setup.run_command("setup", &[]);
+    output.assert_exit(0, &["CREATE PUBLICATION"]);
+    assert!(!output.stdout.contains("CREATE TABLE"), "{output}");
     setup
-        .tell("check", &[])
-        .expect(0, &["pg_logical_emit_message", "first start"]);
+        .run_command("check", &[])
+        .assert_exit(0, &["pg_logical_emit_message", "first start"]);
 
     let mut outboxd = setup.start().await;
     for statement in [
-        message(true, "outbox", "claim", 1),
-        message(true, "other", "claim", 99),
-        message(false, "outbox", "claim", 2),
-        message(false, "other", "claim", 99),
-        // What is emitted outside of the transaction is there also without it.
+        emit_sql(true, "outbox", "claim", 1),
+        emit_sql(true, "other", "claim", 99),
+        emit_sql(false, "outbox", "claim", 2),
+        emit_sql(false, "other", "claim", 99),
+        // A non-transactional message survives the rollback.
         format!(
             "BEGIN; {} {} ROLLBACK;",
-            message(true, "outbox", "claim", 99),
-            message(false, "outbox", "claim", 3)
+            emit_sql(true, "outbox", "claim", 99),
+            emit_sql(false, "outbox", "claim", 3)
         ),
-        // No JSON, and of no concern.
+        // Not JSON, but ignored because of its prefix.
         "SELECT pg_logical_emit_message(true, 'other', 'x')".to_owned(),
     ] {
         database.execute(&statement).await;
     }
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), [1, 2, 3]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     database
-        .execute(&message(false, "outbox", "claim", 4))
+        .execute(&emit_sql(false, "outbox", "claim", 4))
         .await;
-    database.execute(&message(true, "other", "claim", 5)).await;
-    setup.tell("status", &[]).expect(0, &["1 event"]);
+    database.execute(&emit_sql(true, "other", "claim", 5)).await;
+    setup
+        .run_command("status", &[])
+        .assert_exit(0, &["1 event"]);
 }
 
-/// What is confirmed does not come again, and what is not does: also of messages that belong to
-/// no transaction, whose position is their own.
+/// Confirmed messages are not redelivered, and unconfirmed messages are. This includes
+/// non-transactional messages, which have their own LSN.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_or_doubled_by_a_cut_and_nothing_lost_by_a_kill() {
+async fn messages_survive_kills_and_are_not_duplicated_by_disconnects() {
     const MESSAGES: usize = 600;
     let database = TestDatabase::empty(Services::shared()).await;
-    let proxy = Proxy::to_postgres(database.services.pg_port).await;
-    let mut setup = without_table(&database);
-    setup.database_behind(&proxy);
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    let mut setup = message_only_setup(&database);
+    setup.use_database_proxy(&proxy);
     let mut outboxd = setup.start().await;
     let write = async |from: usize, to: usize| {
         for number in from..=to {
             let transactional = number % 3 == 0;
-            let sql = message(transactional, "outbox", "claim", number);
+            let sql = emit_sql(transactional, "outbox", "claim", number);
             database.execute(&sql).await;
             if number % 100 == 0 {
                 proxy.cut();
@@ -103,18 +105,18 @@ async fn nothing_is_lost_or_doubled_by_a_cut_and_nothing_lost_by_a_kill() {
         }
     };
     write(1, MESSAGES / 2).await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database), (1..=MESSAGES / 2).collect::<Vec<_>>());
 
     for _ in 0..3 {
         outboxd.kill();
         outboxd = setup.start().await;
-        database.all_confirmed().await;
+        database.wait_until_confirmed().await;
     }
     assert_eq!(
         keys(&database).len(),
         MESSAGES / 2,
-        "confirmed ones came again"
+        "confirmed messages were redelivered"
     );
 
     setup.environment = vec![(
@@ -122,73 +124,79 @@ async fn nothing_is_lost_or_doubled_by_a_cut_and_nothing_lost_by_a_kill() {
         "after-acknowledgement=70*off->return".to_owned(),
     )];
     outboxd.kill();
-    let mut dying = setup.spawn();
+    let mut crashing = setup.spawn();
     setup.environment.clear();
     write(MESSAGES / 2 + 1, MESSAGES).await;
-    dying.dies().await;
+    crashing.wait_for_crash().await;
     let _outboxd = setup.start().await;
-    database.all_confirmed().await;
-    let all = keys(&database);
-    println!("{} records of {MESSAGES} messages", all.len());
-    assert_eq!(first_copies(all), (1..=MESSAGES).collect::<Vec<_>>());
+    database.wait_until_confirmed().await;
+    let delivered = keys(&database);
+    println!("{} records of {MESSAGES} messages", delivered.len());
+    assert_eq!(deduplicate(delivered), (1..=MESSAGES).collect::<Vec<_>>());
 }
 
-/// The position that is confirmed for a message is where the next thing in the log begins.
+/// The LSN confirmed for a message is also the start of the next WAL record.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_begins_where_the_last_message_ended_is_not_left_out_and_that_one_not_repeated() {
+async fn adjacent_messages_are_delivered_once_across_restarts() {
     const ROUNDS: usize = 10;
     let database = TestDatabase::empty(Services::shared()).await;
-    let setup = without_table(&database);
+    let setup = message_only_setup(&database);
     for round in 1..=ROUNDS {
         let mut outboxd = setup.start().await;
-        // A transaction's record of a message can follow too.
-        let sql = message(round % 3 == 0, "outbox", "claim", round);
+        // The next WAL record may also be a transactional message.
+        let sql = emit_sql(round % 3 == 0, "outbox", "claim", round);
         database.execute(&sql).await;
-        eventually("it is delivered", async || {
+        eventually("the message is delivered", async || {
             (keys(&database).len() >= round).then_some(())
         })
         .await;
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     }
     let mut outboxd = setup.start().await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(keys(&database), (1..=ROUNDS).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_no_event_holds_up_what_is_behind_it_until_it_is_skipped() {
+async fn poison_message_blocks_delivery_until_skipped() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let setup = without_table(&database);
+    let setup = message_only_setup(&database);
     let mut outboxd = setup.start().await;
-    database.execute(&message(true, "outbox", "claim", 1)).await;
-    database.execute(&message(false, "outbox", POISON, 2)).await;
-    database.execute(&message(true, "outbox", "claim", 3)).await;
-    outboxd.says("Failed.").await;
+    database
+        .execute(&emit_sql(true, "outbox", "claim", 1))
+        .await;
+    database
+        .execute(&emit_sql(false, "outbox", POISON, 2))
+        .await;
+    database
+        .execute(&emit_sql(true, "outbox", "claim", 3))
+        .await;
+    outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
     let (_, rest) = log
         .split_once(
-            "the event event-2 of messages with the prefix 'outbox', emitted outside of a transaction at ",
+            "event event-2 from messages with the prefix 'outbox', emitted outside a transaction at ",
         )
-        .unwrap_or_else(|| panic!("the event is not named: {log}"));
-    let (lsn, _) = rest.split_once(',').expect("a comma");
+        .unwrap_or_else(|| panic!("the log does not identify the event: {log}"));
+    let (lsn, _) = rest.split_once(',').expect("a comma should follow the LSN");
     assert_eq!(keys(&database), [1]);
     let arguments = ["--lsn", lsn, "--id", "event-2", "--reason", "a test order"];
-    let said = setup.tell("skip", &arguments);
-    said.expect(0, &["Skipped the event event-2", lsn]);
-    eventually("it goes on", async || {
+    let output = setup.run_command("skip", &arguments);
+    output.assert_exit(0, &["Skipped event event-2", lsn]);
+    eventually("delivery resumes", async || {
         (keys(&database) == [1, 3]).then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_without_the_fields_of_an_event_goes_to_the_dead_letter_topic() {
+async fn malformed_message_is_sent_to_dead_letter_topic() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let dead = format!("{}.dead", database.name);
-    let mut setup = without_table(&database);
+    let dead_letter_topic = format!("{}.dead", database.name);
+    let mut setup = message_only_setup(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
-    setup.set("outboxd.poison.topic", &dead);
+    setup.set("outboxd.poison.topic", &dead_letter_topic);
     let mut outboxd = setup.start().await;
     let complete = r#""id":"e","aggregatetype":"claim","aggregateid":"1","payload":"{}""#;
     let contents = [
@@ -209,14 +217,16 @@ async fn a_message_without_the_fields_of_an_event_goes_to_the_dead_letter_topic(
     }
     let sql = format!("SELECT pg_logical_emit_message(true, 'outbox', '{{{complete}}}')");
     database.execute(&sql).await;
-    database.all_confirmed().await;
-    let letters = topic::read_all(&database.services.kafka, &dead);
-    assert_eq!(letters.len(), contents.len());
-    for (letter, (content, reason)) in letters.iter().zip(contents) {
-        assert_eq!(letter.value_text(), content);
-        let why = letter.header("__outboxd.error.reason").expect("a reason");
-        assert!(why.contains(reason), "{content}: {why}");
-        let prefix = letter.header("__outboxd.error.message.prefix");
+    database.wait_until_confirmed().await;
+    let dead_letters = topic::read_all(&database.services.kafka, &dead_letter_topic);
+    assert_eq!(dead_letters.len(), contents.len());
+    for (record, (content, reason)) in dead_letters.iter().zip(contents) {
+        assert_eq!(record.value_text(), content);
+        let actual_reason = record
+            .header("__outboxd.error.reason")
+            .expect("missing reason header");
+        assert!(actual_reason.contains(reason), "{content}: {actual_reason}");
+        let prefix = record.header("__outboxd.error.message.prefix");
         assert_eq!(prefix.as_deref(), Some("outbox"));
     }
     assert_eq!(keys(&database), [1]);
@@ -224,28 +234,28 @@ async fn a_message_without_the_fields_of_an_event_goes_to_the_dead_letter_topic(
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// Each of these would pass messages by.
+/// Each of these transform chains would skip messages.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_that_makes_no_event_of_a_message_is_refused() {
+async fn transform_chain_that_skips_messages_is_rejected() {
     let database = TestDatabase::empty(Services::shared()).await;
-    let mut behind = without_table(&database);
-    behind.set("transforms", "outbox,decode");
-    let mut twice = without_table(&database);
-    twice.set("transforms", "decode,again,outbox");
-    twice.set("transforms.again.type", DECODE);
-    let mut never = without_table(&database);
+    let mut after_router = message_only_setup(&database);
+    after_router.set("transforms", "outbox,decode");
+    let mut decoded_twice = message_only_setup(&database);
+    decoded_twice.set("transforms", "decode,again,outbox");
+    decoded_twice.set("transforms.again.type", DECODE_TRANSFORM);
+    let mut never_matches = message_only_setup(&database);
     let class = "org.apache.kafka.connect.transforms.predicates.TopicNameMatches";
-    never.set("predicates", "isTable");
-    never.set("predicates.isTable.type", class);
-    never.set("predicates.isTable.pattern", r"claims\.public\..*");
-    never.set("transforms.decode.predicate", "isTable");
-    for (setup, words) in [
-        (behind, "behind the event router"),
-        (twice, "decoded by a transform before it"),
-        (never, "their topic is claims.message"),
+    never_matches.set("predicates", "isTable");
+    never_matches.set("predicates.isTable.type", class);
+    never_matches.set("predicates.isTable.pattern", r"claims\.public\..*");
+    never_matches.set("transforms.decode.predicate", "isTable");
+    for (setup, expected) in [
+        (after_router, "runs after the event router"),
+        (decoded_twice, "an earlier transform already parses"),
+        (never_matches, "excludes topic claims.message"),
     ] {
-        let (code, said) = setup.fails();
-        assert_eq!(code, 2, "{said}");
-        assert!(said.contains(words), "{words}: {said}");
+        let (code, output) = setup.run_until_exit();
+        assert_eq!(code, 2, "{output}");
+        assert!(output.contains(expected), "{expected}: {output}");
     }
 }

@@ -1,4 +1,4 @@
-//! What Debezium's users have in `table.include.list` beside the outbox, or without that list.
+//! Debezium configurations that capture non-outbox tables or omit `table.include.list`.
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
@@ -6,7 +6,7 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic;
 
-const ROUTER_ALONE: [(&str, &str); 4] = [
+const OUTBOX_PREDICATE: [(&str, &str); 4] = [
     ("predicates", "isOutbox"),
     (
         "predicates.isOutbox.type",
@@ -16,9 +16,9 @@ const ROUTER_ALONE: [(&str, &str); 4] = [
     ("transforms.outbox.predicate", "isOutbox"),
 ];
 
-/// As Debezium's guide for a quiet outbox has it.
+/// Uses the setup that Debezium's documentation recommends for a low-traffic outbox.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heartbeat_table_is_passed_over_everywhere() {
+async fn heartbeat_table_is_ignored_by_all_commands() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;
     database
@@ -28,9 +28,9 @@ async fn a_heartbeat_table_is_passed_over_everywhere() {
              CREATE PUBLICATION {name} FOR TABLE outbox, debezium_heartbeat"
         ))
         .await;
-    database.event("CLM-1", "{}").await;
-    let beat = "INSERT INTO debezium_heartbeat VALUES (1, now()) ON CONFLICT (id) DO UPDATE SET ts = now()";
-    let mut setup = Setup::of(&database);
+    database.insert_event("CLM-1", "{}").await;
+    let heartbeat_sql = "INSERT INTO debezium_heartbeat VALUES (1, now()) ON CONFLICT (id) DO UPDATE SET ts = now()";
+    let mut setup = Setup::new(&database);
     for (key, value) in [
         (
             "table.include.list",
@@ -39,32 +39,34 @@ async fn a_heartbeat_table_is_passed_over_everywhere() {
         ("publication.autocreate.mode", "disabled"),
         ("snapshot.mode", "initial"),
         ("heartbeat.interval.ms", "200"),
-        ("heartbeat.action.query", beat),
+        ("heartbeat.action.query", heartbeat_sql),
     ] {
         setup.set(key, value);
     }
-    let passed_over = "Passed over: table public.debezium_heartbeat";
-    for router_alone in [false, true] {
-        if router_alone {
-            ROUTER_ALONE
+    let ignored_message = "Ignoring table public.debezium_heartbeat";
+    for has_predicate in [false, true] {
+        if has_predicate {
+            OUTBOX_PREDICATE
                 .iter()
                 .for_each(|(key, value)| setup.set(key, value));
         }
-        setup.tell("check", &[]).expect(0, &[passed_over]);
+        setup
+            .run_command("check", &[])
+            .assert_exit(0, &[ignored_message]);
         let mut outboxd = setup.start().await;
-        let since = database
-            .ask("SELECT ts::text FROM debezium_heartbeat")
+        let previous = database
+            .query_text("SELECT ts::text FROM debezium_heartbeat")
             .await;
         eventually("heartbeats are written", async || {
             let now = database
-                .ask("SELECT ts::text FROM debezium_heartbeat")
+                .query_text("SELECT ts::text FROM debezium_heartbeat")
                 .await;
-            (now != since).then_some(())
+            (now != previous).then_some(())
         })
         .await;
-        database.event("CLM-2", "{}").await;
-        database.all_confirmed().await;
-        assert!(outboxd.log().contains(passed_over), "{}", outboxd.log());
+        database.insert_event("CLM-2", "{}").await;
+        database.wait_until_confirmed().await;
+        assert!(outboxd.log().contains(ignored_message), "{}", outboxd.log());
         assert_eq!(outboxd.stop().await, 0);
         database
             .execute("INSERT INTO debezium_heartbeat VALUES (2, now()); DELETE FROM debezium_heartbeat WHERE id = 2")
@@ -74,40 +76,46 @@ async fn a_heartbeat_table_is_passed_over_everywhere() {
     let records = topic::read_until(&database.services.kafka, &events, |all| all.len() >= 3);
     assert_eq!(records.len(), 3, "{records:?}");
 
-    database.event("CLM-3", "{}").await;
-    let peeked = setup.tell("peek", &["--json"]);
-    assert_eq!(peeked.output.lines().count(), 1, "{peeked}");
-    setup.tell("status", &[]).expect(0, &["1 event"]);
+    database.insert_event("CLM-3", "{}").await;
+    let peeked = setup.run_command("peek", &["--json"]);
+    assert_eq!(peeked.stdout.lines().count(), 1, "{peeked}");
     setup
-        .tell("replay", &["--since", "yesterday"])
-        .expect(0, &["4 events"]);
+        .run_command("status", &[])
+        .assert_exit(0, &["1 event"]);
+    setup
+        .run_command("replay", &["--since", "yesterday"])
+        .assert_exit(0, &["4 events"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_whose_changes_debezium_sends_are_refused_until_they_are_left_out() {
+async fn captured_non_outbox_tables_are_rejected_unless_ignored() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute("CREATE TABLE orders (id int PRIMARY KEY)")
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("table.include.list", "public.o.*");
-    let check = |setup: &Setup, words: &[&str]| setup.tell("check", &[]).expect(3, words);
-    check(&setup, &["No outbox, but captured: table public.orders"]);
-    ROUTER_ALONE
+    let check =
+        |setup: &Setup, expected: &[&str]| setup.run_command("check", &[]).assert_exit(3, expected);
+    check(
+        &setup,
+        &["Cannot read outbox events from captured table public.orders"],
+    );
+    OUTBOX_PREDICATE
         .iter()
         .for_each(|(key, value)| setup.set(key, value));
     check(
         &setup,
         &[
-            "every change of table public.orders as it is",
-            "outboxd.tables.passed.over=public.orders",
+            "every change to table public.orders unmodified",
+            "outboxd.tables.ignored=public.orders",
         ],
     );
 
-    setup.set("outboxd.tables.passed.over", "public.orders");
+    setup.set("outboxd.tables.ignored", "public.orders");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    // One that comes later, before anybody has looked at it.
+    database.insert_event("CLM-1", "{}").await;
+    // Add a table at runtime, after the startup checks have run.
     database
         .execute(&format!(
             "CREATE TABLE offers (id int PRIMARY KEY);
@@ -116,34 +124,39 @@ async fn tables_whose_changes_debezium_sends_are_refused_until_they_are_left_out
             database.name
         ))
         .await;
-    outboxd.says("every change of table public.offers").await;
-    outboxd.ready_becomes(503).await;
+    outboxd
+        .wait_for_log("every change to table public.offers")
+        .await;
+    outboxd.wait_for_ready_status(503).await;
     assert_eq!(outboxd.stop().await, 0);
-    setup.set("outboxd.tables.passed.over", "public.orders,public.off.*");
+    setup.set("outboxd.tables.ignored", "public.orders,public.off.*");
     let mut outboxd = setup.start().await;
-    database.event("CLM-2", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
     let events = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &events), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_list_outboxes_are_known_by_their_columns() {
+async fn outboxes_are_detected_by_columns_without_include_list() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute(
             "CREATE TABLE orders (id int PRIMARY KEY, payload text); INSERT INTO orders VALUES (1)",
         )
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.connector.remove("table.include.list");
     setup.connector.remove("publication.autocreate.mode");
     let mut outboxd = setup.start().await;
     let published = "SELECT string_agg(tablename, ',') FROM pg_publication_tables WHERE pubname = current_database()";
-    assert_eq!(database.ask(published).await.as_deref(), Some("outbox"));
-    database.event("CLM-1", "{}").await;
-    // Others in the publication are chosen from likewise, also while it runs.
+    assert_eq!(
+        database.query_text(published).await.as_deref(),
+        Some("outbox")
+    );
+    database.insert_event("CLM-1", "{}").await;
+    // Other published tables are classified in the same way, even if added at runtime.
     database
         .execute(&format!(
             "CREATE TABLE further (LIKE outbox INCLUDING ALL);
@@ -156,7 +169,7 @@ async fn without_a_list_outboxes_are_known_by_their_columns() {
     let events = format!("{}.claim.events", database.name);
     let kafka = &database.services.kafka;
     topic::read_until(kafka, &events, |records| records.len() == 2);
-    database.all_confirmed().await;
-    assert_eq!(outboxd.complaints(), [""; 0]);
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.warnings_and_errors(), [""; 0]);
     assert_eq!(outboxd.stop().await, 0);
 }

@@ -1,5 +1,6 @@
-//! An event that can never be sent as it is holds up what is behind it, or goes to the dead-letter
-//! topic; nothing overtakes it, nothing is lost, and nothing comes twice.
+//! A poison event either blocks later events or is sent to the dead-letter topic.
+//!
+//! No later event overtakes it, and no event is lost.
 
 use std::collections::HashSet;
 
@@ -7,13 +8,13 @@ use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
-use crate::support::{eventually, first_copies};
+use crate::support::{deduplicate, eventually};
 
-/// What a topic of these tests takes at once.
-const SMALL: &str = "3000";
+/// The `max.message.bytes` limit of the test topics.
+const SIZE_LIMIT: &str = "3000";
 
-/// Each in a transaction with others, and among many in flight.
-const WRITE: &str = "
+/// Writes 100 events. Event 52 is oversized and is in flight together with many others.
+const INSERT_EVENTS: &str = "
     INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'k', 't', jsonb_build_object('n', n)
         FROM generate_series(1, 50) AS n;
     BEGIN;
@@ -34,36 +35,36 @@ fn numbers(records: &[Record]) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_too_large_stops_before_it_and_goes_on_when_the_limit_is_raised() {
+async fn oversized_record_blocks_delivery_until_limit_is_raised() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
-    topic::create_small(kafka, &topic, SMALL).await;
-    let mut outboxd = Setup::of(&database).start().await;
-    database.execute(WRITE).await;
-    outboxd.says("Failed.").await;
+    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    let mut outboxd = Setup::new(&database).start().await;
+    database.execute(INSERT_EVENTS).await;
+    outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
-    for word in [
-        "the event 00000000-0000-0000-0000-000000000052 of table public.outbox, in the transaction that commits at ",
-        &format!("a record for topic {topic} was not delivered"),
-        "raise message.max.bytes",
-        "records in flight was refused",
+    for expected in [
+        "event 00000000-0000-0000-0000-000000000052 from table public.outbox, in the transaction that commits at ",
+        &format!("could not deliver a record to topic {topic}"),
+        "increase the producer's message.max.bytes",
+        "in-flight records was rejected",
     ] {
-        assert!(log.contains(word), "{word} is missing in {log}");
+        assert!(log.contains(expected), "{expected} is missing from {log}");
     }
     assert_eq!(
         outboxd.metric("outboxd_poison_events_total").await,
         Some(1.0)
     );
     assert_eq!(outboxd.get("/health/ready").await.0, 503);
-    // The one before it in its transaction is there, and nothing behind it.
+    // The preceding event in the same transaction is delivered, but no later event is.
     assert_eq!(numbers(&topic::read_all(kafka, &topic)).last(), Some(&51));
 
-    topic::set(kafka, &topic, "max.message.bytes", "1000000").await;
-    database.all_confirmed().await;
+    topic::set_config(kafka, &topic, "max.message.bytes", "1000000").await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(kafka, &topic);
-    // Those that were in flight with it may have come again; each first copy is in its order.
-    let first = first_copies(numbers(&records));
+    // Other events that were in flight may be duplicated, but their first copies are in order.
+    let first = deduplicate(numbers(&records));
     println!(
         "limit raised: {} records of {} events",
         records.len(),
@@ -74,20 +75,20 @@ async fn a_record_too_large_stops_before_it_and_goes_on_when_the_limit_is_raised
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_too_large_goes_to_the_dead_letter_topic_and_the_rest_goes_on() {
+async fn oversized_record_is_dead_lettered_and_delivery_continues() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
     let dead_letters = format!("{}.dead", database.name);
-    topic::create_small(kafka, &topic, SMALL).await;
-    let mut setup = Setup::of(&database);
+    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead_letters);
     let mut outboxd = setup.start().await;
-    database.execute(WRITE).await;
-    database.all_confirmed().await;
+    database.execute(INSERT_EVENTS).await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(kafka, &topic);
-    let first = first_copies(numbers(&records));
+    let first = deduplicate(numbers(&records));
     let expected: Vec<u64> = (1..=100).filter(|number| *number != 52).collect();
     assert_eq!(first, expected);
 
@@ -98,16 +99,16 @@ async fn a_record_too_large_goes_to_the_dead_letter_topic_and_the_rest_goes_on()
         (dead[0].id().as_str(), dead[0].key_text().as_str()),
         (id, "k")
     );
-    for (name, words) in [
+    for (name, fragment) in [
         ("eventType", "t"),
         ("__outboxd.error.topic", topic.as_str()),
-        ("__outboxd.error.reason", "was not delivered"),
+        ("__outboxd.error.reason", "could not deliver"),
         ("__outboxd.error.table", "public.outbox"),
         ("__outboxd.error.lsn", "0/"),
         ("__outboxd.error.event.id", id),
     ] {
         let value = dead[0].header(name).unwrap_or_default();
-        assert!(value.contains(words), "{name}: {value}");
+        assert!(value.contains(fragment), "{name}: {value}");
     }
     assert_eq!(
         outboxd.metric("outboxd_dead_letters_total").await,
@@ -117,47 +118,47 @@ async fn a_record_too_large_goes_to_the_dead_letter_topic_and_the_rest_goes_on()
         outboxd.metric("outboxd_poison_events_total").await,
         Some(0.0)
     );
-    eventually("it is ready", async || {
+    eventually("outboxd is ready", async || {
         (outboxd.get("/health/ready").await.0 == 200).then_some(())
     })
     .await;
-    assert!(outboxd.log().contains("went to the dead-letter topic"));
+    assert!(outboxd.log().contains("was sent to dead-letter topic"));
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// What is acknowledged of its transaction comes again before it, in any number.
+/// Any number of acknowledged events from the same transaction may be resent before it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_refused_late_in_its_transaction_is_found() {
+async fn record_rejected_late_in_transaction_is_identified() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
-    topic::create_small(kafka, &topic, SMALL).await;
-    let mut setup = Setup::of(&database);
+    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    let mut setup = Setup::new(&database);
     setup.set("max.queue.size", "5");
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &format!("{}.dead", database.name));
     let mut outboxd = setup.start().await;
-    // As one message, so that the events before BEGIN belong to its transaction.
-    database.execute(WRITE).await;
-    database.all_confirmed().await;
-    let first = first_copies(numbers(&topic::read_all(kafka, &topic)));
+    // Sent as a single query, so the events before BEGIN belong to the same transaction.
+    database.execute(INSERT_EVENTS).await;
+    database.wait_until_confirmed().await;
+    let first = deduplicate(numbers(&topic::read_all(kafka, &topic)));
     let expected: Vec<u64> = (1..=100).filter(|number| *number != 52).collect();
     assert_eq!(first, expected);
     let log = outboxd.log();
-    let refusals = log.matches("records in flight was refused").count();
-    assert_eq!(refusals, 1, "{log}");
+    let rejections = log.matches("in-flight records was rejected").count();
+    assert_eq!(rejections, 1, "{log}");
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// The broker holds whole batches against the topic's limit.
+/// The broker applies the topic's size limit to whole batches.
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_are_too_large_only_together_go_in_smaller_batches() {
+async fn oversized_batch_is_resent_in_smaller_batches() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
-    topic::create_small(kafka, &topic, SMALL).await;
-    let mut setup = Setup::of(&database);
-    // Time enough for a batch to grow.
+    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    let mut setup = Setup::new(&database);
+    // Allow enough time for batches to grow.
     setup.set("producer.override.linger.ms", "50");
     let mut outboxd = setup.start().await;
     for from in [1, 501] {
@@ -166,19 +167,21 @@ async fn records_that_are_too_large_only_together_go_in_smaller_batches() {
              FROM generate_series({from}, {from} + 499) AS n"
         );
         database.execute(&write).await;
-        database.all_confirmed().await;
+        database.wait_until_confirmed().await;
     }
     let log = outboxd.log();
     assert!(
-        log.contains(&format!("Topic {topic} takes {SMALL} bytes")),
+        log.contains(&format!(
+            "Topic {topic} accepts batches of at most {SIZE_LIMIT} bytes"
+        )),
         "{log}"
     );
     assert_eq!(
-        log.matches("records in flight was refused").count(),
+        log.matches("in-flight records was rejected").count(),
         1,
         "{log}"
     );
-    let first = first_copies(numbers(&topic::read_all(kafka, &topic)));
+    let first = deduplicate(numbers(&topic::read_all(kafka, &topic)));
     assert_eq!(first, (1..=1000).collect::<Vec<_>>());
     assert_eq!(
         outboxd.metric("outboxd_poison_events_total").await,
@@ -187,19 +190,19 @@ async fn records_that_are_too_large_only_together_go_in_smaller_batches() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// The producer has a limit of its own: nothing that is in flight has to come again.
+/// The producer enforces its own limit before sending, so no event in flight is resent.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_over_the_producers_own_limit_is_known_before_it_is_sent() {
+async fn record_over_producer_limit_is_detected_before_sending() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
-    let mut setup = Setup::of(&database);
-    setup.set("producer.override.message.max.bytes", SMALL);
+    let mut setup = Setup::new(&database);
+    setup.set("producer.override.message.max.bytes", SIZE_LIMIT);
     let mut outboxd = setup.start().await;
-    database.execute(WRITE).await;
-    outboxd.says("Failed.").await;
+    database.execute(INSERT_EVENTS).await;
+    outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
-    assert!(log.contains("the event 00000000-0000-0000-0000-000000000052 of table public.outbox"));
-    assert!(!log.contains("records in flight was refused"), "{log}");
+    assert!(log.contains("event 00000000-0000-0000-0000-000000000052 from table public.outbox"));
+    assert!(!log.contains("in-flight records was rejected"), "{log}");
     let topic = format!("{}.claim.events", database.name);
     let expected: Vec<u64> = (1..=51).collect();
     assert_eq!(numbers(&topic::read_all(kafka, &topic)), expected);
@@ -207,25 +210,25 @@ async fn a_record_over_the_producers_own_limit_is_known_before_it_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_that_goes_nowhere_is_a_dead_letter_as_the_database_has_it() {
+async fn unroutable_event_is_dead_lettered_with_original_content() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("topic.prefix", &database.name);
     let mut outboxd = setup.start().await;
-    database.event("before", "{}").await;
+    database.insert_event("before", "{}").await;
     database
         .execute(
             "INSERT INTO outbox VALUES (gen_random_uuid(), 'not a topic', 'k', 't', '{\"n\": 1}')",
         )
         .await;
-    database.event("after", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("after", "{}").await;
+    database.wait_until_confirmed().await;
     let events = topic::read_all(kafka, &format!("{}.claim.events", database.name));
     let keys: Vec<String> = events.iter().map(Record::key_text).collect();
-    assert_eq!(keys, ["before", "after"], "nothing comes twice");
-    // The topic that nobody named.
+    assert_eq!(keys, ["before", "after"], "there should be no duplicates");
+    // The default dead-letter topic.
     let dead = topic::read_all(kafka, &format!("{}.dead-letter", database.name));
     assert_eq!(numbers(&dead), [1]);
     assert_eq!(dead[0].key_text(), "k");
@@ -236,44 +239,44 @@ async fn an_event_that_goes_nowhere_is_a_dead_letter_as_the_database_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_letter_that_is_refused_too_stops_and_names_both() {
+async fn rejected_dead_letter_blocks_delivery_and_is_reported() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
     let dead_letters = format!("{}.dead", database.name);
-    topic::create_small(kafka, &topic, SMALL).await;
-    // Not even a record without anything.
-    topic::create_small(kafka, &dead_letters, "10").await;
-    let mut setup = Setup::of(&database);
+    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    // Too small even for an empty record.
+    topic::create_with_max_message_bytes(kafka, &dead_letters, "10").await;
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead_letters);
     let mut outboxd = setup.start().await;
-    database.execute(WRITE).await;
-    outboxd.says("Failed.").await;
+    database.execute(INSERT_EVENTS).await;
+    outboxd.wait_for_log("Connector failed.").await;
     assert!(
         outboxd.log().contains(&format!(
-            "a record for topic {dead_letters} was not delivered"
+            "could not deliver a record to topic {dead_letters}"
         )),
         "{}",
         outboxd.log()
     );
-    topic::set(kafka, &dead_letters, "max.message.bytes", "1000000").await;
-    database.all_confirmed().await;
+    topic::set_config(kafka, &dead_letters, "max.message.bytes", "1000000").await;
+    database.wait_until_confirmed().await;
     assert_eq!(numbers(&topic::read_all(kafka, &dead_letters)), [52]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// Three events that are too large, each in another part: value, key, and a header.
-const LARGE: &str = "
+/// Writes three events with an oversized value, key and header respectively, then a normal event.
+const INSERT_OVERSIZED: &str = "
     INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000001', 'claim', 'k', 't',
         jsonb_build_object('filler', repeat('x', 5000)));
     INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000002', 'claim', repeat('k', 5000), 't', '{}');
     INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000003', 'claim', 'k', repeat('t', 5000), '{}');
     INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000004', 'claim', 'k', 't', '{}')";
 
-/// The dead letters of [`LARGE`] are there, each without what is too large.
-fn are_cut(mut dead: Vec<Record>) {
-    // What was in flight with a refused one may have come twice.
+/// Asserts that each dead letter from [`INSERT_OVERSIZED`] is present, without its oversized part.
+fn assert_truncated(mut dead: Vec<Record>) {
+    // Records that were in flight with a rejected record may be duplicated.
     let mut seen = HashSet::new();
     dead.retain(|record| seen.insert(record.header("__outboxd.error.event.id")));
     let header = |index: usize, name: &str| dead[index].header(&format!("__outboxd.error.{name}"));
@@ -296,36 +299,36 @@ fn are_cut(mut dead: Vec<Record>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_letter_over_its_topics_limit_goes_without_what_is_too_large() {
+async fn dead_letter_over_topic_limit_omits_oversized_part() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
     let dead_letters = format!("{}.dead", database.name);
-    topic::create_small(kafka, &topic, SMALL).await;
-    topic::create_small(kafka, &dead_letters, "2000").await;
-    let mut setup = Setup::of(&database);
+    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    topic::create_with_max_message_bytes(kafka, &dead_letters, "2000").await;
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead_letters);
     let mut outboxd = setup.start().await;
-    database.execute(LARGE).await;
-    database.all_confirmed().await;
-    are_cut(topic::read_all(kafka, &dead_letters));
+    database.execute(INSERT_OVERSIZED).await;
+    database.wait_until_confirmed().await;
+    assert_truncated(topic::read_all(kafka, &dead_letters));
     assert_eq!(topic::count(kafka, &topic), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nor_does_the_producers_own_limit_hold_a_dead_letter_up() {
+async fn dead_letter_over_producer_limit_omits_oversized_part() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let dead_letters = format!("{}.dead", database.name);
-    let mut setup = Setup::of(&database);
-    setup.set("producer.override.max.request.size", SMALL);
+    let mut setup = Setup::new(&database);
+    setup.set("producer.override.max.request.size", SIZE_LIMIT);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead_letters);
     let mut outboxd = setup.start().await;
-    database.execute(LARGE).await;
-    database.all_confirmed().await;
-    are_cut(topic::read_all(kafka, &dead_letters));
+    database.execute(INSERT_OVERSIZED).await;
+    database.wait_until_confirmed().await;
+    assert_truncated(topic::read_all(kafka, &dead_letters));
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

@@ -1,16 +1,16 @@
-//! What outboxd asks of the database while it streams.
+//! The queries that outboxd runs while streaming.
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnPostgres, Services};
+use crate::support::services::{DedicatedPostgres, Services};
 
-/// The statements that outboxd's sessions have executed, as the server logged them.
-fn statements(postgres: &OwnPostgres) -> Vec<String> {
+/// Returns the statements executed by outboxd's sessions, according to the server log.
+fn statements(postgres: &DedicatedPostgres) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for line in postgres.log().lines() {
         match entries.last_mut() {
-            // Further lines of an entry begin with a tab.
+            // Continuation lines start with a tab.
             Some(entry) if line.starts_with('\t') => entry.push_str(line),
             _ => entries.push(line.to_owned()),
         }
@@ -22,44 +22,46 @@ fn statements(postgres: &OwnPostgres) -> Vec<String> {
     entries
 }
 
-/// Events come by the log alone: the table is never read, and the catalog seldom.
+/// Events are read only from the WAL: the table is never queried, and the catalog only rarely.
 #[tokio::test(flavor = "multi_thread")]
-async fn while_it_streams_the_outbox_is_not_asked_for_anything() {
+async fn outbox_table_is_not_queried_while_streaming() {
     const EVENTS: usize = 300;
-    // In one line each, so that a line is a statement.
-    let postgres = OwnPostgres::start_with(&["log_statement=all", "log_line_prefix=%a|"]);
+    // Log every statement, prefixed with the application name.
+    let postgres = DedicatedPostgres::start_with(&["log_statement=all", "log_line_prefix=%a|"]);
     let services = Services::shared().with_postgres(&postgres);
     let database = TestDatabase::with_outbox(services).await;
-    let mut setup = Setup::of(&database);
-    // As often as it looks for its users.
+    let mut setup = Setup::new(&database);
+    // Use the production check intervals.
     setup.use_real_timers();
     let _outboxd = setup.start().await;
-    database.event("CLM-0", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-0", "{}").await;
+    database.wait_until_confirmed().await;
     let before = statements(&postgres).len();
     assert!(before > 0, "{}", postgres.log());
 
     for number in 0..EVENTS {
-        database.event(&format!("CLM-{}", number % 7), "{}").await;
+        database
+            .insert_event(&format!("CLM-{}", number % 7), "{}")
+            .await;
     }
-    database.all_confirmed().await;
-    // Two of the looks that are taken all the time.
-    let looks = eventually("the server is looked at twice", async || {
-        let since = statements(&postgres).split_off(before);
-        let looks = since
+    database.wait_until_confirmed().await;
+    // Wait for two of the periodic checks.
+    let queries = eventually("two periodic checks run", async || {
+        let recent = statements(&postgres).split_off(before);
+        let queries = recent
             .iter()
             .filter(|line| line.contains("pg_replication_slots"));
-        (looks.count() >= 2).then_some(since)
+        (queries.count() >= 2).then_some(recent)
     })
     .await;
     println!(
-        "{EVENTS} events and two looks at the server: {} statements",
-        looks.len()
+        "{EVENTS} events and two periodic checks: {} statements",
+        queries.len()
     );
-    assert!(looks.len() < 60, "{looks:#?}");
-    for statement in &looks {
+    assert!(queries.len() < 60, "{queries:#?}");
+    for statement in &queries {
         let names = ["public.outbox", "\"outbox\"", " outbox "];
-        let is_asked = names.iter().any(|name| statement.contains(name));
-        assert!(!is_asked, "{statement}");
+        let references_outbox = names.iter().any(|name| statement.contains(name));
+        assert!(!references_outbox, "{statement}");
     }
 }

@@ -1,87 +1,91 @@
-//! A lost database connection costs nothing: the same process goes on where it was, and what
-//! the server sends again is not sent to the broker again (rule R4).
+//! A lost database connection causes neither lost events nor duplicates (rule R4).
+//!
+//! The same process resumes streaming and skips the events that the server resends.
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::proxy::{Fault, Proxy};
-use crate::support::services::{OwnPostgres, Services, postgres_version};
+use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
-use crate::support::workload::{Verdict, Workload};
+use crate::support::workload::{Anomalies, Workload};
 
-/// How a connection ends without outboxd's doing.
+/// An external cause of a lost connection.
 #[derive(Debug, Clone, Copy)]
 enum Interruption {
-    /// The network cuts it in the middle of a message, after so many bytes.
+    /// The connection is cut mid-message, after this many bytes.
     Cut(usize),
-    /// An administrator ends the server's process behind it.
-    Ended,
-    /// The server is stopped this way, and started again.
+    /// An administrator terminates the walsender.
+    Terminated,
+    /// The server is stopped in this mode and restarted.
     Restarted(&'static str),
 }
 
-use Interruption::{Cut, Ended, Restarted};
+use Interruption::{Cut, Restarted, Terminated};
 
-/// Odd sizes, so that the cuts fall into all kinds of messages.
+/// The sizes are irregular so that the cuts hit different message types.
 const INTERRUPTIONS: [Interruption; 14] = [
     Cut(1),
-    Ended,
+    Terminated,
     Restarted("fast"),
     Cut(1_001),
     Cut(3_003),
-    Ended,
+    Terminated,
     Restarted("immediate"),
     Cut(10_007),
-    Ended,
+    Terminated,
     Restarted("fast"),
     Cut(31_013),
-    Ended,
+    Terminated,
     Restarted("kill"),
     Cut(70_001),
 ];
 
-/// Interrupts the connection in all these ways under load, with so many transactions remembered
-/// (`outboxd.resume.transactions`); what the topic then shows.
-async fn interrupted_under_load(postgres: &OwnPostgres, remembered: &str) -> (usize, Verdict) {
+/// Applies every interruption under load, with the given `outboxd.resume.transactions` value.
+/// Returns the number of events and the verdict on the topic.
+async fn interrupt_under_load(
+    postgres: &DedicatedPostgres,
+    history_size: &str,
+) -> (usize, Anomalies) {
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(postgres)).await;
-    let proxy = Proxy::to_postgres(postgres.port()).await;
-    let mut setup = Setup::of(&database);
-    setup.database_behind(&proxy);
-    setup.set("outboxd.resume.transactions", remembered);
+    let proxy = Proxy::with_postgres_target(postgres.port()).await;
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
+    setup.set("outboxd.resume.transactions", history_size);
     let mut outboxd = setup.start().await;
     let load = Workload::start(&database, 4).await;
     for (round, interruption) in INTERRUPTIONS.into_iter().enumerate() {
-        let target = load.committed() + 500;
-        eventually("the writers go on", async || {
-            (load.committed() > target).then_some(())
+        let target = load.committed_events() + 500;
+        eventually("the workload makes progress", async || {
+            (load.committed_events() > target).then_some(())
         })
         .await;
         match interruption {
             Cut(after) => {
-                // Those there are, and not those that follow.
+                // Cut only the existing connections.
                 for link in proxy.links() {
-                    link.set(Fault::CutInside(after));
+                    link.set_fault(Fault::CutMidMessage(after));
                 }
             }
-            Ended => end_session(&database).await,
+            Terminated => terminate_walsender(&database).await,
             Restarted(mode) => {
                 postgres.stop(mode);
-                postgres.start_again(&[]);
+                postgres.restart(&[]);
                 database.reconnect().await;
             }
         }
-        eventually("it streams again", async || {
+        eventually("streaming resumes", async || {
             (outboxd.log().matches("Streaming ").count() > round + 1).then_some(())
         })
         .await;
     }
-    let (events, verdict) = load.judge(&database).await;
+    let (events, verdict) = load.finish_and_verify(&database).await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     (events, verdict)
 }
 
-/// Ends the server's process that streams to outboxd.
-async fn end_session(database: &TestDatabase) {
+/// Terminates the walsender that streams to outboxd.
+async fn terminate_walsender(database: &TestDatabase) {
     database
         .execute(&format!(
             "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{}' AND active",
@@ -90,59 +94,60 @@ async fn end_session(database: &TestDatabase) {
         .await;
 }
 
-/// The same interruptions with the memory of what was handed over, and without it: that they
-/// repeat events without it shows what it is for, and that the test would notice.
+/// Runs the same interruptions with and without the resume history. The duplicates in the second
+/// run show that the history is needed and that the test can detect them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_cuts_off_or_restarts_costs_nothing() {
-    let postgres = OwnPostgres::start();
+async fn disconnects_and_restarts_cause_no_loss_or_duplicates() {
+    let postgres = DedicatedPostgres::start();
     let version = postgres_version();
-    for remembered in ["65536", "0"] {
-        let (events, verdict) = interrupted_under_load(&postgres, remembered).await;
+    for history_size in ["65536", "0"] {
+        let (events, verdict) = interrupt_under_load(&postgres, history_size).await;
         println!(
-            "PostgreSQL {version} restarted and its connections broken {} times under load, {remembered} transactions remembered: {events} events, {verdict:?}",
+            "PostgreSQL {version}, {} restarts and disconnects under load, \
+             resume history of {history_size} transactions: {events} events, {verdict:?}",
             INTERRUPTIONS.len()
         );
-        let expected = Verdict {
+        let expected = Anomalies {
             duplicates: verdict.duplicates,
-            ..Verdict::default()
+            ..Anomalies::default()
         };
         assert_eq!(verdict, expected);
-        assert_eq!(verdict.duplicates > 0, remembered == "0", "{verdict:?}");
+        assert_eq!(verdict.duplicates > 0, history_size == "0", "{verdict:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_hundred_reconnects_leave_nothing_behind_and_never_take_a_third_session() {
+async fn repeated_reconnects_do_not_leak_threads_descriptors_or_sessions() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
-    // The catalog is asked whenever the stream describes the table.
+    let mut setup = Setup::new(&database);
+    // With these converters, every relation message triggers a catalog query.
     for converter in ["key.converter", "value.converter"] {
         setup.set(converter, "org.apache.kafka.connect.json.JsonConverter");
     }
     let mut outboxd = setup.start().await;
-    let watcher = database.session().await;
-    let (tell, mut ended) = tokio::sync::oneshot::channel::<()>();
+    let watcher = database.open_session().await;
+    let (stop_tx, mut stop_rx) = tokio::sync::oneshot::channel::<()>();
     let name = database.name.clone();
-    let watching = tokio::spawn(async move {
-        let mut most = 0_i64;
-        while ended.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Empty) {
+    let watch_task = tokio::spawn(async move {
+        let mut max_sessions = 0_i64;
+        while stop_rx.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Empty) {
             let sessions = watcher
                 .query_one(
                     "SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND application_name = 'outboxd'",
                     &[&name],
                 )
                 .await
-                .expect("the server answers");
-            most = most.max(sessions.get(0));
+                .expect("failed to count sessions");
+            max_sessions = max_sessions.max(sessions.get(0));
         }
-        most
+        max_sessions
     });
     let mut early = (0, 0);
     for round in 1..=500 {
-        database.event("CLM-1", "{}").await;
-        database.all_confirmed().await;
+        database.insert_event("CLM-1", "{}").await;
+        database.wait_until_confirmed().await;
         if round == 20 {
-            early = outboxd.threads_and_descriptors();
+            early = outboxd.thread_and_fd_counts();
         }
         database
             .execute(&format!(
@@ -151,34 +156,34 @@ async fn five_hundred_reconnects_leave_nothing_behind_and_never_take_a_third_ses
             ))
             .await;
     }
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    let late = outboxd.threads_and_descriptors();
-    let _ = tell.send(());
-    let most = watching.await.unwrap();
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let late = outboxd.thread_and_fd_counts();
+    let _ = stop_tx.send(());
+    let max_sessions = watch_task.await.unwrap();
     let reconnects = outboxd.metric("outboxd_reconnects_total").await;
     println!(
-        "{reconnects:?} reconnects: threads and descriptors {early:?} after 20, {late:?} at the end; at most {most} sessions"
+        "{reconnects:?} reconnects: threads and descriptors {early:?} after 20, {late:?} at the end; at most {max_sessions} sessions"
     );
     assert!(reconnects >= Some(500.0));
-    // A thread of tokio's for blocking work comes and goes.
+    // Tokio starts and stops blocking threads on demand.
     assert!(late.0 <= early.0 + 2 && late.1 <= early.1 + 2);
-    // One that was ended or dropped can still be seen for a moment.
-    assert!(most <= 3, "{most} sessions");
+    // A terminated or dropped session can remain visible briefly.
+    assert!(max_sessions <= 3, "{max_sessions} sessions");
     assert_eq!(outboxd.stop().await, 0);
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &topic), 501);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_after_the_start_leaves_the_process_up_and_stoppable() {
+async fn failure_after_startup_leaves_process_running_and_stoppable() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut outboxd = Setup::of(&database).start().await;
+    let mut outboxd = Setup::new(&database).start().await;
     // An event that no topic can take.
     database
         .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'not a topic', 'k', 't', '{}')")
         .await;
-    outboxd.says("Failed.").await;
+    outboxd.wait_for_log("Connector failed.").await;
     assert!(outboxd.log().contains("not a topic"), "{}", outboxd.log());
     assert_eq!(outboxd.stop().await, 0);
 }

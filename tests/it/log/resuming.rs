@@ -1,4 +1,4 @@
-//! outboxd starts again at positions where going by the numbers alone would leave events out.
+//! Restarts at positions where comparing LSNs alone would skip events.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::Services;
 use crate::support::topic;
 
-/// A process that dies at this failpoint, as by `kill -9`, and what it takes to get there.
-async fn dies(setup: &mut Setup, failpoint: &str) -> Outboxd {
+/// Starts outboxd and waits for it to crash at `failpoint`, which simulates `kill -9`.
+async fn run_until_crash(setup: &mut Setup, failpoint: &str) -> Outboxd {
     setup.environment = vec![("FAILPOINTS".to_owned(), failpoint.to_owned())];
     let mut outboxd = setup.spawn();
     setup.environment.clear();
-    outboxd.dies().await;
+    outboxd.wait_for_crash().await;
     outboxd
 }
 
-/// How often each key stands on the topic of claims, and the keys in the order of their first copies.
+/// Returns the record count for each key in the claim topic, and the keys in first-seen order.
 fn copies(database: &TestDatabase) -> (BTreeMap<String, usize>, Vec<String>) {
     let topic = format!("{}.claim.events", database.name);
     let mut copies = BTreeMap::new();
@@ -31,38 +31,42 @@ fn copies(database: &TestDatabase) -> (BTreeMap<String, usize>, Vec<String>) {
     (copies, order)
 }
 
-fn numbered(count: usize) -> Vec<String> {
+fn numbered_keys(count: usize) -> Vec<String> {
     (1..=count).map(|number| format!("{number:04}")).collect()
 }
 
-/// The end of one transaction is where the next one begins, so both have the same position.
+/// One transaction starts at the LSN where the previous one ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_transaction_that_begins_where_the_last_one_ended_is_not_left_out() {
+async fn adjacent_transaction_is_not_skipped_after_restart() {
     const PAIRS: usize = 20;
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
     for pair in 0..PAIRS {
-        database.event(&format!("{:04}", 2 * pair + 1), "{}").await;
-        database.all_confirmed().await;
+        database
+            .insert_event(&format!("{:04}", 2 * pair + 1), "{}")
+            .await;
+        database.wait_until_confirmed().await;
         match pair % 2 {
             0 => outboxd.kill(),
             _ => assert_eq!(outboxd.stop().await, 0),
         }
-        database.event(&format!("{:04}", 2 * pair + 2), "{}").await;
+        database
+            .insert_event(&format!("{:04}", 2 * pair + 2), "{}")
+            .await;
         outboxd = setup.start().await;
     }
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let (copies, order) = copies(&database);
-    assert_eq!(order, numbered(2 * PAIRS));
+    assert_eq!(order, numbered_keys(2 * PAIRS));
     assert!(copies.values().all(|count| *count == 1), "{copies:?}");
 }
 
-/// All rows that one COPY writes to one page have the same position.
+/// All rows that a COPY writes to the same page share an LSN.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_cut_in_the_middle_is_completed() {
+async fn partially_delivered_copy_is_completed_after_crash() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     assert_eq!(setup.start().await.stop().await, 0);
     let file = format!("/tmp/outboxd-{}", database.name);
     database
@@ -72,38 +76,43 @@ async fn a_copy_cut_in_the_middle_is_completed() {
              COPY (SELECT 1) TO PROGRAM 'cat >/dev/null; rm {file}'"
         ))
         .await;
-    dies(&mut setup, "after-acknowledgement=100*off->return").await;
+    run_until_crash(&mut setup, "after-acknowledgement=100*off->return").await;
     let _outboxd = setup.start().await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let (copies, order) = copies(&database);
-    assert_eq!(order, numbered(500));
-    assert!(copies.values().any(|count| *count == 2), "it was not cut");
+    assert_eq!(order, numbered_keys(500));
+    assert!(
+        copies.values().any(|count| *count == 2),
+        "the crash did not interrupt the COPY"
+    );
     assert!(copies.values().all(|count| *count <= 2), "{copies:?}");
 }
 
-/// One of the transactions began before outboxd was stopped, and committed in the middle of those
-/// that came while it was down.
+/// One transaction starts before outboxd is stopped and commits among the transactions written
+/// while it is down.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_came_while_it_was_down_arrives_also_when_it_dies_while_catching_up() {
+async fn backlog_is_delivered_despite_crashes_during_catch_up() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    let long = database.session().await;
+    let long_transaction = database.open_session().await;
     let rows = |from: usize, to: usize| {
         format!(
             "INSERT INTO outbox SELECT gen_random_uuid(), 'claim', to_char(i, 'FM0000'), 't', '{{}}' FROM generate_series({from}, {to}) AS i"
         )
     };
-    long.batch_execute(&format!("BEGIN; {}", rows(501, 550)))
+    long_transaction
+        .batch_execute(&format!("BEGIN; {}", rows(501, 550)))
         .await
         .unwrap();
-    database.event("0001", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("0001", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
     for number in 2..=500 {
-        database.event(&format!("{number:04}"), "{}").await;
+        database.insert_event(&format!("{number:04}"), "{}").await;
     }
-    long.batch_execute(&format!("{}; COMMIT", rows(551, 600)))
+    long_transaction
+        .batch_execute(&format!("{}; COMMIT", rows(551, 600)))
         .await
         .unwrap();
     database.execute(&rows(601, 1000)).await;
@@ -112,10 +121,10 @@ async fn what_came_while_it_was_down_arrives_also_when_it_dies_while_catching_up
         "after-enqueue=520*off->return",
         "before-confirmation=3*off->return",
     ] {
-        dies(&mut setup, failpoint).await;
+        run_until_crash(&mut setup, failpoint).await;
     }
     let _outboxd = setup.start().await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let (_, order) = copies(&database);
-    assert_eq!(order, numbered(1000));
+    assert_eq!(order, numbered_keys(1000));
 }

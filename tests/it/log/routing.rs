@@ -1,25 +1,25 @@
-//! Which rows become events, and in which order.
+//! Selection and ordering of the rows that become events.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
-/// Runs the statements with outboxd streaming; what then lies in the topic of claims.
-async fn events_of(statements: &[&str]) -> Vec<Record> {
+/// Runs the statements while outboxd is streaming and returns the records in the claim topic.
+async fn run_and_collect(statements: &[&str]) -> Vec<Record> {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let _outboxd = Setup::of(&database).start().await;
+    let _outboxd = Setup::new(&database).start().await;
     for statement in statements {
         database.execute(statement).await;
     }
-    // Makes sure that the topic exists, and comes last.
-    database.event("last", "{}").await;
-    database.all_confirmed().await;
+    // A final event ensures that the topic exists and marks the end of the records.
+    database.insert_event("last", "{}").await;
+    database.wait_until_confirmed().await;
     let mut records = topic::read_all(
         &database.services.kafka,
         &format!("{}.claim.events", database.name),
     );
-    let last = records.pop().expect("the last event");
+    let last = records.pop().expect("the topic should not be empty");
     assert_eq!(last.key_text(), "last");
     records
 }
@@ -29,8 +29,8 @@ fn keys(records: &[Record]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_rolled_back_is_never_sent() {
-    let records = events_of(&[
+async fn rolled_back_rows_are_not_sent() {
+    let records = run_and_collect(&[
         "BEGIN;
          INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'keep-1', 't', '{}');
          SAVEPOINT s;
@@ -45,8 +45,8 @@ async fn what_is_rolled_back_is_never_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_deleted_in_its_own_transaction_is_sent_and_its_deletion_is_not() {
-    let records = events_of(&[
+async fn row_deleted_in_same_transaction_produces_one_event() {
+    let records = run_and_collect(&[
         "BEGIN; INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'brief', 't', '{}'); DELETE FROM outbox; COMMIT",
         "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'kept', 't', '{}')",
         "UPDATE outbox SET type = 'changed'",
@@ -58,10 +58,10 @@ async fn a_row_deleted_in_its_own_transaction_is_sent_and_its_deletion_is_not() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn interleaved_transactions_come_in_the_order_of_their_commits() {
+async fn interleaved_transactions_are_delivered_in_commit_order() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let _outboxd = Setup::of(&database).start().await;
-    let slow = database.session().await;
+    let _outboxd = Setup::new(&database).start().await;
+    let slow = database.open_session().await;
     let insert = |key: &str| {
         format!("INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', '{key}', 't', '{{}}')")
     };
@@ -72,7 +72,7 @@ async fn interleaved_transactions_come_in_the_order_of_their_commits() {
     slow.batch_execute(&format!("{}; COMMIT", insert("A2")))
         .await
         .unwrap();
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(
         &database.services.kafka,
         &format!("{}.claim.events", database.name),
@@ -81,8 +81,8 @@ async fn interleaved_transactions_come_in_the_order_of_their_commits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_of_one_copy_all_arrive_although_they_share_a_position() {
-    let records = events_of(&[
+async fn copy_rows_sharing_an_lsn_are_all_delivered() {
+    let records = run_and_collect(&[
         "CREATE TABLE staged AS SELECT gen_random_uuid() AS id, 'claim' AS aggregate_type, 'k' || i AS aggregate_id, 't' AS type, '{}'::jsonb AS payload, now() AS created_at FROM generate_series(1, 500) AS i",
         "COPY staged TO PROGRAM 'cat > /tmp/outboxd-copy-$PPID'",
         "COPY outbox FROM PROGRAM 'cat /tmp/outboxd-copy-$PPID; rm /tmp/outboxd-copy-$PPID'",
@@ -93,7 +93,7 @@ async fn rows_of_one_copy_all_arrive_although_they_share_a_position() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_tables_of_the_publication_are_passed_over() {
+async fn other_published_tables_are_ignored() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
         .execute(&format!(
@@ -102,14 +102,14 @@ async fn other_tables_of_the_publication_are_passed_over() {
             database.name
         ))
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("publication.autocreate.mode", "disabled");
     let _outboxd = setup.start().await;
     database
         .execute("INSERT INTO other SELECT 'x' FROM generate_series(1, 1000)")
         .await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(
         &database.services.kafka,
         &format!("{}.claim.events", database.name),
@@ -118,7 +118,7 @@ async fn other_tables_of_the_publication_are_passed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_of_every_partition_are_sent_also_of_one_made_while_running() {
+async fn events_from_existing_and_new_partitions_are_delivered() {
     let database = TestDatabase::empty(Services::shared()).await;
     database
         .execute(
@@ -127,7 +127,7 @@ async fn events_of_every_partition_are_sent_also_of_one_made_while_running() {
              CREATE TABLE outbox_1 PARTITION OF outbox FOR VALUES FROM (0) TO (10)",
         )
         .await;
-    let mut outboxd = Setup::of(&database).start().await;
+    let mut outboxd = Setup::new(&database).start().await;
     let event = |key: &str, n: u32| {
         format!(
             "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', '{key}', 't', '{{}}', {n});"
@@ -142,7 +142,7 @@ async fn events_of_every_partition_are_sent_also_of_one_made_while_running() {
             event("third", 12)
         ))
         .await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(
         &database.services.kafka,
         &format!("{}.claim.events", database.name),
@@ -152,17 +152,17 @@ async fn events_of_every_partition_are_sent_also_of_one_made_while_running() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_column_added_while_running_never_hurts_and_a_missing_one_stops_with_its_name() {
+async fn added_column_is_ignored_and_missing_column_is_reported() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.on.fatal", "exit");
     let mut outboxd = setup.start().await;
-    database.event("before", "{}").await;
+    database.insert_event("before", "{}").await;
     database
         .execute("ALTER TABLE outbox ADD COLUMN tenant text DEFAULT 'x'")
         .await;
-    database.event("after", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("after", "{}").await;
+    database.wait_until_confirmed().await;
 
     database
         .execute("ALTER TABLE outbox RENAME COLUMN aggregate_id TO renamed")
@@ -170,11 +170,11 @@ async fn a_column_added_while_running_never_hurts_and_a_missing_one_stops_with_i
     database
         .execute("INSERT INTO outbox (id, aggregate_type, renamed, type, payload) VALUES (gen_random_uuid(), 'claim', 'waits', 't', '{}')")
         .await;
-    assert_eq!(outboxd.exit_code().await, 1);
-    // The position is untouched: the next start meets the same row.
-    let mut again = setup.spawn();
-    assert_eq!(again.exit_code().await, 1);
-    for log in [outboxd.log(), again.log()] {
+    assert_eq!(outboxd.wait_for_exit().await, 1);
+    // The slot has not advanced, so the next start fails on the same row.
+    let mut restarted = setup.spawn();
+    assert_eq!(restarted.wait_for_exit().await, 1);
+    for log in [outboxd.log(), restarted.log()] {
         assert!(
             log.contains("aggregate_id") && log.contains("public.outbox"),
             "{log}"
@@ -183,30 +183,30 @@ async fn a_column_added_while_running_never_hurts_and_a_missing_one_stops_with_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_always_goes_to_the_partition_the_java_client_chose() {
+async fn key_partitioning_matches_java_client() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let topic = format!("{}.claim.events", database.name);
     topic::create(&database.services.kafka, &topic, 12).await;
-    let _outboxd = Setup::of(&database).start().await;
+    let _outboxd = Setup::new(&database).start().await;
     // Computed by org.apache.kafka.clients.producer.internals.BuiltInPartitioner:
     // toPositive(murmur2(key)) % 12.
     let expected = [
         ("21", -973932308_i32),
         ("foobar", -790332482),
         ("a-little-bit-long-string", -985981536),
-        // BR-092: an empty key is a key.
+        // BR-092: an empty key is hashed like any other.
         ("", 275646681),
     ];
     for (key, _) in expected {
-        database.event(key, "{}").await;
+        database.insert_event(key, "{}").await;
     }
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(&database.services.kafka, &topic);
     for (key, hash) in expected {
         let record = records
             .iter()
             .find(|record| record.key_text() == key)
-            .expect("the event");
+            .expect("the event should be delivered");
         assert_eq!(record.partition, (hash & 0x7fff_ffff) % 12, "{key}");
     }
 }

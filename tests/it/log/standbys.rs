@@ -1,20 +1,20 @@
-//! Standbys, synchronous and synchronised: who waits for whom.
+//! Delivery that is blocked by a standby listed in `synchronized_standby_slots`.
 
 use crate::support::database::{TestDatabase, connect, execute};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnPostgres, Services, postgres_version};
+use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
 
-/// The server sends nothing that the standby does not have, and says so in its own log alone. When it
-/// shuts down meanwhile, it ends the stream with an error.
+/// The server withholds WAL that the standby has not received, and reports this only in its own
+/// log. If it shuts down in that state, it closes the stream with an error.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_is_away_is_named_and_waited_for() {
-    // Older ones have no copies of slots on standbys.
+async fn unavailable_standby_is_reported_and_delays_delivery() {
+    // Slot synchronisation requires PostgreSQL 17.
     if postgres_version() < 17 {
         return;
     }
-    let postgres = OwnPostgres::start();
+    let postgres = DedicatedPostgres::start();
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let name = database.name.clone();
     for sql in [
@@ -28,46 +28,46 @@ async fn a_standby_that_is_away_is_named_and_waited_for() {
     ] {
         database.execute(sql).await;
     }
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("status.update.interval.ms", "50");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    let why = outboxd.ready_becomes(503).await;
-    assert!(why.contains("standby_1"), "{why}");
+    database.insert_event("CLM-1", "{}").await;
+    let reason = outboxd.wait_for_ready_status(503).await;
+    assert!(reason.contains("standby_1"), "{reason}");
     setup
-        .tell("check", &[])
-        .expect(1, &["not now: No event is delivered", "standby_1"]);
+        .run_command("check", &[])
+        .assert_exit(1, &["waiting: No events are being delivered", "standby_1"]);
     setup
-        .tell("status", &[])
-        .expect(1, &["No event is delivered", "standby_1"]);
+        .run_command("status", &[])
+        .assert_exit(1, &["No events are being delivered", "standby_1"]);
 
     postgres.stop("fast");
-    postgres.start_again(&[]);
+    postgres.restart(&[]);
     database.reconnect().await;
-    outboxd.ready_becomes(503).await;
+    outboxd.wait_for_ready_status(503).await;
     let log = outboxd.log();
-    assert!(!log.contains("Failed."), "{log}");
+    assert!(!log.contains("Connector failed."), "{log}");
     database
         .execute("ALTER SYSTEM RESET synchronized_standby_slots")
         .await;
     database.execute("SELECT pg_reload_conf()").await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
     let topic = format!("{name}.claim.events");
     assert_eq!(topic::count(&database.services.kafka, &topic), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// The server takes it for connected until `wal_sender_timeout`, which is a minute.
+/// The server considers the standby connected until `wal_sender_timeout` (one minute) expires.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_is_connected_and_stands_still_is_named() {
+async fn connected_but_stalled_standby_is_reported() {
     if postgres_version() < 17 {
         return;
     }
-    let postgres = OwnPostgres::start();
+    let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let name = database.name.clone();
-    let standby = postgres.standby().await;
+    let standby = postgres.start_standby().await;
     for sql in [
         &format!("CREATE PUBLICATION {name} FOR TABLE outbox"),
         &format!(
@@ -77,17 +77,17 @@ async fn a_standby_that_is_connected_and_stands_still_is_named() {
     ] {
         database.execute(sql).await;
     }
-    let on_standby = connect(standby.port(), "postgres").await;
+    let standby_session = connect(standby.port(), "postgres").await;
     for sql in [
         "ALTER SYSTEM SET primary_slot_name = 'standby_1'",
         "SELECT pg_reload_conf()",
     ] {
-        execute(&on_standby, sql).await;
+        execute(&standby_session, sql).await;
     }
     eventually("the standby reads its slot", async || {
         let is_active =
             "SELECT active::text FROM pg_replication_slots WHERE slot_name = 'standby_1'";
-        (database.ask(is_active).await? == "true").then_some(())
+        (database.query_text(is_active).await? == "true").then_some(())
     })
     .await;
     for sql in [
@@ -96,25 +96,25 @@ async fn a_standby_that_is_connected_and_stands_still_is_named() {
     ] {
         database.execute(sql).await;
     }
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    setup.tell("status", &[]).expect(0, &[]);
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    setup.run_command("status", &[]).assert_exit(0, &[]);
 
-    standby.halt();
-    database.event("CLM-2", "{}").await;
-    let why = outboxd.ready_becomes(503).await;
+    standby.suspend();
+    database.insert_event("CLM-2", "{}").await;
+    let reason = outboxd.wait_for_ready_status(503).await;
     assert!(
-        why.contains("standby_1 are connected and receive nothing"),
-        "{why}"
+        reason.contains("standby_1 are connected but not receiving WAL"),
+        "{reason}"
     );
     for command in ["check", "status"] {
-        let said = setup.tell(command, &[]);
-        said.expect(1, &["No event is delivered", "standby_1"]);
+        let output = setup.run_command(command, &[]);
+        output.assert_exit(1, &["No events are being delivered", "standby_1"]);
     }
-    standby.go_on();
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    standby.resume();
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

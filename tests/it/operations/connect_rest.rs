@@ -1,18 +1,18 @@
-//! Kafka Connect's REST interface: what watches Debezium can watch outboxd.
+//! Tools that monitor Debezium through the Kafka Connect REST API also work with outboxd.
 
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::connect::Connect;
+use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, http, topic};
 
-/// Runs the script that was written for Kafka Connect; what it printed.
-fn nurse(address: &str, arguments: &[&str]) -> String {
+/// Runs a management script written for Kafka Connect and returns its stdout.
+fn run_script(address: &str, arguments: &[&str]) -> String {
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/operations/connect_rest/nurse.sh");
     let output = Command::new(script)
@@ -20,107 +20,116 @@ fn nurse(address: &str, arguments: &[&str]) -> String {
         .args(arguments)
         .output()
         .expect("the script runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {said}{error}");
-    said
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{arguments:?}: {stdout}{stderr}");
+    stdout
 }
 
-async fn get(outboxd: &Outboxd, path: &str) -> Value {
+async fn get_json(outboxd: &Outboxd, path: &str) -> Value {
     let (code, body) = outboxd.get(path).await;
     assert_eq!(code, 200, "{path}: {body}");
     serde_json::from_str(&body).expect(path)
 }
 
-/// What both have to do when the script looks after them.
-async fn is_nursed(address: &str, database: &TestDatabase, kafka: &str) {
+/// Asserts that the script can inspect, pause, resume and restart the connector at `address`.
+async fn assert_script_manages_connector(address: &str, database: &TestDatabase, kafka: &str) {
     let events = format!("{}.claim.events", database.name);
-    database.event("CLM-1", "{}").await;
+    database.insert_event("CLM-1", "{}").await;
     topic::read_until(kafka, &events, |records| records.len() == 1);
-    assert_eq!(nurse(address, &["look"]), "test RUNNING RUNNING\n");
+    assert_eq!(run_script(address, &["look"]), "test RUNNING RUNNING\n");
 
-    assert_eq!(nurse(address, &["pause", "test"]), "test is PAUSED\n");
-    eventually("the task is paused, too", async || {
-        (nurse(address, &["look"]) == "test PAUSED PAUSED\n").then_some(())
+    assert_eq!(run_script(address, &["pause", "test"]), "test is PAUSED\n");
+    eventually("the task is also paused", async || {
+        (run_script(address, &["look"]) == "test PAUSED PAUSED\n").then_some(())
     })
     .await;
-    database.event("CLM-2", "{}").await;
-    assert_eq!(nurse(address, &["resume", "test"]), "test is RUNNING\n");
+    database.insert_event("CLM-2", "{}").await;
+    assert_eq!(
+        run_script(address, &["resume", "test"]),
+        "test is RUNNING\n"
+    );
     topic::read_until(kafka, &events, |records| records.len() == 2);
 
-    // What neither of them can go on behind: no topic can be called so.
+    // This event has an invalid topic name, which stops both outboxd and Kafka Connect.
     database
         .execute(
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
              VALUES (gen_random_uuid(), 'no topic', 'CLM-3', 'T', '{}')",
         )
         .await;
-    let said = eventually("the task fails", async || {
-        let said = nurse(address, &["look"]);
-        said.contains("FAILED").then_some(said)
+    let output = eventually("the task fails", async || {
+        let output = run_script(address, &["look"]);
+        output.contains("FAILED").then_some(output)
     })
     .await;
-    assert!(said.starts_with("test RUNNING FAILED\n"), "{said}");
-    assert!(said.ends_with("task 0 started again\n"), "{said}");
+    assert!(output.starts_with("test RUNNING FAILED\n"), "{output}");
+    assert!(output.ends_with("task 0 started again\n"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_written_for_kafka_connect_looks_after_outboxd() {
+async fn kafka_connect_script_manages_outboxd() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let outboxd = Setup::of(&database).start().await;
-    let address = outboxd.http_address().expect("it listens");
-    is_nursed(&address, &database, &database.services.kafka).await;
+    let outboxd = Setup::new(&database).start().await;
+    let address = outboxd
+        .http_address()
+        .expect("the HTTP server is listening");
+    assert_script_manages_connector(&address, &database, &database.services.kafka).await;
     let log = outboxd.log();
     assert!(log.contains("Paused."), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_script_looks_after_kafka_connect() {
-    let kafka = OwnKafka::start();
+async fn same_script_manages_kafka_connect() {
+    let kafka = DedicatedKafka::start();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.connector.remove("outboxd.http.port");
-    let connect = Connect::start(&kafka);
-    connect.run(&setup.connector).await;
-    is_nursed(connect.address(), &database, &kafka.address()).await;
+    let connect = ConnectWorker::start(&kafka);
+    connect.start_connector(&setup.connector).await;
+    assert_script_manages_connector(connect.address(), &database, &kafka.address()).await;
 }
 
-/// What Connect 4.4 answers, as far as it is the same for every connector.
+/// Compares against the connector-independent parts of the responses of Kafka Connect 4.4.
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_have_kafka_connects_shapes() {
+async fn responses_match_kafka_connect_format() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let outboxd = Setup::of(&database).start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    let outboxd = Setup::new(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
 
-    assert_eq!(get(&outboxd, "/connectors").await, json!(["test"]));
-    let root = get(&outboxd, "/").await;
+    assert_eq!(get_json(&outboxd, "/connectors").await, json!(["test"]));
+    let root = get_json(&outboxd, "/").await;
     assert!(root["commit"].is_string(), "{root}");
-    // By it tools decide what they may ask for.
-    let version = root["version"].as_str().and_then(|it| it.split('.').next());
+    // Tools use the version to decide which requests are supported.
+    let version = root["version"]
+        .as_str()
+        .and_then(|text| text.split('.').next());
     assert!(version.is_some_and(|major| major >= "4"), "{root}");
-    let info = get(&outboxd, "/connectors/test").await;
+    let info = get_json(&outboxd, "/connectors/test").await;
     assert_eq!(info["config"]["database.password"], "[hidden]");
     assert_eq!(info["config"]["slot.name"], database.name.as_str());
     assert_eq!(info["tasks"], json!([{"connector": "test", "task": 0}]));
     assert_eq!(info["type"], "source");
-    let expanded = get(&outboxd, "/connectors?expand=status&expand=info").await;
+    let expanded = get_json(&outboxd, "/connectors?expand=status&expand=info").await;
     assert_eq!(expanded["test"]["info"], info);
-    let status = get(&outboxd, "/connectors/test/status").await;
+    let status = get_json(&outboxd, "/connectors/test/status").await;
     assert_eq!(expanded["test"]["status"], status);
-    let address = outboxd.http_address().expect("it listens");
+    let address = outboxd
+        .http_address()
+        .expect("the HTTP server is listening");
     let version = env!("CARGO_PKG_VERSION");
-    let part = json!({"state": "RUNNING", "worker_id": address, "version": version});
-    assert_eq!(status["connector"], part);
-    let task = get(&outboxd, "/connectors/test/tasks/0/status").await;
+    let expected = json!({"state": "RUNNING", "worker_id": address, "version": version});
+    assert_eq!(status["connector"], expected);
+    let task = get_json(&outboxd, "/connectors/test/tasks/0/status").await;
     assert_eq!(status["tasks"], json!([task]));
-    let topics = get(&outboxd, "/connectors/test/topics").await;
+    let topics = get_json(&outboxd, "/connectors/test/topics").await;
     let events = format!("{}.claim.events", database.name);
     assert_eq!(topics, json!({"test": {"topics": [events]}}));
-    eventually("the offset is what the slot confirms", async || {
-        let offsets = get(&outboxd, "/connectors/test/offsets").await;
-        let of_slot = database
-            .slot("(confirmed_flush_lsn - '0/0'::pg_lsn)")
+    eventually("the offset matches the slot's confirmed LSN", async || {
+        let offsets = get_json(&outboxd, "/connectors/test/offsets").await;
+        let slot_lsn = database
+            .slot_column("(confirmed_flush_lsn - '0/0'::pg_lsn)")
             .await
             .unwrap_or_default();
         assert_eq!(
@@ -128,26 +137,29 @@ async fn answers_have_kafka_connects_shapes() {
             json!({"server": "golden"})
         );
         let lsn = &offsets["offsets"][0]["offset"]["lsn"];
-        (of_slot == lsn.to_string().as_str()).then_some(())
+        (slot_lsn == lsn.to_string().as_str()).then_some(())
     })
     .await;
 
     for path in ["/connectors", "/connectors/test", "/connector-plugins"] {
         assert_eq!(
-            get(&outboxd, &format!("{path}/")).await,
-            get(&outboxd, path).await
+            get_json(&outboxd, &format!("{path}/")).await,
+            get_json(&outboxd, path).await
         );
     }
-    let loggers = get(&outboxd, "/admin/loggers").await;
-    assert_eq!(loggers["root"], get(&outboxd, "/admin/loggers/root").await);
+    let loggers = get_json(&outboxd, "/admin/loggers").await;
+    assert_eq!(
+        loggers["root"],
+        get_json(&outboxd, "/admin/loggers/root").await
+    );
     let debug = r#"{"level": "DEBUG"}"#;
     let relay = "/admin/loggers/outboxd::relay";
     let (code, changed) = http::request(&address, "PUT", relay, debug).await;
     assert_eq!((code, changed.as_str()), (200, r#"["outboxd::relay"]"#));
-    assert_eq!(get(&outboxd, relay).await["level"], "DEBUG");
-    let topics = get(&outboxd, "/connectors/nope/topics").await;
+    assert_eq!(get_json(&outboxd, relay).await["level"], "DEBUG");
+    let topics = get_json(&outboxd, "/connectors/nope/topics").await;
     assert_eq!(topics, json!({"nope": {"topics": []}}));
-    // The messages without a star are Connect's own.
+    // The messages are those of Kafka Connect. `*` matches any message.
     for (method, path, code, message) in [
         ("GET", "/connectors/nope", 404, "Connector nope not found"),
         (
@@ -210,67 +222,74 @@ async fn answers_have_kafka_connects_shapes() {
         ),
         ("PUT", "/admin/loggers/org.apache", 400, "*"),
     ] {
-        let (found, body) = http::request(&address, method, path, "{}").await;
-        assert_eq!(found, code, "{method} {path}: {body}");
-        let said: Value = serde_json::from_str(&body).expect("an error as Connect says it");
-        assert_eq!(said["error_code"], code, "{body}");
+        let (actual, body) = http::request(&address, method, path, "{}").await;
+        assert_eq!(actual, code, "{method} {path}: {body}");
+        let response: Value =
+            serde_json::from_str(&body).expect("an error in Kafka Connect's format");
+        assert_eq!(response["error_code"], code, "{body}");
         if message != "*" {
-            assert_eq!(said["message"], message, "{method} {path}");
+            assert_eq!(response["message"], message, "{method} {path}");
         }
     }
-    // One that has not failed goes on, and whoever asks is told how it stands.
+    // With `onlyFailed`, a healthy connector keeps running and the response contains its status.
     let failed = "/connectors/test/restart?onlyFailed=true";
     let (code, body) = http::request(&address, "POST", failed, "").await;
     assert_eq!(
         (code, serde_json::from_str(&body).ok()),
         (202, Some(status))
     );
-    // The connector was asked for nothing by any of these.
+    // None of these requests changed the connector's state.
     assert_eq!(outboxd.metric("outboxd_paused").await, Some(0.0));
     for path in ["/q/health", "/q/health/live", "/q/health/ready"] {
-        let said = get(&outboxd, path).await;
+        let response = get_json(&outboxd, path).await;
         let up = json!({"status": "UP", "checks": [{"name": "debezium", "status": "UP"}]});
-        assert_eq!(said, up, "{path}");
+        assert_eq!(response, up, "{path}");
     }
 
-    for (asked, code, state) in [
+    for (suffix, code, state) in [
         ("?includeTasks=TRUE", 202, Some("RESTARTING")),
         ("?includeTasks=false", 204, None),
         ("/", 204, None),
     ] {
-        let path = format!("/connectors/test/restart{asked}");
-        let (found, body) = http::request(&address, "POST", &path, "").await;
-        assert_eq!(found, code, "{asked}: {body}");
+        let path = format!("/connectors/test/restart{suffix}");
+        let (actual, body) = http::request(&address, "POST", &path, "").await;
+        assert_eq!(actual, code, "{suffix}: {body}");
         let status: Option<Value> = serde_json::from_str(&body).ok();
-        let found = status.map(|status| status["tasks"][0]["state"].clone());
-        assert_eq!(found, state.map(Value::from), "{asked}");
+        let actual = status.map(|status| status["tasks"][0]["state"].clone());
+        assert_eq!(actual, state.map(Value::from), "{suffix}");
     }
 }
 
-/// Where the endpoint is open to other machines, orders are not, unless that is said.
+/// On a public endpoint, control requests from remote clients are rejected unless enabled.
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_from_elsewhere_are_refused_unless_they_are_allowed() {
+async fn remote_control_requests_are_rejected_unless_enabled() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.http.host", "0.0.0.0");
     let pause = "/connectors/test/pause";
 
     let mut outboxd = setup.start().await;
-    let address = outboxd.listens_at().await.replace("0.0.0.0", "127.0.0.1");
+    let address = outboxd
+        .wait_for_http_address()
+        .await
+        .replace("0.0.0.0", "127.0.0.1");
     let port = address.rsplit_once(':').expect("a port").1;
-    // A page whose name was made to stand for this machine looks like ours.
-    let page = format!("Host: evil.example:{port}\r\nOrigin: http://evil.example:{port}\r\n");
-    let (code, body) = http::request_with(&page, &address, "PUT", pause, "").await;
+    // With DNS rebinding, a request from a foreign web page appears to be local.
+    let headers = format!("Host: evil.example:{port}\r\nOrigin: http://evil.example:{port}\r\n");
+    let (code, body) = http::request_with_headers(&headers, &address, "PUT", pause, "").await;
     assert_eq!(code, 403, "{body}");
-    outboxd.order("pause").await;
-    outboxd.says("Paused.").await;
-    outboxd.ready_becomes(503).await;
-    assert_eq!(outboxd.stop().await, 0, "a paused one stops too");
+    outboxd.send_control("pause").await;
+    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_ready_status(503).await;
+    assert_eq!(outboxd.stop().await, 0, "a paused instance also stops");
 
     let remote = ("OUTBOXD_TEST_REMOTE_CLIENTS".to_owned(), "1".to_owned());
     setup.environment.push(remote);
     let mut outboxd = setup.start().await;
-    let address = outboxd.listens_at().await.replace("0.0.0.0", "127.0.0.1");
+    let address = outboxd
+        .wait_for_http_address()
+        .await
+        .replace("0.0.0.0", "127.0.0.1");
     let (code, body) = http::request(&address, "PUT", pause, "").await;
     assert_eq!(code, 403, "{body}");
     assert!(body.contains("outboxd.http.verbs"), "{body}");
@@ -280,29 +299,29 @@ async fn orders_from_elsewhere_are_refused_unless_they_are_allowed() {
 
     setup.set("outboxd.http.verbs", "true");
     let mut outboxd = setup.start().await;
-    outboxd.order("pause").await;
-    outboxd.says("Paused.").await;
+    outboxd.send_control("pause").await;
+    outboxd.wait_for_log("Paused.").await;
     assert_eq!(outboxd.metric("outboxd_paused").await, Some(1.0));
 }
 
-/// The part that is to end waits for the broker then, and is not to take the relay with it.
+/// The pausing task is still waiting for the broker, and its exit must not stop the relay.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_that_is_taken_back_at_once_changes_nothing() {
-    let kafka = OwnKafka::start_to_halt();
+async fn pause_followed_immediately_by_resume_has_no_effect() {
+    let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut outboxd = Setup::of(&database).start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    kafka.halt();
-    database.event("CLM-2", "{}").await;
-    eventually("the event is on its way", async || {
+    let mut outboxd = Setup::new(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    kafka.suspend();
+    database.insert_event("CLM-2", "{}").await;
+    eventually("the event is in flight", async || {
         (outboxd.metric("outboxd_in_flight_events").await == Some(1.0)).then_some(())
     })
     .await;
-    outboxd.order("pause").await;
-    outboxd.order("resume").await;
-    kafka.go_on();
-    database.event("CLM-3", "{}").await;
-    database.all_confirmed().await;
-    assert_eq!(outboxd.has_ended(), None);
+    outboxd.send_control("pause").await;
+    outboxd.send_control("resume").await;
+    kafka.resume();
+    database.insert_event("CLM-3", "{}").await;
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.exit_status(), None);
 }

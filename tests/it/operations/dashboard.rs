@@ -1,4 +1,4 @@
-//! The dashboard and the alert rules, in a real Prometheus that scrapes a running outboxd.
+//! Evaluates the dashboard and alert rules in a real Prometheus that scrapes a running outboxd.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,53 +9,54 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::prometheus::Prometheus;
-use crate::support::services::{Services, scratch};
+use crate::support::services::{Services, scratch_dir};
 
-fn project(file: &str) -> PathBuf {
+fn project_path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }
 
-fn printed(command: &str) -> String {
+fn command_output(command: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_outboxd"))
         .arg(command)
         .output()
         .expect("the binary starts");
     assert!(output.status.success(), "{command}");
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output.stdout).expect("UTF-8 output")
 }
 
 #[test]
-fn what_lies_there_is_what_the_commands_print() {
+fn checked_in_files_match_command_output() {
     for (command, file) in [
         ("alerts", "docker/prometheus/alerts.yml"),
         ("dashboard", "docker/grafana/outboxd.json"),
     ] {
-        let written = std::fs::read_to_string(project(file)).expect(file);
+        let checked_in = std::fs::read_to_string(project_path(file)).expect(file);
         assert!(
-            written == printed(command),
-            "{file} is not what `outboxd {command}` prints"
+            checked_in == command_output(command),
+            "{file} differs from the output of `outboxd {command}`"
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_query_of_the_dashboard_returns_data_and_every_rule_can_be_judged() {
+async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("producer.override.statistics.interval.ms", "500");
-    // So that there is a token whose end can be shown.
-    let password = scratch("password").join("file");
+    // Use a token so that the token expiry panel has data.
+    let password = scratch_dir("password").join("file");
     let token = r#"{"token": "postgres", "expires_in": 3600}"#;
     std::fs::write(&password, token).expect("write the password");
     setup.connector.remove("database.password");
     setup.set("outboxd.database.login", "file");
     setup.set("outboxd.database.login.file", password.to_str().unwrap());
     let outboxd = setup.start().await;
-    let rules = std::fs::read_to_string(project("docker/prometheus/alerts.yml")).expect("rules");
+    let rules =
+        std::fs::read_to_string(project_path("docker/prometheus/alerts.yml")).expect("rules");
     let alerts = rules.matches("- alert: ").count();
-    let prometheus = Prometheus::start(&outboxd.listens_at().await, &rules).await;
+    let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
 
-    let dashboard: Value = serde_json::from_str(&printed("dashboard")).expect("JSON");
+    let dashboard: Value = serde_json::from_str(&command_output("dashboard")).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels").clone();
     let queries = panels
         .iter()
@@ -67,27 +68,30 @@ async fn every_query_of_the_dashboard_returns_data_and_every_rule_can_be_judged(
             filled.replace("$connector", ".*")
         })
         .collect();
-    let all = missing.len();
+    let query_count = missing.len();
     eventually("every query returns data", async || {
-        // Under load, for what is only there when events come.
-        database.event("CLM-1", "{}").await;
-        let mut still = Vec::new();
+        // Some series only have data while events are being delivered.
+        database.insert_event("CLM-1", "{}").await;
+        let mut still_missing = Vec::new();
         for query in &missing {
-            if prometheus.count(query).await == 0 {
-                still.push(query.clone());
+            if prometheus.series_count(query).await == 0 {
+                still_missing.push(query.clone());
             }
         }
-        missing = still;
-        if let [one] = missing.as_slice() {
-            println!("still without data: {one}");
+        missing = still_missing;
+        if let [last] = missing.as_slice() {
+            println!("still without data: {last}");
         }
         missing.is_empty().then_some(())
     })
     .await;
-    println!("{all} queries of {} panels return data", panels.len());
+    println!(
+        "{query_count} queries of {} panels return data",
+        panels.len()
+    );
 
-    // The slot was first looked at before it was read.
-    eventually("no rule has anything to say", async || {
+    // The first slot poll happens before streaming starts, so an alert may briefly be pending.
+    eventually("all rules are inactive", async || {
         let rules = prometheus.rules().await;
         assert_eq!(rules.len(), alerts);
         for rule in &rules {

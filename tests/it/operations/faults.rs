@@ -1,38 +1,44 @@
-//! Health under faults, with the settings of somebody who sets none: readiness goes red and says
-//! why, liveness stays, and outboxd goes on by itself (rule R10).
+//! Tests of health reporting under faults, with default settings.
+//!
+//! Readiness fails with a reason, liveness is unaffected, and outboxd recovers automatically
+//! (rule R10).
 
 use std::time::Instant;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::proxy::{Fault, Framing, Proxy};
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
-/// Waits until readiness is red, mends, and waits until it is green again; what it said while
-/// it was red.
-async fn red_until_mended(fault: &str, outboxd: &Outboxd, mend: impl FnOnce()) -> String {
-    let broken = Instant::now();
-    let said = outboxd.ready_becomes(503).await;
-    let red = broken.elapsed();
-    mend();
-    let mended = Instant::now();
-    outboxd.ready_becomes(200).await;
+/// Waits for readiness to fail, clears the fault, and waits for readiness to recover. Returns the
+/// body of the failed readiness response.
+async fn wait_for_outage_and_recovery(
+    fault: &str,
+    outboxd: &Outboxd,
+    clear_fault: impl FnOnce(),
+) -> String {
+    let failed_at = Instant::now();
+    let reason = outboxd.wait_for_ready_status(503).await;
+    let detection_time = failed_at.elapsed();
+    clear_fault();
+    let cleared_at = Instant::now();
+    outboxd.wait_for_ready_status(200).await;
     println!(
-        "{fault}: not ready after {:.1} s, ready again after another {:.1} s; {said}",
-        red.as_secs_f64(),
-        mended.elapsed().as_secs_f64()
+        "{fault}: not ready after {:.1} s, ready again after another {:.1} s; {reason}",
+        detection_time.as_secs_f64(),
+        cleared_at.elapsed().as_secs_f64()
     );
-    said
+    reason
 }
 
-/// With an event in flight it is the event's age or the broker's silence, whichever comes first.
-fn names_the_broker(said: &str) -> bool {
-    said.contains("no broker answered within 3s")
-        || said.contains("the broker has not acknowledged the oldest event")
+/// Accepts either reason that an in-flight event can cause: the event's age or a probe timeout.
+fn is_broker_failure(reason: &str) -> bool {
+    reason.contains("no broker responded within 3s")
+        || reason.contains("the broker has not acknowledged the oldest event")
 }
 
-/// The keys of the topic, in order, each event counted once.
+/// Returns the record keys in the topic, in order and without consecutive duplicates.
 fn keys(database: &TestDatabase, kafka: &str) -> Vec<String> {
     let topic = format!("{}.claim.events", database.name);
     let mut keys: Vec<String> = topic::read_all(kafka, &topic)
@@ -44,15 +50,15 @@ fn keys(database: &TestDatabase, kafka: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_half_open_connection_to_postgresql_is_noticed_and_replaced_without_any_event() {
+async fn half_open_postgres_connection_is_replaced_while_idle() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let (proxy, outboxd) = Setup::started_behind_a_proxy(&database).await;
-    // New connections work, as after a firewall has forgotten the old ones.
+    let (proxy, outboxd) = Setup::start_behind_proxy(&database).await;
+    // New connections work, as when a firewall has dropped the state of the existing ones.
     for link in proxy.links() {
-        link.set(Fault::HalfOpen);
+        link.set_fault(Fault::HalfOpen);
     }
-    let said = red_until_mended("PostgreSQL half-open, idle", &outboxd, || ()).await;
-    assert!(said.contains("PostgreSQL does not answer"), "{said}");
+    let reason = wait_for_outage_and_recovery("PostgreSQL half-open, idle", &outboxd, || ()).await;
+    assert!(reason.contains("PostgreSQL is not responding"), "{reason}");
     assert!(
         outboxd
             .metric(r#"outboxd_errors_total,class="retry""#)
@@ -60,8 +66,8 @@ async fn a_half_open_connection_to_postgresql_is_noticed_and_replaced_without_an
             > Some(0.0)
     );
     assert_eq!(outboxd.metric("outboxd_reconnects_total").await, Some(1.0));
-    database.event("CLM-2", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(
         keys(&database, &database.services.kafka),
         ["CLM-1", "CLM-2"]
@@ -69,147 +75,154 @@ async fn a_half_open_connection_to_postgresql_is_noticed_and_replaced_without_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_half_open_connection_to_postgresql_is_noticed_while_events_are_written() {
+async fn half_open_postgres_connection_is_detected_during_writes() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let (proxy, outboxd) = Setup::started_behind_a_proxy(&database).await;
-    // New connections, too, lead nowhere.
-    proxy.set(Fault::HalfOpen);
-    database.event("CLM-2", "{}").await;
-    database.event("CLM-3", "{}").await;
-    let said = red_until_mended("PostgreSQL half-open, with events", &outboxd, || {
-        proxy.set(Fault::None);
-        proxy.cut();
-    })
-    .await;
-    assert!(said.contains("PostgreSQL does not answer"), "{said}");
-    database.all_confirmed().await;
+    let (proxy, outboxd) = Setup::start_behind_proxy(&database).await;
+    // New connections are also half-open.
+    proxy.set_fault(Fault::HalfOpen);
+    database.insert_event("CLM-2", "{}").await;
+    database.insert_event("CLM-3", "{}").await;
+    let reason =
+        wait_for_outage_and_recovery("PostgreSQL half-open, with events", &outboxd, || {
+            proxy.set_fault(Fault::None);
+            proxy.cut();
+        })
+        .await;
+    assert!(reason.contains("PostgreSQL is not responding"), "{reason}");
+    database.wait_until_confirmed().await;
     assert_eq!(
         keys(&database, &database.services.kafka),
         ["CLM-1", "CLM-2", "CLM-3"]
     );
 }
 
-/// With `event`, one is in flight while the connection leads nowhere.
-async fn half_open_to_kafka(fault: &str, event: bool) {
+/// Tests recovery from half-open Kafka connections, optionally with an event in flight.
+async fn assert_recovers_from_half_open_kafka(fault: &str, has_event_in_flight: bool) {
     let proxy = Proxy::new(Framing::Kafka).await;
-    let kafka = OwnKafka::start_behind(&proxy);
+    let kafka = DedicatedKafka::start_behind_proxy(&proxy);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
-    setup.kafka_behind(&proxy);
+    let mut setup = Setup::new(&database);
+    setup.use_kafka_proxy(&proxy);
     let outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
     for link in proxy.links() {
-        link.set(Fault::HalfOpen);
+        link.set_fault(Fault::HalfOpen);
     }
-    if event {
-        database.event("CLM-2", "{}").await;
+    if has_event_in_flight {
+        database.insert_event("CLM-2", "{}").await;
     }
-    let said = red_until_mended(fault, &outboxd, || ()).await;
-    assert!(names_the_broker(&said), "{said}");
-    if !event {
-        database.event("CLM-2", "{}").await;
+    let reason = wait_for_outage_and_recovery(fault, &outboxd, || ()).await;
+    assert!(is_broker_failure(&reason), "{reason}");
+    if !has_event_in_flight {
+        database.insert_event("CLM-2", "{}").await;
     }
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(keys(&database, &kafka.address()), ["CLM-1", "CLM-2"]);
-    // A producer that has not found the brokers again by itself for 30 s is replaced, once.
-    let complaints = outboxd.complaints();
-    assert!(complaints.len() <= 2, "{complaints:#?}");
-    assert!(complaints[0].contains("Not delivering"), "{complaints:#?}");
+    // A producer that has not reconnected within 30 s is replaced once.
+    let warnings = outboxd.warnings_and_errors();
+    assert!(warnings.len() <= 2, "{warnings:#?}");
+    assert!(warnings[0].contains("Not delivering"), "{warnings:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_half_open_connection_to_kafka_is_noticed_and_replaced_without_any_event() {
-    half_open_to_kafka("Kafka half-open, idle", false).await;
+async fn half_open_kafka_connection_is_replaced_while_idle() {
+    assert_recovers_from_half_open_kafka("Kafka half-open, idle", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_half_open_connection_to_kafka_is_noticed_and_replaced_with_an_event_in_flight() {
-    half_open_to_kafka("Kafka half-open, an event in flight", true).await;
+async fn half_open_kafka_connection_is_replaced_with_event_in_flight() {
+    assert_recovers_from_half_open_kafka("Kafka half-open, an event in flight", true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_halted_broker_is_noticed_before_during_and_after_events() {
-    let kafka = OwnKafka::start_to_halt();
+async fn halted_broker_is_detected_before_during_and_after_events() {
+    let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup
         .environment
         .push(("OUTBOXD_LOG".to_owned(), "info,outboxd=debug".to_owned()));
     let mut outboxd = setup.start().await;
-    // Connected, though nothing was ever sent.
-    outboxd.says("A broker answers").await;
-    kafka.halt();
-    let said = red_until_mended("broker halted, before the first event", &outboxd, || {
-        kafka.go_on();
+    // The producer is connected even though nothing has been sent.
+    outboxd.wait_for_log("A broker responded").await;
+    kafka.suspend();
+    let reason =
+        wait_for_outage_and_recovery("broker halted, before the first event", &outboxd, || {
+            kafka.resume();
+        })
+        .await;
+    assert!(reason.contains("no broker responded within 3s"), "{reason}");
+
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    kafka.suspend();
+    database.insert_event("CLM-2", "{}").await;
+    let reason = wait_for_outage_and_recovery("broker halted, an event pending", &outboxd, || {
+        kafka.resume();
     })
     .await;
-    assert!(said.contains("no broker answered within 3s"), "{said}");
+    assert!(is_broker_failure(&reason), "{reason}");
 
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    kafka.halt();
-    database.event("CLM-2", "{}").await;
-    let said = red_until_mended("broker halted, an event pending", &outboxd, || {
-        kafka.go_on();
-    })
-    .await;
-    assert!(names_the_broker(&said), "{said}");
-
-    database.all_confirmed().await;
-    kafka.halt();
-    let said = red_until_mended("broker halted, idle again", &outboxd, || kafka.go_on()).await;
-    assert!(said.contains("no broker answered within 3s"), "{said}");
+    database.wait_until_confirmed().await;
+    kafka.suspend();
+    let reason =
+        wait_for_outage_and_recovery("broker halted, idle again", &outboxd, || kafka.resume())
+            .await;
+    assert!(reason.contains("no broker responded within 3s"), "{reason}");
     assert_eq!(keys(&database, &kafka.address()), ["CLM-1", "CLM-2"]);
 }
 
-/// A record refused for good makes the client give up as a whole, since what was queued behind it
-/// must not overtake it (rule R3).
+/// A permanently rejected record is a fatal error for the producer, because the records queued
+/// after it must not overtake it (rule R3).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_that_gave_up_is_replaced_until_the_broker_takes_the_event() {
-    let kafka = OwnKafka::start_with(&[
+async fn failed_producer_is_replaced_until_broker_accepts_event() {
+    let kafka = DedicatedKafka::start_with(&[
         "--prop",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "--prop",
         "allow.everyone.if.no.acl.found=true",
     ]);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let outboxd = Setup::of(&database).start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    let outboxd = Setup::new(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
 
     let topic = format!("{}.claim.events", database.name);
     let denial = ["--deny-principal", "User:*", "--operation", "Write"];
-    let of_topic = ["--topic", topic.as_str()];
-    kafka.tool("acls", &[&["--add"], &denial[..], &of_topic].concat());
-    database.event("CLM-2", "{}").await;
-    database.event("CLM-3", "{}").await;
-    let broken = Instant::now();
-    let said = outboxd.ready_becomes(503).await;
+    let topic_arguments = ["--topic", topic.as_str()];
+    kafka.run_tool(
+        "acls",
+        &[&["--add"], &denial[..], &topic_arguments].concat(),
+    );
+    database.insert_event("CLM-2", "{}").await;
+    database.insert_event("CLM-3", "{}").await;
+    let failed_at = Instant::now();
+    let reason = outboxd.wait_for_ready_status(503).await;
     println!(
-        "a record refused for good: not ready after {:.1} s; {said}",
-        broken.elapsed().as_secs_f64()
+        "permanently rejected record: not ready after {:.1} s; {reason}",
+        failed_at.elapsed().as_secs_f64()
     );
     assert!(
-        said.contains(&topic) && said.contains("grant the client Write"),
-        "{said}"
+        reason.contains(&topic) && reason.contains("grant the client Write"),
+        "{reason}"
     );
-    let gave_up = outboxd
+    let rewinds = outboxd
         .metric(r#"outboxd_errors_total,class="rewind""#)
         .await;
-    assert!(gave_up > Some(0.0), "{gave_up:?}");
-    kafka.tool(
+    assert!(rewinds > Some(0.0), "{rewinds:?}");
+    kafka.run_tool(
         "acls",
-        &[&["--remove", "--force"], &denial[..], &of_topic].concat(),
+        &[&["--remove", "--force"], &denial[..], &topic_arguments].concat(),
     );
-    let mended = Instant::now();
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    let cleared_at = Instant::now();
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
     println!(
-        "a record refused for good: delivered and ready {:.1} s after it was allowed",
-        mended.elapsed().as_secs_f64()
+        "permanently rejected record: delivered and ready {:.1} s after the ACL was removed",
+        cleared_at.elapsed().as_secs_f64()
     );
     assert_eq!(
         keys(&database, &kafka.address()),

@@ -1,29 +1,29 @@
-//! Health says whether events are delivered, and the endpoint is in nobody's way.
+//! The health endpoints reflect whether events are delivered, and never interfere with the relay.
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, http};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn not_ready_while_the_broker_is_halted_and_ready_again_by_itself() {
-    let kafka = OwnKafka::start();
+async fn readiness_fails_while_broker_is_halted_and_recovers() {
+    let kafka = DedicatedKafka::start();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.ready.max.unacknowledged.ms", "500");
     let outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
-    kafka.halt();
-    database.event("CLM-2", "{}").await;
-    let said = outboxd.ready_becomes(503).await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    kafka.suspend();
+    database.insert_event("CLM-2", "{}").await;
+    let body = outboxd.wait_for_ready_status(503).await;
     assert!(
-        said.contains("outboxd.ready.max.unacknowledged.ms"),
-        "{said}"
+        body.contains("outboxd.ready.max.unacknowledged.ms"),
+        "{body}"
     );
     assert_eq!(outboxd.get("/health/live").await.0, 200);
     assert_eq!(outboxd.metric("outboxd_ready").await, Some(0.0));
@@ -34,35 +34,35 @@ async fn not_ready_while_the_broker_is_halted_and_ready_again_by_itself() {
             .await
             > Some(0.5)
     );
-    kafka.go_on();
-    outboxd.ready_becomes(200).await;
+    kafka.resume();
+    outboxd.wait_for_ready_status(200).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn not_ready_with_the_reason_and_live_while_it_waits_for_the_slot() {
+async fn standby_waiting_for_slot_is_live_but_not_ready() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut first = setup.start().await;
-    first.ready_becomes(200).await;
+    first.wait_for_ready_status(200).await;
     let mut second = setup.spawn();
-    second.says("waiting until it is free").await;
-    let said = second.ready_becomes(503).await;
-    assert!(said.contains("is read by the server process"), "{said}");
-    assert!(said.contains(r#""state":"standby""#), "{said}");
+    second.wait_for_log("waiting until the slot is free").await;
+    let body = second.wait_for_ready_status(503).await;
+    assert!(body.contains("is in use by server process"), "{body}");
+    assert!(body.contains(r#""state":"standby""#), "{body}");
     assert_eq!(second.get("/health/live").await.0, 200);
     assert_eq!(first.stop().await, 0);
-    second.ready_becomes(200).await;
+    second.wait_for_ready_status(200).await;
 }
 
 /// BR-117.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scraper_that_stays_connected_does_not_keep_the_process_alive() {
+async fn open_scraper_connection_does_not_block_shutdown() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut outboxd = Setup::of(&database).start().await;
+    let mut outboxd = Setup::new(&database).start().await;
     let mut scraper = TcpStream::connect(outboxd.http_address().unwrap())
         .await
         .unwrap();
-    // Half a request, and the rest never comes.
+    // Send a partial request and never complete it.
     scraper
         .write_all(b"GET /metrics HTTP/1.1\r\n")
         .await
@@ -72,52 +72,52 @@ async fn a_scraper_that_stays_connected_does_not_keep_the_process_alive() {
 
 /// BR-117.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_in_use_is_one_clear_error_before_anything_is_touched() {
+async fn port_in_use_fails_startup_before_slot_is_created() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let occupied = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupied.local_addr().unwrap().port().to_string();
-    let mut setup = Setup::of(&database);
-    // The environment wins over the file.
+    let mut setup = Setup::new(&database);
+    // The environment takes precedence over the file.
     setup
         .environment
         .push(("OUTBOXD_HTTP_PORT".to_owned(), port.clone()));
-    let (code, said) = setup.fails();
-    assert_eq!(code, 2, "{said}");
+    let (code, log) = setup.run_until_exit();
+    assert_eq!(code, 2, "{log}");
     assert!(
-        said.contains(&port) && said.contains("outboxd.http.port"),
-        "{said}"
+        log.contains(&port) && log.contains("outboxd.http.port"),
+        "{log}"
     );
-    assert_eq!(database.slot("slot_name").await, None);
+    assert_eq!(database.slot_column("slot_name").await, None);
 
-    // Without the endpoint nobody needs the port, and --set wins over the environment.
+    // Disabling the endpoint avoids the conflict. `--set` takes precedence over the environment.
     setup.arguments = vec!["--set".to_owned(), "outboxd.http.port=off".to_owned()];
     let mut outboxd = setup.start().await;
     assert_eq!(outboxd.http_address(), None);
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
-/// As a container's probe asks.
+/// Uses `outboxd health` the way a container probe does.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_asks_a_running_process_and_its_exit_code_is_the_answer() {
+async fn health_command_exit_code_reflects_instance_health() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
     let url = format!("http://{}", outboxd.http_address().unwrap());
-    let ask = |url: &str| {
+    let run_health = |url: &str| {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_outboxd"))
             .args(["health", url])
             .output()
             .expect("the binary starts");
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8(said).expect("text");
-        (output.status.code(), said)
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8(text).expect("UTF-8 output");
+        (output.status.code(), text)
     };
-    let (code, said) = ask(&url);
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains(r#""state":"streaming""#), "{said}");
+    let (code, text) = run_health(&url);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains(r#""state":"streaming""#), "{text}");
     let (_, _) = http::request(
         &outboxd.http_address().unwrap(),
         "PUT",
@@ -125,15 +125,15 @@ async fn the_command_asks_a_running_process_and_its_exit_code_is_the_answer() {
         "",
     )
     .await;
-    let said = eventually("a paused one is not ready", async || {
-        let (code, said) = ask(&url);
-        (code == Some(1)).then_some(said)
+    let text = eventually("the paused instance is not ready", async || {
+        let (code, text) = run_health(&url);
+        (code == Some(1)).then_some(text)
     })
     .await;
-    assert!(said.contains("it is paused"), "{said}");
-    assert_eq!(ask(&format!("{url}/health/live")).0, Some(0));
+    assert!(text.contains("paused; resume with"), "{text}");
+    assert_eq!(run_health(&format!("{url}/health/live")).0, Some(0));
     assert_eq!(outboxd.stop().await, 0);
-    let (code, said) = ask(&url);
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("does not answer"), "{said}");
+    let (code, text) = run_health(&url);
+    assert_eq!(code, Some(1), "{text}");
+    assert!(text.contains("no response from"), "{text}");
 }

@@ -14,8 +14,8 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::token_server::{AUDIENCE, SECRET, TokenServer};
 
-/// Listens on `host` with the test database's certificate, which names 127.0.0.1, and forwards the
-/// decrypted bytes to `target`. Returns its URL.
+/// Starts a TLS proxy for `target` on `host` and returns its URL. The proxy uses the test
+/// database's certificate, which is valid for 127.0.0.1.
 async fn terminate_tls(host: &str, target: &str) -> String {
     let file = |name| Services::shared().pg_ca.with_file_name(name);
     let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
@@ -42,7 +42,7 @@ async fn terminate_tls(host: &str, target: &str) -> String {
     url
 }
 
-fn trust(ca: &str) -> (String, String) {
+fn trusted_ca_variable(ca: &str) -> (String, String) {
     let file = Services::shared().pg_ca.with_file_name(ca);
     ("SSL_CERT_FILE".to_owned(), file.display().to_string())
 }
@@ -56,7 +56,7 @@ const CASES: [(&str, &str, bool); 3] = [
 const REJECTED: &str = "certificate verify failed";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn token_endpoint_needs_a_trusted_ca_and_a_matching_name() {
+async fn token_endpoint_requires_trusted_ca_and_matching_name() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     for (host, ca, is_accepted) in CASES {
         let tokens = TokenServer::start(Duration::from_secs(3600)).await;
@@ -73,34 +73,34 @@ async fn token_endpoint_needs_a_trusted_ca_and_a_matching_name() {
             ("IDENTITY_HEADER", SECRET.to_owned()),
         ];
         for variables in [secret, managed] {
-            let mut setup = Setup::of(&database);
+            let mut setup = Setup::new(&database);
             setup.set("producer.override.security.protocol", "SASL_PLAINTEXT");
             setup.set("outboxd.kafka.login", "azure");
             setup.set("outboxd.kafka.login.scope", &format!("{AUDIENCE}/.default"));
             let variables = variables.into_iter();
             let variables = variables.map(|(name, value)| (name.to_owned(), value));
-            setup.environment = variables.chain([trust(ca)]).collect();
-            let issued = tokens.given();
+            setup.environment = variables.chain([trusted_ca_variable(ca)]).collect();
+            let issued = tokens.issued_count();
             let mut outboxd = setup.spawn();
             if is_accepted {
-                let has_token = async || (tokens.given() > issued).then_some(());
+                let has_token = async || (tokens.issued_count() > issued).then_some(());
                 eventually("a token is fetched", has_token).await;
             } else {
-                outboxd.says(REJECTED).await;
-                assert_eq!(tokens.given(), issued, "{host} with {ca}");
+                outboxd.wait_for_log(REJECTED).await;
+                assert_eq!(tokens.issued_count(), issued, "{host} with {ca}");
             }
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_command_needs_a_trusted_ca_and_a_matching_name() {
-    let (_database, _, outboxd) = Setup::started_with_an_event().await;
+async fn health_command_requires_trusted_ca_and_matching_name() {
+    let (_database, _, outboxd) = Setup::start_with_one_event().await;
     for (host, ca, is_accepted) in CASES {
-        let url = terminate_tls(host, &outboxd.listens_at().await).await;
+        let url = terminate_tls(host, &outboxd.wait_for_http_address().await).await;
         let mut health = Command::new(env!("CARGO_BIN_EXE_outboxd"));
         health.args(["health", &format!("{url}/health/live")]);
-        let output = health.envs([trust(ca)]).output().unwrap();
+        let output = health.envs([trusted_ca_variable(ca)]).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         let code = i32::from(!is_accepted);
         assert_eq!(output.status.code(), Some(code), "{host}, {ca}: {error}");

@@ -1,56 +1,56 @@
-//! What is measured is true, and rules and documentation name only what there is.
+//! Metrics are accurate, and the alert rules and documentation refer only to metrics that exist.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::sqlserver::changes::Captured;
+use crate::sqlserver::cdc::CdcFixture;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::polled::Polled;
-use crate::support::services::{Services, scratch};
+use crate::support::polled::PolledOutbox;
+use crate::support::services::{Services, scratch_dir};
 
-fn project(file: &str) -> PathBuf {
+fn project_path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }
 
 fn read(file: &str) -> String {
-    std::fs::read_to_string(project(file)).expect(file)
+    std::fs::read_to_string(project_path(file)).expect(file)
 }
 
-/// Every word of the text that is a metric of ours, without what a histogram adds to its name.
+/// Returns the outboxd metric names in `text`, without histogram suffixes.
 fn metric_names(text: &str) -> BTreeSet<String> {
     text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
         .filter(|word| word.starts_with("outboxd_"))
         .map(|word| {
-            let parts = ["_seconds_bucket", "_seconds_sum", "_seconds_count"];
-            let part = parts.into_iter().find(|part| word.ends_with(part));
-            let end = part.map_or(word.len(), |part| {
-                word.len() - part.len() + "_seconds".len()
+            let suffixes = ["_seconds_bucket", "_seconds_sum", "_seconds_count"];
+            let suffix = suffixes.into_iter().find(|suffix| word.ends_with(suffix));
+            let end = suffix.map_or(word.len(), |suffix| {
+                word.len() - suffix.len() + "_seconds".len()
             });
             word[..end].to_owned()
         })
         .collect()
 }
 
-async fn metric_becomes(outboxd: &Outboxd, series: &str, expected: impl Fn(f64) -> bool) -> f64 {
+async fn wait_for_metric(outboxd: &Outboxd, series: &str, predicate: impl Fn(f64) -> bool) -> f64 {
     eventually(&format!("{series} is as expected"), async || {
         outboxd
             .metric(series)
             .await
-            .filter(|value| expected(*value))
+            .filter(|value| predicate(*value))
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_and_documentation_name_exactly_what_is_measured() {
+async fn rules_and_documentation_match_exported_metrics() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
-    // What only comes with time, and what only some have.
+    let mut setup = Setup::new(&database);
+    // Enable the metrics that are only exported periodically or with certain settings.
     setup.set("producer.override.statistics.interval.ms", "200");
-    let password = scratch("password").join("file");
+    let password = scratch_dir("password").join("file");
     let token = r#"{"token": "postgres", "expires_in": 3600}"#;
     std::fs::write(&password, token).expect("write the password");
     setup.connector.remove("database.password");
@@ -58,37 +58,39 @@ async fn rules_and_documentation_name_exactly_what_is_measured() {
     setup.set("outboxd.database.login.file", password.to_str().unwrap());
     setup.set("outboxd.cleanup.after", "2 days");
     let outboxd = setup.start().await;
-    eventually("the client has said something", async || {
+    eventually("client, token and table metrics are exported", async || {
         let (_, text) = outboxd.get("/metrics").await;
-        let said = text.contains("outboxd_broker_up{");
+        let has_broker_metrics = text.contains("outboxd_broker_up{");
         let all = ["outboxd_token_expiry", "outboxd_table_rows{"];
-        (said && all.iter().all(|it| text.contains(it))).then_some(())
+        (has_broker_metrics && all.iter().all(|item| text.contains(item))).then_some(())
     })
     .await;
-    database.event("CLM-1", "{}").await;
-    metric_becomes(&outboxd, "outboxd_last_progress_timestamp_seconds", |at| {
-        at > 0.0
-    })
+    database.insert_event("CLM-1", "{}").await;
+    wait_for_metric(
+        &outboxd,
+        "outboxd_last_progress_timestamp_seconds",
+        |timestamp| timestamp > 0.0,
+    )
     .await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let (code, text) = outboxd.get("/metrics").await;
     assert_eq!(code, 200);
-    let polled = Polled::outbox(Services::shared()).await;
-    let polling = polled.instance("single").spawn();
-    eventually("the table's metrics are there", async || {
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
+    let polling = polled.instance_setup("single").spawn();
+    eventually("the polling metrics are exported", async || {
         let (_, text) = polling.get("/metrics").await;
         text.contains("outbox_lag_seconds{").then_some(())
     })
     .await;
-    let (_, of_tables) = polling.get("/metrics").await;
-    let captured = Captured::with_changes();
-    let reading = captured.setup.spawn();
-    let (_, of_changes) = reading.get("/metrics").await;
-    // A family's own name, without what a histogram adds to it.
-    let live: BTreeSet<String> = text
+    let (_, polling_metrics) = polling.get("/metrics").await;
+    let captured = CdcFixture::with_changes();
+    let cdc = captured.setup.spawn();
+    let (_, cdc_metrics) = cdc.get("/metrics").await;
+    // Collect the metric family names, which have no histogram suffixes.
+    let exported: BTreeSet<String> = text
         .lines()
-        .chain(of_tables.lines())
-        .chain(of_changes.lines())
+        .chain(polling_metrics.lines())
+        .chain(cdc_metrics.lines())
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
         .map(str::to_owned)
         .collect();
@@ -97,33 +99,37 @@ async fn rules_and_documentation_name_exactly_what_is_measured() {
         .lines()
         .filter(|line| line.starts_with("| `"))
         .filter_map(|line| line.split('`').nth(1));
-    let of_the_process = documentation
+    let process_metrics = documentation
         .split('`')
         .filter(|word| word.starts_with("process_"));
-    let documented = in_tables.chain(of_the_process).map(str::to_owned);
+    let documented = in_tables.chain(process_metrics).map(str::to_owned);
     let documented: BTreeSet<String> = documented.collect();
-    assert_eq!(documented, live);
-    // In rules only what stands in expressions counts, but texts must not mislead either.
+    assert_eq!(documented, exported);
+    // Check annotations as well as expressions, so that they do not mention unknown metrics.
     let rules = metric_names(&read("docker/prometheus/alerts.yml"));
     let tests = metric_names(&read("docker/prometheus/alerts_test.yml"));
-    assert!(rules.is_subset(&live), "{:?}", rules.difference(&live));
+    assert!(
+        rules.is_subset(&exported),
+        "{:?}",
+        rules.difference(&exported)
+    );
     assert!(tests.is_subset(&rules), "{:?}", tests.difference(&rules));
     let dashboard = metric_names(&read("docker/grafana/outboxd.json"));
     assert!(
-        dashboard.is_subset(&live),
+        dashboard.is_subset(&exported),
         "{:?}",
-        dashboard.difference(&live)
+        dashboard.difference(&exported)
     );
-    // Each is said to be what it is.
-    for name in &live {
+    // Every metric has help text.
+    for name in &exported {
         let help = format!("# HELP {name} ");
-        let all = [&text, &of_tables, &of_changes];
-        assert!(all.iter().any(|it| it.contains(&help)), "{name}");
+        let all = [&text, &polling_metrics, &cdc_metrics];
+        assert!(all.iter().any(|item| item.contains(&help)), "{name}");
     }
 }
 
 #[test]
-fn every_alert_fires_when_it_should_and_says_what_to_do() {
+fn every_alert_has_annotations_and_passing_rule_tests() {
     let rules = read("docker/prometheus/alerts.yml");
     let tests = read("docker/prometheus/alerts_test.yml");
     let alerts: Vec<&str> = rules
@@ -135,7 +141,7 @@ fn every_alert_fires_when_it_should_and_says_what_to_do() {
     }
     for line in rules.lines() {
         if let Some(page) = line.trim().strip_prefix("runbook_url: ") {
-            assert!(project(page).is_file(), "{page}");
+            assert!(project_path(page).is_file(), "{page}");
         }
     }
     for alert in alerts {
@@ -148,9 +154,9 @@ fn every_alert_fires_when_it_should_and_says_what_to_do() {
     }
     let promtool = Command::new("promtool")
         .args(["test", "rules", "alerts_test.yml"])
-        .current_dir(project("docker/prometheus"))
+        .current_dir(project_path("docker/prometheus"))
         .output()
-        .expect("promtool runs; dev/install brings it");
+        .expect("promtool is installed; run dev/install");
     assert!(
         promtool.status.success(),
         "{}{}",
@@ -160,9 +166,9 @@ fn every_alert_fires_when_it_should_and_says_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_counted_by_topic_and_timed_from_their_commit() {
+async fn events_are_counted_by_topic_and_timed_from_commit() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let outboxd = Setup::of(&database).start().await;
+    let outboxd = Setup::new(&database).start().await;
     database
         .execute(
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
@@ -170,13 +176,13 @@ async fn events_are_counted_by_topic_and_timed_from_their_commit() {
              FROM generate_series(1, 300) AS n",
         )
         .await;
-    database.event("CLM-1", "{}").await;
+    database.insert_event("CLM-1", "{}").await;
     for (topic, expected) in [("claim", 201.0), ("order", 100.0)] {
         let series = format!(
             r#"outboxd_events_delivered_total,topic="{}.{topic}.events""#,
             database.name
         );
-        metric_becomes(&outboxd, &series, |events| events == expected).await;
+        wait_for_metric(&outboxd, &series, |events| events == expected).await;
     }
     let observed = outboxd
         .metric("outboxd_commit_to_acknowledged_seconds_count")
@@ -191,37 +197,37 @@ async fn events_are_counted_by_topic_and_timed_from_their_commit() {
         ("outboxd_oldest_unacknowledged_age_seconds", 0.0),
         ("outboxd_reconnects_total", 0.0),
     ] {
-        metric_becomes(&outboxd, series, |value| value == expected).await;
+        wait_for_metric(&outboxd, series, |value| value == expected).await;
     }
-    // A lost connection is one error and one new stream.
+    // A lost connection counts as one error and one reconnect.
     database
         .execute(&format!(
             "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{}'",
             database.name
         ))
         .await;
-    metric_becomes(&outboxd, "outboxd_reconnects_total", |count| count == 1.0).await;
-    metric_becomes(&outboxd, r#"outboxd_errors_total,class="retry""#, |count| {
+    wait_for_metric(&outboxd, "outboxd_reconnects_total", |count| count == 1.0).await;
+    wait_for_metric(&outboxd, r#"outboxd_errors_total,class="retry""#, |count| {
         count >= 1.0
     })
     .await;
 }
 
-/// BR-026: a lag of nothing while the disk fills.
+/// BR-026: the lag can be zero while retained WAL fills the disk.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_transaction_shows_as_retained_log_and_not_as_lag() {
-    const MUCH: f64 = 30e6;
+async fn long_transaction_increases_retained_wal_but_not_lag() {
+    const THRESHOLD_BYTES: f64 = 30e6;
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database.execute("CREATE TABLE other (filling text)").await;
-    let outboxd = Setup::of(&database).start().await;
-    metric_becomes(&outboxd, "outboxd_slot_active", |active| active == 1.0).await;
-    metric_becomes(
+    let outboxd = Setup::new(&database).start().await;
+    wait_for_metric(&outboxd, "outboxd_slot_active", |active| active == 1.0).await;
+    wait_for_metric(
         &outboxd,
         r#"outboxd_slot_wal_status,status="reserved""#,
-        |is| is == 1.0,
+        |value| value == 1.0,
     )
     .await;
-    let idle = database.session().await;
+    let idle = database.open_session().await;
     idle.batch_execute("BEGIN; INSERT INTO other VALUES ('open')")
         .await
         .unwrap();
@@ -230,14 +236,14 @@ async fn a_long_transaction_shows_as_retained_log_and_not_as_lag() {
             .execute("INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 10000)")
             .await;
     }
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    let retained = metric_becomes(&outboxd, "outboxd_slot_retained_wal_bytes", |bytes| {
-        bytes > MUCH
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let retained = wait_for_metric(&outboxd, "outboxd_slot_retained_wal_bytes", |bytes| {
+        bytes > THRESHOLD_BYTES
     })
     .await;
-    let lag = metric_becomes(&outboxd, "outboxd_slot_confirmed_lag_bytes", |bytes| {
-        bytes < MUCH
+    let lag = wait_for_metric(&outboxd, "outboxd_slot_confirmed_lag_bytes", |bytes| {
+        bytes < THRESHOLD_BYTES
     })
     .await;
     println!("a long transaction: {retained} bytes retained, confirmed lag {lag}");
@@ -245,22 +251,24 @@ async fn a_long_transaction_shows_as_retained_log_and_not_as_lag() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_slot_is_watched_by_one_session_while_the_relay_waits() {
+async fn standby_keeps_slot_metrics_up_to_date() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let _first = setup.start().await;
     let mut second = setup.spawn();
-    second.says("waiting until it is free").await;
-    // Read by the first.
-    metric_becomes(&second, "outboxd_slot_active", |active| active == 1.0).await;
-    metric_becomes(&second, "outboxd_slot_missing", |missing| missing == 0.0).await;
-    let seen = second
+    second.wait_for_log("waiting until the slot is free").await;
+    // The first instance is reading the slot.
+    wait_for_metric(&second, "outboxd_slot_active", |active| active == 1.0).await;
+    wait_for_metric(&second, "outboxd_slot_missing", |missing| missing == 0.0).await;
+    let first_observed = second
         .metric("outboxd_slot_observed_timestamp_seconds")
         .await
         .unwrap();
-    metric_becomes(&second, "outboxd_slot_observed_timestamp_seconds", |at| {
-        at > seen
-    })
+    wait_for_metric(
+        &second,
+        "outboxd_slot_observed_timestamp_seconds",
+        |timestamp| timestamp > first_observed,
+    )
     .await;
     assert_eq!(second.metric("outboxd_ready").await, Some(0.0));
     assert_eq!(second.metric("outboxd_streaming").await, Some(0.0));

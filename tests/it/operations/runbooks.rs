@@ -1,22 +1,22 @@
-//! Every command of the runbooks, run as it stands there in the trouble it is for.
+//! Runs every runbook command verbatim, in the situation that the runbook addresses.
 
 mod brokers;
 mod slots;
 mod tables;
 
-use crate::support::connect::Connect;
+use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::runbook::Runbook;
-use crate::support::services::{OwnKafka, Services, scratch};
+use crate::support::runbook::RunbookRunner;
+use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::topic::{self, Record};
 
 const READY: &str = r#"{"ok":true,"connectors""#;
 
-/// A connector whose file names its broker too, as the runbooks take for granted.
+/// Returns a setup whose connector file includes the broker address, as the runbooks assume.
 fn setup(database: &TestDatabase) -> Setup {
-    Setup::of(database).with_own_kafka()
+    Setup::new(database).with_bootstrap_override()
 }
 
 fn keys(database: &TestDatabase) -> Vec<String> {
@@ -25,77 +25,77 @@ fn keys(database: &TestDatabase) -> Vec<String> {
     records.iter().map(Record::key_text).collect()
 }
 
-/// Waits until it delivers, as whoever follows a runbook does before looking whether it worked.
-async fn delivers(outboxd: &Outboxd, database: &TestDatabase) {
-    outboxd.ready_becomes(200).await;
-    database.all_confirmed().await;
+/// Waits until outboxd has caught up, as an operator would before verifying a runbook step.
+async fn wait_for_delivery(outboxd: &Outboxd, database: &TestDatabase) {
+    outboxd.wait_for_ready_status(200).await;
+    database.wait_until_confirmed().await;
 }
 
-/// Waits until it reads for the second time, after `/restart`.
-async fn takes_up_anew(outboxd: &Outboxd) {
-    eventually("it starts again", async || {
+/// Waits until streaming starts for the second time, after `/restart`.
+async fn wait_for_restart(outboxd: &Outboxd) {
+    eventually("streaming restarts", async || {
         (outboxd.log().matches("Streaming ").count() >= 2).then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_minute_and_a_restart() {
+async fn triage_and_restart_runbooks_succeed() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = setup(&database);
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    delivers(&outboxd, &database).await;
-    let mut first = Runbook::open("README", &database, &setup);
-    first.about(&outboxd).await;
-    let seen = [READY, "read by         outboxd", "errors: 0"];
-    first.follow_and_see("/health/ready", &seen);
-    first.ends();
+    database.insert_event("CLM-1", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
+    let mut triage = RunbookRunner::open("README", &database, &setup);
+    triage.set_instance(&outboxd).await;
+    let expected = [READY, "read by         outboxd", "errors: 0"];
+    triage.run_next_until("/health/ready", &expected);
+    triage.assert_finished();
 
-    let mut runbook = Runbook::open("restart", &database, &setup);
-    runbook.about(&outboxd).await;
-    runbook.follow_and_see("outboxd check", &["errors: 0"]);
+    let mut runbook = RunbookRunner::open("restart", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    runbook.run_next_until("outboxd check", &["errors: 0"]);
     let (code, page) = outboxd.get("/runbooks/restart?connector=test").await;
-    let address = outboxd.listens_at().await;
-    let filled = format!("http://{address}/connectors/test/restart");
-    assert!(code == 200 && page.contains(&filled), "{page}");
-    runbook.follow("kill -TERM");
-    assert_eq!(outboxd.exit_code().await, 0);
+    let address = outboxd.wait_for_http_address().await;
+    let restart_url = format!("http://{address}/connectors/test/restart");
+    assert!(code == 200 && page.contains(&restart_url), "{page}");
+    runbook.run_next("kill -TERM");
+    assert_eq!(outboxd.wait_for_exit().await, 0);
     let outboxd = setup.start().await;
-    runbook.about(&outboxd).await;
-    runbook.follow("/restart");
-    takes_up_anew(&outboxd).await;
-    database.event("CLM-2", "{}").await;
-    delivers(&outboxd, &database).await;
-    runbook.follow_and_see("outboxd health", &["read by         outboxd"]);
-    runbook.ends();
+    runbook.set_instance(&outboxd).await;
+    runbook.run_next("/restart");
+    wait_for_restart(&outboxd).await;
+    database.insert_event("CLM-2", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next_until("outboxd health", &["read by         outboxd"]);
+    runbook.assert_finished();
     assert_eq!(keys(&database), ["CLM-1", "CLM-2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_events() {
+async fn lag_runbook_locates_delay() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    delivers(&outboxd, &database).await;
-    let mut runbook = Runbook::open("behind", &database, &setup);
-    runbook.about(&outboxd).await;
+    database.insert_event("CLM-1", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
+    let mut runbook = RunbookRunner::open("behind", &database, &setup);
+    runbook.set_instance(&outboxd).await;
     let parts = ["commit_to_decoded", "enqueued_to_acknowledged", "in_flight"];
-    runbook.follow_and_see("decoded_to_enqueued", &parts);
-    runbook.follow_and_see("pg_stat_replication", &["unsent", "spill_bytes"]);
-    runbook.follow("/report");
-    takes_up_anew(&outboxd).await;
-    delivers(&outboxd, &database).await;
-    runbook.follow_and_see("outboxd status", &["0 events"]);
-    runbook.ends();
+    runbook.run_next_until("decoded_to_enqueued", &parts);
+    runbook.run_next_until("pg_stat_replication", &["unsent", "spill_bytes"]);
+    runbook.run_next("/report");
+    wait_for_restart(&outboxd).await;
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next_until("outboxd status", &["0 events"]);
+    runbook.assert_finished();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_is_changed() {
+async fn credentials_runbook_rotates_password() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let role = format!("{}_role", database.name);
-    let secret = scratch("secret").join("db.properties");
+    let secret = scratch_dir("secret").join("db.properties");
     std::fs::write(&secret, "password=S3cr3t-1\n").expect("write the password");
     database
         .execute(&format!(
@@ -107,24 +107,24 @@ async fn a_password_is_changed() {
     let password = format!("${{file:{}:password}}", secret.display());
     setup.set("database.password", &password);
     let outboxd = setup.start().await;
-    outboxd.ready_becomes(200).await;
-    let mut runbook = Runbook::open("credentials", &database, &setup);
-    runbook.about(&outboxd).await;
-    runbook.with("ROLE", &role);
-    runbook.with("SECRET", secret.to_str().expect("a path"));
-    runbook.follow_and_see("slot_observed", &[READY, "slot_observed", "errors: 0"]);
-    // Who forgets to set the new one keeps the old one.
-    runbook.refuses("ALTER ROLE");
+    outboxd.wait_for_ready_status(200).await;
+    let mut runbook = RunbookRunner::open("credentials", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    runbook.set_variable("ROLE", &role);
+    runbook.set_variable("SECRET", secret.to_str().expect("a UTF-8 path"));
+    runbook.run_next_until("slot_observed", &[READY, "slot_observed", "errors: 0"]);
+    // The step fails without `NEW_PASSWORD` and leaves the old password in place.
+    runbook.assert_each_line_fails("ALTER ROLE");
     let kept = std::fs::read_to_string(&secret).expect("the file");
     assert_eq!(kept, "password=S3cr3t-1\n");
-    runbook.with("NEW_PASSWORD", "S3cr3t-2'");
-    runbook.follow("ALTER ROLE");
-    runbook.follow("/restart");
-    takes_up_anew(&outboxd).await;
-    database.event("CLM-1", "{}").await;
-    delivers(&outboxd, &database).await;
-    runbook.follow_and_see("outboxd health", &["errors: 0"]);
-    runbook.ends();
+    runbook.set_variable("NEW_PASSWORD", "S3cr3t-2'");
+    runbook.run_next("ALTER ROLE");
+    runbook.run_next("/restart");
+    wait_for_restart(&outboxd).await;
+    database.insert_event("CLM-1", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next_until("outboxd health", &["errors: 0"]);
+    runbook.assert_finished();
     assert!(!outboxd.log().contains("S3cr3t"), "{}", outboxd.log());
     drop(outboxd);
     database
@@ -133,78 +133,78 @@ async fn a_password_is_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_published_again() {
+async fn publish_again_runbook_resends_events() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
     let mut ids = Vec::new();
     for key in ["CLM-1", "CLM-2", "CLM-3"] {
-        ids.push(database.event(key, "{}").await.to_string());
+        ids.push(database.insert_event(key, "{}").await.to_string());
     }
-    delivers(&outboxd, &database).await;
-    let mut runbook = Runbook::open("publish-again", &database, &setup);
-    runbook.with("SINCE", "yesterday");
-    runbook.with("AGGREGATE", "CLM-2");
-    runbook.with("ID", &ids[2]);
-    runbook.follow("count(*)");
-    runbook.follow("outboxd check");
-    runbook.follow_and_see("outboxd audit", &["delivered      3\n"]);
-    let seen = ["3 events would be", "1 event would be", &ids[1], &ids[2]];
-    runbook.follow_and_see("--time-column", &seen);
-    assert_eq!(keys(&database).len(), 3, "only shown");
-    runbook.follow_and_see("--apply", &["1 event sent again", "3 events sent again"]);
-    runbook.ends();
+    wait_for_delivery(&outboxd, &database).await;
+    let mut runbook = RunbookRunner::open("publish-again", &database, &setup);
+    runbook.set_variable("SINCE", "yesterday");
+    runbook.set_variable("AGGREGATE", "CLM-2");
+    runbook.set_variable("ID", &ids[2]);
+    runbook.run_next("count(*)");
+    runbook.run_next("outboxd check");
+    runbook.run_next_until("outboxd audit", &["delivered      3\n"]);
+    let expected = ["3 events would be", "1 event would be", &ids[1], &ids[2]];
+    runbook.run_next_until("--time-column", &expected);
+    assert_eq!(keys(&database).len(), 3, "a dry run sends nothing");
+    runbook.run_next_until("--apply", &["1 event sent again", "3 events sent again"]);
+    runbook.assert_finished();
     assert_eq!(keys(&database), ["CLM-1", "CLM-2", "CLM-3", "CLM-2"]);
     let other = format!("{}.claim.events.again", database.name);
     assert_eq!(topic::count(&database.services.kafka, &other), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_debezium_and_back() {
-    let kafka = OwnKafka::start();
-    let connect = Connect::start(&kafka);
+async fn debezium_runbook_migrates_and_rolls_back() {
+    let kafka = DedicatedKafka::start();
+    let connect = ConnectWorker::start(&kafka);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = setup(&database);
     for part in ["key", "value"] {
         let converter = "org.apache.kafka.connect.storage.StringConverter";
         setup.set(&format!("{part}.converter"), converter);
     }
-    connect.run(&setup.connector).await;
-    let mut runbook = Runbook::open("debezium", &database, &setup);
-    runbook.with("CONNECT", &format!("http://{}", connect.address()));
-    let arrived = async |count: usize| {
+    connect.start_connector(&setup.connector).await;
+    let mut runbook = RunbookRunner::open("debezium", &database, &setup);
+    runbook.set_variable("CONNECT", &format!("http://{}", connect.address()));
+    let wait_for_records = async |count: usize| {
         eventually("events arrive", async || {
             (keys(&database).len() >= count).then_some(())
         })
         .await;
     };
-    database.event("CLM-1", "{}").await;
-    arrived(1).await;
-    runbook.follow("outboxd explain");
-    runbook.follow("/stop");
-    eventually("Debezium has let go of the slot", async || {
-        (database.slot("active").await.as_deref() == Some("false")).then_some(())
+    database.insert_event("CLM-1", "{}").await;
+    wait_for_records(1).await;
+    runbook.run_next("outboxd explain");
+    runbook.run_next("/stop");
+    eventually("Debezium has released the slot", async || {
+        (database.slot_column("active").await.as_deref() == Some("false")).then_some(())
     })
     .await;
-    runbook.follow_and_see("outboxd adopt", &["Taking over is safe", "errors: 0"]);
+    runbook.run_next_until("outboxd adopt", &["Taking over is safe", "errors: 0"]);
     let mut outboxd = setup.start().await;
-    runbook.about(&outboxd).await;
-    database.event("CLM-2", "{}").await;
-    delivers(&outboxd, &database).await;
-    runbook.follow_and_see("outboxd health", &["read by         outboxd"]);
-    let by_outboxd = keys(&database).len();
-    runbook.follow("kill -TERM");
-    assert_eq!(outboxd.exit_code().await, 0);
-    let said = runbook.follow("outboxd adopt");
-    let (_, body) = said.split_once("-d '").expect("a request");
-    let (body, _) = body.split_once('\'').expect("its end");
-    runbook.with("OFFSETS", body);
-    runbook.follow("/offsets");
-    connect.is_running().await;
-    database.event("CLM-3", "{}").await;
-    arrived(by_outboxd + 1).await;
-    runbook.follow_and_see("/status", &["RUNNING"]);
-    runbook.ends();
+    runbook.set_instance(&outboxd).await;
+    database.insert_event("CLM-2", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next_until("outboxd health", &["read by         outboxd"]);
+    let count_before_rollback = keys(&database).len();
+    runbook.run_next("kill -TERM");
+    assert_eq!(outboxd.wait_for_exit().await, 0);
+    let output = runbook.run_next("outboxd adopt");
+    let (_, body) = output.split_once("-d '").expect("a request");
+    let (body, _) = body.split_once('\'').expect("a closing quote");
+    runbook.set_variable("OFFSETS", body);
+    runbook.run_next("/offsets");
+    connect.wait_until_running().await;
+    database.insert_event("CLM-3", "{}").await;
+    wait_for_records(count_before_rollback + 1).await;
+    runbook.run_next_until("/status", &["RUNNING"]);
+    runbook.assert_finished();
     assert_eq!(keys(&database).last().map(String::as_str), Some("CLM-3"));
     connect.stop_connector().await;
 }

@@ -1,187 +1,232 @@
-//! Several connectors in one process: what happens to one of them, the others do not notice.
+//! Connectors in one process are isolated from each other's failures.
 
 use std::collections::HashSet;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::polled::PolledOutbox;
 use crate::support::second_slot::SecondSlot;
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
-/// The first is called `test`, the second `other`.
-fn together(mut first: Setup, second: Setup) -> Setup {
-    first.others = vec![("other".to_owned(), second.connector)];
+/// Combines two setups into one process, with connectors named `test` and `other`.
+fn combine(mut first: Setup, second: Setup) -> Setup {
+    first.other_connectors = vec![("other".to_owned(), second.connector)];
     first
 }
 
-/// The parts of the answer about readiness that name a connector and its state.
-async fn standing(outboxd: &Outboxd) -> (u16, Vec<(String, String)>) {
+/// Returns the readiness status code and the name and state of each connector.
+async fn connector_states(outboxd: &Outboxd) -> (u16, Vec<(String, String)>) {
     let (code, body) = outboxd.get("/health/ready").await;
     let body: serde_json::Value = serde_json::from_str(&body).expect("JSON");
     let connectors = body["connectors"].as_array().expect("a list");
-    let text = |value: &serde_json::Value| value.as_str().expect("text").to_owned();
+    let text = |value: &serde_json::Value| value.as_str().expect("a string").to_owned();
     let pairs = connectors
         .iter()
-        .map(|one| (text(&one["connector"]), text(&one["state"])));
+        .map(|connector| (text(&connector["connector"]), text(&connector["state"])));
     (code, pairs.collect())
 }
 
-/// Two databases' slots in one process, one of which cannot deliver (BR-016).
+/// Two connectors read separate databases, and one of them cannot deliver (BR-016).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slot_whose_broker_takes_nothing_does_not_move_while_the_other_does() {
+async fn stalled_broker_holds_back_only_its_own_slot() {
     const EVENTS: usize = 1000;
-    let kafka = OwnKafka::start_to_halt();
-    let held = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let free = TestDatabase::with_outbox(Services::shared()).await;
-    let [held_topic, free_topic] =
-        [&held, &free].map(|database| format!("{}.claim.events", database.name));
-    let [first, second] = [&held, &free].map(|database| Setup::of(database).with_own_kafka());
-    let setup = together(first, second);
+    let kafka = DedicatedKafka::start_suspendable();
+    let stalled = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let healthy = TestDatabase::with_outbox(Services::shared()).await;
+    let [stalled_topic, healthy_topic] =
+        [&stalled, &healthy].map(|database| format!("{}.claim.events", database.name));
+    let [first, second] =
+        [&stalled, &healthy].map(|database| Setup::new(database).with_bootstrap_override());
+    let setup = combine(first, second);
     let mut outboxd = setup.spawn();
     for name in ["test", "other"] {
         outboxd
-            .says(&format!("relay{{connector={name}}}: Streaming "))
+            .wait_for_log(&format!("relay{{connector={name}}}: Streaming "))
             .await;
     }
-    let mut written = vec![held.event("CLM-0", "{}").await.to_string()];
-    held.all_confirmed().await;
-    kafka.halt();
-    let second = SecondSlot::create(&held).await;
-    written.push(held.event("CLM-1", "{}").await.to_string());
-    let pending = second.commit_of(&held, &written[1]).await;
+    let mut written = vec![stalled.insert_event("CLM-0", "{}").await.to_string()];
+    stalled.wait_until_confirmed().await;
+    kafka.suspend();
+    let second = SecondSlot::create(&stalled).await;
+    written.push(stalled.insert_event("CLM-1", "{}").await.to_string());
+    let pending = second.commit_lsn(&stalled, &written[1]).await;
     for number in 2..10 {
         let key = format!("CLM-{number}");
-        written.push(held.event(&key, "{}").await.to_string());
+        written.push(stalled.insert_event(&key, "{}").await.to_string());
     }
-    free.execute(&format!(
-        "DO $$ BEGIN FOR number IN 1..{EVENTS} LOOP
+    healthy
+        .execute(&format!(
+            "DO $$ BEGIN FOR number IN 1..{EVENTS} LOOP
            INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
              VALUES (gen_random_uuid(), 'claim', number % 7, 'ClaimSubmitted', '{{}}');
            COMMIT;
          END LOOP; END $$"
-    ))
-    .await;
-    free.all_confirmed().await;
-    let delivered = format!("outboxd_events_delivered_total,topic=\"{free_topic}\"");
-    let delivered = outboxd.metric_of("other", &delivered).await;
+        ))
+        .await;
+    healthy.wait_until_confirmed().await;
+    let delivered = format!("outboxd_events_delivered_total,topic=\"{healthy_topic}\"");
+    let delivered = outboxd.connector_metric("other", &delivered).await;
     assert_eq!(delivered, Some(EVENTS as f64));
-    let stuck = format!("outboxd_events_delivered_total,topic=\"{held_topic}\"");
+    let stuck = format!("outboxd_events_delivered_total,topic=\"{stalled_topic}\"");
     assert_eq!(outboxd.metric(&stuck).await, Some(1.0));
-    assert!(!held.confirmed(&pending).await, "confirmed, not delivered");
+    assert!(
+        !stalled.is_confirmed(&pending).await,
+        "an undelivered event was confirmed"
+    );
 
     outboxd.kill();
     let mut outboxd = setup.start().await;
-    free.all_confirmed().await;
-    assert!(!held.confirmed(&pending).await, "confirmed, not delivered");
-    kafka.go_on();
-    held.all_confirmed().await;
-    let records = topic::read_all(&kafka.address(), &held_topic);
+    healthy.wait_until_confirmed().await;
+    assert!(
+        !stalled.is_confirmed(&pending).await,
+        "an undelivered event was confirmed"
+    );
+    kafka.resume();
+    stalled.wait_until_confirmed().await;
+    let records = topic::read_all(&kafka.address(), &stalled_topic);
     let mut seen = HashSet::new();
     let ids = records.iter().map(|record| record.id());
     let first_copies: Vec<String> = ids.filter(|id| seen.insert(id.clone())).collect();
-    assert_eq!(first_copies, written, "all, and in order");
+    assert_eq!(first_copies, written, "all events are delivered in order");
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    for database in [&held, &free] {
-        assert_eq!(database.slot("active").await.as_deref(), Some("false"));
+    for database in [&stalled, &healthy] {
+        assert_eq!(
+            database.slot_column("active").await.as_deref(),
+            Some("false")
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_cannot_start_holds_up_no_other_and_starts_once_it_can() {
-    let unfit = TestDatabase::with_outbox(Services::shared()).await;
-    let fit = TestDatabase::with_outbox(Services::shared()).await;
-    unfit
+async fn failed_connector_does_not_block_others_and_recovers() {
+    let faulty = TestDatabase::with_outbox(Services::shared()).await;
+    let healthy = TestDatabase::with_outbox(Services::shared()).await;
+    faulty
         .execute(&format!(
             "SELECT pg_create_logical_replication_slot('{}', 'test_decoding')",
-            unfit.name
+            faulty.name
         ))
         .await;
-    let mut outboxd = together(Setup::of(&unfit), Setup::of(&fit)).spawn();
-    outboxd.says("relay{connector=other}: Streaming ").await;
-    outboxd.says("relay{connector=test}: Failed. ").await;
-    fit.event("CLM-1", "{}").await;
-    fit.all_confirmed().await;
-    let (code, standing_now) = standing(&outboxd).await;
+    let mut outboxd = combine(Setup::new(&faulty), Setup::new(&healthy)).spawn();
+    outboxd
+        .wait_for_log("relay{connector=other}: Streaming ")
+        .await;
+    outboxd
+        .wait_for_log("relay{connector=test}: Connector failed. ")
+        .await;
+    healthy.insert_event("CLM-1", "{}").await;
+    healthy.wait_until_confirmed().await;
+    let (code, states) = connector_states(&outboxd).await;
     let pair = |name: &str, state: &str| (name.to_owned(), state.to_owned());
     let expected = [pair("test", "failed"), pair("other", "streaming")];
-    assert_eq!((code, standing_now.as_slice()), (503, expected.as_slice()));
+    assert_eq!((code, states.as_slice()), (503, expected.as_slice()));
 
-    unfit
+    faulty
         .execute(&format!(
             "SELECT pg_drop_replication_slot('{}')",
-            unfit.name
+            faulty.name
         ))
         .await;
-    outboxd.says("relay{connector=test}: Streaming ").await;
-    outboxd.ready_becomes(200).await;
-    unfit.event("CLM-2", "{}").await;
-    unfit.all_confirmed().await;
+    outboxd
+        .wait_for_log("relay{connector=test}: Streaming ")
+        .await;
+    outboxd.wait_for_ready_status(200).await;
+    faulty.insert_event("CLM-2", "{}").await;
+    faulty.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_cannot_be_used_keeps_no_other_from_starting() {
+async fn invalid_connector_file_does_not_block_other_connectors() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut broken = Setup::of(&database);
+    let mut broken = Setup::new(&database);
     broken.set("slot.nmae", "x");
-    let mut setup = together(Setup::of(&database), broken);
+    let mut setup = combine(Setup::new(&database), broken);
     setup.arguments = ["--log-format", "json"].map(str::to_owned).to_vec();
     let mut outboxd = setup.spawn();
-    outboxd.says("Streaming ").await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    let (code, standing_now) = standing(&outboxd).await;
+    outboxd.wait_for_log("Streaming ").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let (code, states) = connector_states(&outboxd).await;
     let pair = |name: &str, state: &str| (name.to_owned(), state.to_owned());
     let expected = [pair("other", "failed"), pair("test", "streaming")];
-    assert_eq!((code, standing_now.as_slice()), (503, expected.as_slice()));
+    assert_eq!((code, states.as_slice()), (503, expected.as_slice()));
     assert_eq!(outboxd.get("/health/live").await.0, 200);
     assert_eq!(outboxd.stop().await, 0);
-    // Each line says under one key whose it is.
+    // Each log line identifies its connector in the same field.
     let log = outboxd.log();
-    for (words, connector) in [("did you mean slot.name?", "other"), ("Streaming ", "test")] {
-        let line = log.lines().find(|line| line.contains(words)).expect(&log);
+    for (fragment, connector) in [("did you mean slot.name?", "other"), ("Streaming ", "test")] {
+        let line = log
+            .lines()
+            .find(|line| line.contains(fragment))
+            .expect(&log);
         let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
         assert_eq!(line["connector"], connector, "{line}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_is_to_end_the_process_ends_the_others_in_good_order() {
-    let unfit = TestDatabase::with_outbox(Services::shared()).await;
-    let fit = TestDatabase::with_outbox(Services::shared()).await;
-    let mut failing = Setup::of(&unfit);
+async fn exit_on_fatal_error_stops_other_connectors_gracefully() {
+    let faulty = TestDatabase::with_outbox(Services::shared()).await;
+    let healthy = TestDatabase::with_outbox(Services::shared()).await;
+    let mut failing = Setup::new(&faulty);
     failing.set("outboxd.on.fatal", "exit");
-    let mut outboxd = together(failing, Setup::of(&fit)).spawn();
+    let mut outboxd = combine(failing, Setup::new(&healthy)).spawn();
     for name in ["test", "other"] {
         outboxd
-            .says(&format!("relay{{connector={name}}}: Streaming "))
+            .wait_for_log(&format!("relay{{connector={name}}}: Streaming "))
             .await;
     }
-    unfit
+    faulty
         .execute(&format!(
             "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{0}'",
-            unfit.name
+            faulty.name
         ))
         .await;
-    eventually("the slot is gone", async || {
-        let drop = format!("SELECT pg_drop_replication_slot('{}')", unfit.name);
-        unfit.sql.batch_execute(&drop).await.ok()
+    eventually("the slot is dropped", async || {
+        let drop = format!("SELECT pg_drop_replication_slot('{}')", faulty.name);
+        faulty.client.batch_execute(&drop).await.ok()
     })
     .await;
-    assert_eq!(outboxd.exit_code().await, 1, "{}", outboxd.log());
+    assert_eq!(outboxd.wait_for_exit().await, 1, "{}", outboxd.log());
     let log = outboxd.log();
     assert!(
-        log.contains("relay{connector=other}: Stopped. Everything sent is acknowledged"),
+        log.contains("relay{connector=other}: Stopped. All sent events were acknowledged"),
         "{log}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_on_one_slot_are_refused_before_anything_is_touched() {
+async fn connectors_sharing_a_slot_are_rejected_at_startup() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = together(Setup::of(&database), Setup::of(&database));
-    let (code, said) = setup.fails();
-    assert_eq!(code, 2, "{said}");
-    assert!(said.contains("other.json: slot.name: "), "{said}");
-    assert_eq!(database.slot("slot_name").await, None);
+    let setup = combine(Setup::new(&database), Setup::new(&database));
+    let (code, log) = setup.run_until_exit();
+    assert_eq!(code, 2, "{log}");
+    assert!(log.contains("other.json: slot.name: "), "{log}");
+    assert_eq!(database.slot_column("slot_name").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_polling_connectors_on_one_server_both_deliver() {
+    let first = PolledOutbox::with_outbox(Services::shared()).await;
+    let second = PolledOutbox::with_outbox(Services::shared()).await;
+    let setup = combine(
+        first.instance_setup("single"),
+        second.instance_setup("single"),
+    );
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_log("Metrics and health at").await;
+    for polled in [&first, &second] {
+        let database = &polled.database;
+        let id = database.insert_event("CLM-1", "{}").await.to_string();
+        polled.wait_until_processed().await;
+        let events = format!("{}.claim.events", database.name);
+        let records = topic::read_all(&database.services.kafka, &events);
+        assert_eq!(
+            records.iter().map(|record| record.id()).collect::<Vec<_>>(),
+            [id]
+        );
+    }
+    assert_eq!(outboxd.stop().await, 0);
 }

@@ -1,4 +1,7 @@
-//! How it ends: SIGTERM drains, a dead broker does not hold it for ever, a second signal leaves.
+//! Tests of graceful shutdown.
+//!
+//! SIGTERM drains in-flight events, an unavailable broker delays the exit only until the timeout,
+//! and a second signal exits immediately.
 
 use std::time::{Duration, Instant};
 
@@ -6,31 +9,31 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::proxy::{Fault, Proxy};
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clean_stop_leaves_nothing_unconfirmed_and_the_slot_free() {
+async fn clean_shutdown_confirms_sent_events_and_releases_slot() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::of(&database);
+    let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
     for number in 0..100 {
-        database.event(&format!("CLM-{number}"), "{}").await;
+        database.insert_event(&format!("CLM-{number}"), "{}").await;
     }
     let end = database.wal_end().await;
-    // Asked to stop before anybody knows whether the last events have arrived.
+    // Request shutdown while the last events may still be in flight.
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    eventually("the slot is free", async || {
-        (database.slot("active").await? == "false").then_some(())
+    eventually("the slot is inactive", async || {
+        (database.slot_column("active").await? == "false").then_some(())
     })
     .await;
 
-    let mut again = setup.start().await;
+    let mut restarted = setup.start().await;
     eventually("everything is confirmed", async || {
-        database.confirmed(&end).await.then_some(())
+        database.is_confirmed(&end).await.then_some(())
     })
     .await;
-    assert_eq!(again.stop().await, 0);
+    assert_eq!(restarted.stop().await, 0);
     let records = topic::read_all(
         &database.services.kafka,
         &format!("{}.claim.events", database.name),
@@ -39,10 +42,10 @@ async fn a_clean_stop_leaves_nothing_unconfirmed_and_the_slot_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_transaction_is_read_to_its_end_before_stopping() {
+async fn large_transaction_is_fully_read_before_shutdown() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let topic = format!("{}.bulk.events", database.name);
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     // On a busy machine the transaction takes longer than the default timeout allows.
     setup.set("outboxd.shutdown.timeout.ms", "100000");
     let mut outboxd = setup.start().await;
@@ -51,12 +54,12 @@ async fn a_large_transaction_is_read_to_its_end_before_stopping() {
             "INSERT INTO outbox SELECT gen_random_uuid(), 'bulk', 'k', 'Written', '{}' FROM generate_series(1, 200000)",
         )
         .await;
-    let some = async || (topic::count(&database.services.kafka, &topic) > 0).then_some(());
-    eventually("the first of its events arrive", some).await;
+    let has_records = async || (topic::count(&database.services.kafka, &topic) > 0).then_some(());
+    eventually("the transaction's first events arrive", has_records).await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    let again = setup.start().await;
-    database.all_confirmed().await;
-    drop(again);
+    let restarted = setup.start().await;
+    database.wait_until_confirmed().await;
+    drop(restarted);
     assert_eq!(
         topic::count(&database.services.kafka, &topic),
         200_000,
@@ -65,33 +68,33 @@ async fn a_large_transaction_is_read_to_its_end_before_stopping() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_broker_holds_the_end_only_for_the_time_set() {
-    let kafka = OwnKafka::start_to_halt();
+async fn unavailable_broker_delays_shutdown_only_until_timeout() {
+    let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.shutdown.timeout.ms", "500");
     setup.set("status.update.interval.ms", "50");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    kafka.halt();
-    let pending = database.event("CLM-2", "{}").await;
-    database.all_read().await;
-    let asked = Instant::now();
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    kafka.suspend();
+    let pending = database.insert_event("CLM-2", "{}").await;
+    database.wait_until_read().await;
+    let signalled_at = Instant::now();
     assert_eq!(outboxd.stop().await, 0);
     println!(
-        "SIGTERM with a dead broker and a limit of 500 ms: ended after {:?}",
-        asked.elapsed()
+        "SIGTERM with a halted broker and a 500 ms timeout: exited after {:?}",
+        signalled_at.elapsed()
     );
     assert!(
         outboxd.log().contains("will be sent again"),
         "{}",
         outboxd.log()
     );
-    kafka.go_on();
+    kafka.resume();
 
-    let _again = setup.start().await;
-    database.all_confirmed().await;
+    let _restarted = setup.start().await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(&kafka.address(), &format!("{}.claim.events", database.name));
     assert!(
         records
@@ -100,47 +103,49 @@ async fn a_dead_broker_holds_the_end_only_for_the_time_set() {
     );
 }
 
-/// The server cannot be told anything any more, nor can it answer.
+/// The server neither receives requests nor responds.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_to_postgresql_that_leads_nowhere_holds_the_end_only_for_the_time_set() {
+async fn half_open_postgres_connection_delays_shutdown_only_until_timeout() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let proxy = Proxy::to_postgres(database.services.pg_port).await;
-    let mut setup = Setup::of(&database);
-    setup.database_behind(&proxy);
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
     setup.set("outboxd.shutdown.timeout.ms", "500");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    proxy.set(Fault::HalfOpen);
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    proxy.set_fault(Fault::HalfOpen);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    proxy.set(Fault::None);
+    proxy.set_fault(Fault::None);
 
-    let _again = setup.start().await;
-    database.event("CLM-2", "{}").await;
-    database.all_confirmed().await;
+    let _restarted = setup.start().await;
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &topic), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_signal_leaves_at_once() {
-    let kafka = OwnKafka::start_to_halt();
+async fn second_signal_exits_immediately() {
+    let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("status.update.interval.ms", "50");
     setup.set(
         "outboxd.shutdown.timeout.ms",
         &Duration::from_secs(3600).as_millis().to_string(),
     );
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    kafka.halt();
-    database.event("CLM-2", "{}").await;
-    database.all_read().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    kafka.suspend();
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_read().await;
     outboxd.signal("TERM");
-    outboxd.says("Asked to stop").await;
+    outboxd
+        .wait_for_log("Shutting down; waiting for in-flight events")
+        .await;
     outboxd.signal("TERM");
-    assert_eq!(outboxd.exit_code().await, 1);
-    kafka.go_on();
+    assert_eq!(outboxd.wait_for_exit().await, 1);
+    kafka.resume();
 }

@@ -1,17 +1,17 @@
-//! Backlogs that are not like the rows before them.
+//! Backlogs that differ from the table's earlier rows in distribution or size.
 
 use crate::support::outboxd::Outboxd;
-use crate::support::polled::Polled;
+use crate::support::polled::PolledOutbox;
 use crate::support::services::Services;
 
-fn publish(polled: &Polled) -> Outboxd {
-    let mut setup = polled.instance("single");
+fn start_publisher(polled: &PolledOutbox) -> Outboxd {
+    let mut setup = polled.instance_setup("single");
     setup.set("outboxd.sink.type", "null");
     setup.environment.clear();
     setup.spawn()
 }
 
-fn insert(rows: u32, payload: &str, processed: &str) -> String {
+fn insert_sql(rows: u32, payload: &str, processed: &str) -> String {
     format!(
         "INSERT INTO outbox_messages (message_id, type, payload, processed_on_utc)
          SELECT gen_random_uuid(), 'T', {payload}, {processed} FROM generate_series(1, {rows})"
@@ -19,33 +19,36 @@ fn insert(rows: u32, payload: &str, processed: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_with_gaps_drains_although_statistics_say_that_nothing_waits() {
-    let polled = Polled::claims(Services::shared()).await;
+async fn backlog_with_id_gaps_drains_despite_stale_statistics() {
+    let polled = PolledOutbox::with_claims(Services::shared()).await;
     for sql in [
         "ALTER TABLE outbox_messages SET (autovacuum_enabled = false), ALTER id SET INCREMENT 2",
-        &insert(50_000, "'{}'", "now()"),
+        &insert_sql(50_000, "'{}'", "now()"),
         "ANALYZE outbox_messages",
-        &insert(50_000, "'{}'", "NULL"),
+        &insert_sql(50_000, "'{}'", "NULL"),
     ] {
         polled.database.execute(sql).await;
     }
-    let outboxd = publish(&polled);
-    polled.all_marked().await;
-    assert_eq!(outboxd.complaints(), [""; 0]);
+    let outboxd = start_publisher(&polled);
+    polled.wait_until_processed().await;
+    assert_eq!(outboxd.warnings_and_errors(), [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_rows_behind_small_ones_are_not_all_kept_in_memory() {
-    let polled = Polled::claims(Services::shared()).await;
-    let outboxd = publish(&polled);
-    polled.claim("CLM-1", "submitted").await;
-    polled.all_marked().await;
+async fn memory_stays_bounded_when_large_rows_follow_small_ones() {
+    let polled = PolledOutbox::with_claims(Services::shared()).await;
+    let outboxd = start_publisher(&polled);
+    polled.write_claim("CLM-1", "submitted").await;
+    polled.wait_until_processed().await;
     let before = outboxd.peak_memory_kib();
     polled
         .database
-        .execute(&insert(600, "repeat('1', 200000)", "NULL"))
+        .execute(&insert_sql(600, "repeat('1', 200000)", "NULL"))
         .await;
-    polled.all_marked().await;
-    let grown = outboxd.peak_memory_kib() - before;
-    assert!(grown < 48 * 1024, "{grown} KiB more for 120 MB of rows");
+    polled.wait_until_processed().await;
+    let growth_kib = outboxd.peak_memory_kib() - before;
+    assert!(
+        growth_kib < 48 * 1024,
+        "{growth_kib} KiB more for 120 MB of rows"
+    );
 }

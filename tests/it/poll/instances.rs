@@ -1,5 +1,7 @@
-//! Three instances, of which one or the other is killed again and again under 500 events a second, while the
-//! broker and the database do what they do. `make chaos SOURCE=poll SEED=n MINUTES=m` kills at least twenty.
+//! Chaos tests for polling with three instances.
+//!
+//! Random instances are killed under a load of 500 events per second while broker and database
+//! faults are injected. `make chaos SOURCE=poll SEED=n MINUTES=m` performs at least twenty kills.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -7,149 +9,162 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::{Publishers, into_queue};
+use super::{Publishers, queue_setup};
 use crate::support::eventually;
-use crate::support::polled::{Load, Polled, arrived, assert_same};
-use crate::support::service_bus::ServiceBus;
-use crate::support::services::{OwnPostgres, Services, scratch};
+use crate::support::polled::{
+    BackgroundLoad, PolledOutbox, assert_sequences_eq, delivered_sequences,
+};
+use crate::support::service_bus::MockServiceBus;
+use crate::support::services::{DedicatedPostgres, Services, scratch_dir};
 
 const INSTANCES: usize = 3;
 
-/// So often an instance is killed at least where a run's length is said.
-const MANY_KILLS: usize = 20;
+/// Minimum number of kills when a run duration is specified.
+const MIN_TIMED_RUN_KILLS: usize = 20;
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    /// What the imitation calls so strikes the next messages.
+    /// The named fault of the Service Bus mock, applied to upcoming messages.
     Messages(&'static str),
-    /// All links are detached by force.
+    /// The broker forcibly detaches all links.
     Detach,
-    /// The token in use ends, and there is another.
-    TokenEnds,
-    /// The database server ends so, and starts again.
+    /// The current token expires and a new one is issued.
+    TokenExpiry,
+    /// The database server stops with this shutdown mode and restarts.
     ServerRestart(&'static str),
 }
 
-/// Each at least once, and an instance is killed after each.
+/// Every fault is injected at least once, and each is followed by a kill.
 const FAULTS: [Fault; 7] = [
     Fault::Messages("drop-before-store"),
     Fault::Messages("drop-after-store"),
     Fault::Messages("server-busy"),
     Fault::Detach,
-    Fault::TokenEnds,
+    Fault::TokenExpiry,
     Fault::ServerRestart("fast"),
     Fault::ServerRestart("immediate"),
 ];
 
 impl Fault {
-    /// PostgreSQL may lose the marks of the last second if it crashes.
-    fn forgets_marks(self) -> bool {
+    /// Returns whether marks can be lost: a PostgreSQL crash may lose those of the last second.
+    fn can_lose_marks(self) -> bool {
         matches!(self, Self::ServerRestart("immediate"))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_three_publishes_whatever_ends() {
-    passes("single").await;
+async fn single_mode_survives_kills_and_faults() {
+    run_chaos("single").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_share_the_keys_whatever_ends() {
-    passes("keys").await;
+async fn keys_mode_survives_kills_and_faults() {
+    run_chaos("keys").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_two_ways_of_sharing_take_turns() {
-    let polled = Polled::claims(Services::shared()).await;
-    let bus = ServiceBus::start(&["--queue", "claims"]);
-    let mut old = into_queue(&polled, "single", &bus).spawn();
+async fn single_and_keys_modes_take_over_from_each_other() {
+    let polled = PolledOutbox::with_claims(Services::shared()).await;
+    let bus = MockServiceBus::start(&["--queue", "claims"]);
+    let mut old = queue_setup(&polled, "single", &bus).spawn();
     for instances in ["keys", "single"] {
-        old.says("Publishing").await;
-        let mut new = into_queue(&polled, instances, &bus).spawn();
-        new.says("this one takes over when it is gone").await;
+        old.wait_for_log("Publishing").await;
+        let mut new = queue_setup(&polled, instances, &bus).spawn();
+        new.wait_for_log("this instance will take over when that one stops")
+            .await;
         for claim in 0..20 {
-            polled.claim(&format!("CLM-{claim}"), "submitted").await;
+            polled
+                .write_claim(&format!("CLM-{claim}"), "submitted")
+                .await;
         }
-        polled.all_marked().await;
+        polled.wait_until_processed().await;
         assert_eq!(old.stop().await, 0);
         old = new;
     }
-    assert_eq!(bus.count(), 40);
+    assert_eq!(bus.accepted_count(), 40);
 }
 
-/// Nothing is missing or out of order, and only what was not marked comes again.
-async fn passes(instances: &str) {
+/// Asserts that no event is missing or out of order, and that only unmarked rows are duplicated.
+async fn run_chaos(instances: &str) {
     let variable = |name: &str| std::env::var(format!("OUTBOXD_CHAOS_{name}")).ok();
     let number = |name: &str| variable(name).and_then(|text| text.parse().ok());
     let seed = number("SEED").unwrap_or(1.0) as u64;
     let minutes = number("MINUTES");
-    let lasts = Duration::from_secs_f64(60.0 * minutes.unwrap_or(0.0));
-    let least = minutes.map_or(1, |_| MANY_KILLS);
-    println!("again: make chaos SOURCE=poll SEED={seed}");
+    let duration = Duration::from_secs_f64(60.0 * minutes.unwrap_or(0.0));
+    let min_kills = minutes.map_or(1, |_| MIN_TIMED_RUN_KILLS);
+    println!("to reproduce: make chaos SOURCE=poll SEED={seed}");
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut world = World::start(instances).await;
-    let load = Load::start(&world.polled.database);
-    let (begun, mut kills) = (Instant::now(), 0);
-    while kills < least || begun.elapsed() < lasts {
+    let mut harness = ChaosHarness::start(instances).await;
+    let load = BackgroundLoad::start(&harness.polled.database);
+    let (started, mut kills) = (Instant::now(), 0);
+    while kills < min_kills || started.elapsed() < duration {
         let mut round = FAULTS;
         random.shuffle(&mut round);
         for fault in round {
-            let marked = world.marked().await;
-            world.suffer(fault, &mut random).await;
-            world.kill(random.usize(..INSTANCES));
-            world.messages_arrive(fault).await;
-            if !fault.forgets_marks() {
-                world.has_not_sent_again(&marked, fault);
+            let marked = harness.marked().await;
+            harness.inject(fault, &mut random).await;
+            harness.kill(random.usize(..INSTANCES));
+            harness.wait_for_messages(fault).await;
+            if !fault.can_lose_marks() {
+                harness.assert_not_resent(&marked, fault);
             }
             kills += 1;
         }
     }
-    let seconds = begun.elapsed().as_secs();
-    load.end().await;
-    world.polled.all_marked().await;
-    world.publishers.stop().await;
-    let (written, taken) = (world.polled.count("true").await, world.bus.taken());
-    assert_same(&arrived(&taken), &world.polled.written().await);
-    let again = taken.len() - written;
-    println!(
-        "seed {seed}: {instances}, {kills} kills and as many faults in {seconds} s, {written} events, none missing, {again} came again"
+    let seconds = started.elapsed().as_secs();
+    load.finish().await;
+    harness.polled.wait_until_processed().await;
+    harness.publishers.stop().await;
+    let (written, received) = (harness.polled.count("true").await, harness.bus.accepted());
+    assert_sequences_eq(
+        &delivered_sequences(&received),
+        &harness.polled.written_sequences().await,
     );
-    (0..INSTANCES).for_each(|index| world.publishers.start_again(index));
-    let last = world.polled.database.event("k1", "{}").await.to_string();
-    world.polled.all_marked().await;
-    let after = world.bus.taken().split_off(taken.len());
+    let duplicates = received.len() - written;
+    println!(
+        "seed {seed}: {instances}, {kills} kills and as many faults in {seconds} s, {written} events, none missing, {duplicates} duplicates"
+    );
+    (0..INSTANCES).for_each(|index| harness.publishers.restart(index));
+    let last = harness
+        .polled
+        .database
+        .insert_event("k1", "{}")
+        .await
+        .to_string();
+    harness.polled.wait_until_processed().await;
+    let after = harness.bus.accepted().split_off(received.len());
     let after: Vec<&str> = after.iter().map(|message| message.id.as_str()).collect();
-    assert_eq!(after, [last], "what is marked does not come again");
-    assert_eq!(world.polled.count("attempts > 0").await, 0);
-    world.publishers.stop().await;
+    assert_eq!(after, [last], "marked rows should not be resent");
+    assert_eq!(harness.polled.count("attempts > 0").await, 0);
+    harness.publishers.stop().await;
 }
 
-/// Messages that are not to come again.
-struct Marked {
+/// A snapshot of marked messages, which must not be resent.
+struct MarkedSnapshot {
     ids: HashSet<String>,
-    /// How many messages had arrived by then.
+    /// Number of messages received when the snapshot was taken.
     arrived: usize,
 }
 
-struct World {
+struct ChaosHarness {
     publishers: Publishers,
-    bus: ServiceBus,
-    tokens: Tokens,
-    polled: Polled,
-    /// Lives until the databases on it are gone.
-    postgres: OwnPostgres,
+    bus: MockServiceBus,
+    tokens: TokenIssuer,
+    polled: PolledOutbox,
+    /// Declared last so that the server outlives its databases.
+    postgres: DedicatedPostgres,
 }
 
-impl World {
+impl ChaosHarness {
     async fn start(instances: &str) -> Self {
-        let postgres = OwnPostgres::start();
-        let polled = Polled::outbox(Services::shared().with_postgres(&postgres)).await;
-        let tokens = Tokens::first();
+        let postgres = DedicatedPostgres::start();
+        let polled = PolledOutbox::with_outbox(Services::shared().with_postgres(&postgres)).await;
+        let tokens = TokenIssuer::new();
         let accepted = tokens.accepted.to_str().unwrap();
-        let bus = ServiceBus::start(&["--tls", "--queue", "claims", "--jwt", accepted]);
+        let bus = MockServiceBus::start(&["--tls", "--queue", "claims", "--jwt", accepted]);
         let publishers = Publishers::start(INSTANCES, || {
-            let mut setup = polled.instance(instances);
-            bus.receives_by_token(&mut setup, &tokens.held);
+            let mut setup = polled.instance_setup(instances);
+            bus.configure_sink_with_token(&mut setup, &tokens.current);
             setup.set("outboxd.servicebus.entity", "claims");
             setup
         })
@@ -163,103 +178,105 @@ impl World {
         }
     }
 
-    /// Returns when it has happened.
-    async fn suffer(&mut self, fault: Fault, random: &mut fastrand::Rng) {
+    /// Injects a fault and waits until it has taken effect.
+    async fn inject(&mut self, fault: Fault, random: &mut fastrand::Rng) {
         match fault {
             Fault::Messages(fault) => {
-                self.bus.fault(fault, 1, random.usize(..3)).await;
-                eventually("the fault strikes", async || {
-                    (self.bus.faults_left().await == 0).then_some(())
+                self.bus.inject_fault(fault, 1, random.usize(..3)).await;
+                eventually("the fault is triggered", async || {
+                    (self.bus.pending_fault_count().await == 0).then_some(())
                 })
                 .await;
             }
-            Fault::Detach => self.bus.order("/detach", &json!({})).await,
-            Fault::TokenEnds => {
-                self.tokens.next();
-                let over = json!({"advance": Tokens::BETWEEN});
-                self.bus.order("/clock", &over).await;
+            Fault::Detach => self.bus.send_control("/detach", &json!({})).await,
+            Fault::TokenExpiry => {
+                self.tokens.rotate();
+                let advance = json!({"advance": TokenIssuer::ROTATION_INTERVAL_SECS});
+                self.bus.send_control("/clock", &advance).await;
             }
-            Fault::ServerRestart(how) => {
+            Fault::ServerRestart(mode) => {
                 tokio::task::block_in_place(|| {
-                    self.postgres.stop(how);
-                    self.postgres.start_again(&[]);
+                    self.postgres.stop(mode);
+                    self.postgres.restart(&[]);
                 });
                 self.polled.database.reconnect().await;
             }
         }
     }
 
-    /// An instance ends and starts again.
+    /// Kills and restarts an instance.
     fn kill(&mut self, index: usize) {
         self.publishers.kill(index);
-        self.publishers.start_again(index);
+        self.publishers.restart(index);
     }
 
-    /// What is marked as delivered now.
-    async fn marked(&self) -> Marked {
-        let ids = self.polled.marked().await.into_iter().collect();
-        Marked {
+    /// Takes a snapshot of the rows marked as delivered.
+    async fn marked(&self) -> MarkedSnapshot {
+        let ids = self.polled.processed_ids().await.into_iter().collect();
+        MarkedSnapshot {
             ids,
-            // Only now: each of them had arrived before it was marked.
-            arrived: self.bus.count(),
+            // Count after reading the marks, because each message arrives before it is marked.
+            arrived: self.bus.accepted_count(),
         }
     }
 
-    /// Only what was not marked may come again.
-    fn has_not_sent_again(&self, marked: &Marked, after: Fault) {
-        let since = self.bus.taken().split_off(marked.arrived);
-        let again = since.iter().filter(|it| marked.ids.contains(&it.id));
+    /// Asserts that no marked message has been resent.
+    fn assert_not_resent(&self, marked: &MarkedSnapshot, after: Fault) {
+        let recent = self.bus.accepted().split_off(marked.arrived);
+        let duplicates = recent
+            .iter()
+            .filter(|message| marked.ids.contains(&message.id));
         assert_eq!(
-            again.count(),
+            duplicates.count(),
             0,
-            "marked messages came again after {after:?}"
+            "marked messages were resent after {after:?}"
         );
     }
 
-    async fn messages_arrive(&self, after: Fault) {
-        let before = self.bus.count();
+    async fn wait_for_messages(&self, after: Fault) {
+        let before = self.bus.accepted_count();
         eventually(&format!("messages arrive after {after:?}"), async || {
-            (self.bus.count() > before).then_some(())
+            (self.bus.accepted_count() > before).then_some(())
         })
         .await;
     }
 }
 
-/// Tokens for the service, one after the other.
-struct Tokens {
-    /// The one that instances use.
-    held: PathBuf,
-    /// Those that the service takes, each with its end.
+/// A sequence of Service Bus access tokens.
+struct TokenIssuer {
+    /// File with the token that the instances use.
+    current: PathBuf,
+    /// File with the tokens that the mock accepts and their expiry times.
     accepted: PathBuf,
     number: u32,
 }
 
-impl Tokens {
-    /// So many seconds of the service's time.
-    const LAST: u32 = 1000;
-    const BETWEEN: u32 = Self::LAST + 100;
+impl TokenIssuer {
+    /// Token lifetime in seconds on the mock's clock.
+    const LIFETIME_SECS: u32 = 1000;
+    const ROTATION_INTERVAL_SECS: u32 = Self::LIFETIME_SECS + 100;
 
-    fn first() -> Self {
-        let folder = scratch("tokens");
+    fn new() -> Self {
+        let folder = scratch_dir("tokens");
         let mut tokens = Self {
-            held: folder.join("held"),
+            current: folder.join("held"),
             accepted: folder.join("accepted"),
             number: 0,
         };
-        tokens.next();
+        tokens.rotate();
         tokens
     }
 
-    /// Another one, for when the service's time has moved on by [`Self::BETWEEN`].
-    fn next(&mut self) {
+    /// Issues the token to use after the mock's clock has advanced by [`Self::ROTATION_INTERVAL_SECS`].
+    fn rotate(&mut self) {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        let ahead = self.number * Self::BETWEEN + Self::LAST;
-        let ends = now.expect("after 1970").as_secs() + u64::from(ahead);
+        let offset_secs = self.number * Self::ROTATION_INTERVAL_SECS + Self::LIFETIME_SECS;
+        let expires_at = now.expect("after 1970").as_secs() + u64::from(offset_secs);
         let token = format!("token-{}", self.number);
         let all = std::fs::read_to_string(&self.accepted).unwrap_or_default();
-        let all = format!("{all}{token} {ends}\n");
+        let all = format!("{all}{token} {expires_at}\n");
         std::fs::write(&self.accepted, all).expect("write the token");
-        std::fs::write(&self.held, token).expect("write the token");
+        std::fs::write(&self.current, token).expect("write the token");
         self.number += 1;
     }
 }

@@ -1,34 +1,34 @@
-//! Wherever events come from and wherever they go, they are the same.
+//! Events are identical across sources and sinks.
 
 use serde_json::Value;
 
-use crate::sinks::event_hubs::{KEY, Namespace};
-use crate::support::cosmos::{self, Cosmos};
+use crate::sinks::event_hubs::{CONNECTION_STRING, MockNamespace};
+use crate::support::cosmos::{self, MockCosmos};
 use crate::support::outboxd::Setup;
-use crate::support::polled::Polled;
-use crate::support::service_bus::ServiceBus;
+use crate::support::polled::PolledOutbox;
+use crate::support::service_bus::MockServiceBus;
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
-/// With everything that a converter could take for something else.
-const EVENTS: &str = r#"
+/// Events with values that a converter could misinterpret.
+const INSERT_EVENTS: &str = r#"
     INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
     SELECT gen_random_uuid(), 'claim', 'CLM-' || n % 3, 'Counted', jsonb_build_object('n', n, 'by', 'Zoë "Z"', 'sum', 1.50)
     FROM generate_series(1, 10) n;
     INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
     VALUES (gen_random_uuid(), 'claim', '', 'Empty', '{}'), (gen_random_uuid(), 'claim', 'CLM-1', 'Text', '"text"')"#;
-const MARKED: &str = "UPDATE outbox SET processed_on_utc = NULL";
+const RESET_MARKS: &str = "UPDATE outbox SET processed_on_utc = NULL";
 
-/// An event without where it lies.
+/// An event's content, without its partition or offset.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Event {
+struct EventContent {
     key: String,
     id: String,
     kind: String,
     value: String,
 }
 
-fn of_kafka(kafka: &str, topic: &str) -> Vec<Event> {
+fn read_kafka_events(kafka: &str, topic: &str) -> Vec<EventContent> {
     let event = |record: &Record| {
         let names: Vec<&str> = record
             .headers
@@ -36,7 +36,7 @@ fn of_kafka(kafka: &str, topic: &str) -> Vec<Event> {
             .map(|(name, _)| name.as_str())
             .collect();
         assert_eq!(names, ["id", "eventType"]);
-        Event {
+        EventContent {
             key: record.key_text(),
             id: record.id(),
             kind: record.header("eventType").expect("a type"),
@@ -46,9 +46,9 @@ fn of_kafka(kafka: &str, topic: &str) -> Vec<Event> {
     topic::read_all(kafka, topic).iter().map(event).collect()
 }
 
-fn of_service_bus(message: &Value) -> Event {
+fn parse_service_bus_event(message: &Value) -> EventContent {
     let text = |name: &str| message[name].as_str().unwrap_or_default().to_owned();
-    Event {
+    EventContent {
         key: text("session_id"),
         id: text("message_id"),
         kind: text("subject"),
@@ -57,85 +57,93 @@ fn of_service_bus(message: &Value) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_a_polled_table_and_documents_bring_the_same_wherever_they_go() {
-    let polled = Polled::outbox(Services::shared()).await;
+async fn all_sources_and_sinks_produce_identical_events() {
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
     let (database, name) = (&polled.database, &polled.database.name);
     let kafka = database.services.kafka.as_str();
-    let bus = ServiceBus::start(&["--queue", "logged", "--queue", "polled"]);
-    let hubs = Namespace::start();
+    let bus = MockServiceBus::start(&["--queue", "logged", "--queue", "polled"]);
+    let hubs = MockNamespace::start();
     let to_topic = |setup: &mut Setup, topic: &str| {
         setup.set("transforms.outbox.route.topic.replacement", topic);
     };
     let to_bus = |setup: &mut Setup, queue: &str| {
-        bus.receives_from(setup);
+        bus.configure_sink(setup);
         setup.set("outboxd.servicebus.entity", queue);
     };
 
-    // From the log.
+    // From the WAL.
     let topics = ["logged", "polled"].map(|source| format!("{name}.{source}"));
-    let mut log_to_kafka = Setup::of(database);
-    to_topic(&mut log_to_kafka, &topics[0]);
-    let mut log_to_bus = Setup::of(database);
-    to_bus(&mut log_to_bus, "logged");
-    log_to_bus.set("slot.name", &format!("{name}_bus"));
-    let mut running = [log_to_kafka.start().await, log_to_bus.start().await];
-    database.execute(EVENTS).await;
-    database.all_confirmed().await;
+    let mut wal_to_kafka = Setup::new(database);
+    to_topic(&mut wal_to_kafka, &topics[0]);
+    let mut wal_to_bus = Setup::new(database);
+    to_bus(&mut wal_to_bus, "logged");
+    wal_to_bus.set("slot.name", &format!("{name}_bus"));
+    let mut running = [wal_to_kafka.start().await, wal_to_bus.start().await];
+    database.execute(INSERT_EVENTS).await;
+    database.wait_until_confirmed().await;
     let count = polled.count("true").await;
-    let expected = of_kafka(kafka, &topics[0]);
+    let expected = read_kafka_events(kafka, &topics[0]);
     assert_eq!(expected.len(), count);
-    let read = |queue: &str| -> Vec<Event> {
-        let messages = bus.read(queue, count, &[]);
-        messages.iter().map(of_service_bus).collect()
+    let read = |queue: &str| -> Vec<EventContent> {
+        let messages = bus.receive(queue, count, &[]);
+        messages.iter().map(parse_service_bus_event).collect()
     };
-    assert_eq!(read("logged"), expected, "log to Service Bus");
+    assert_eq!(read("logged"), expected, "WAL to Service Bus");
     for outboxd in &mut running {
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     }
 
-    // From the table, where nothing is marked yet.
-    assert_eq!(polled.marked().await.len(), 0);
+    // From the polled table, in which no row is marked yet.
+    assert_eq!(polled.processed_ids().await.len(), 0);
     let poll = async |setup: &Setup| {
-        database.execute(MARKED).await;
+        database.execute(RESET_MARKS).await;
         let mut outboxd = setup.spawn();
-        polled.all_marked().await;
+        polled.wait_until_processed().await;
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     };
-    let mut to_kafka = polled.instance("single");
+    let mut to_kafka = polled.instance_setup("single");
     to_topic(&mut to_kafka, &topics[1]);
     poll(&to_kafka).await;
-    assert_eq!(of_kafka(kafka, &topics[1]), expected, "poll to Kafka");
+    assert_eq!(
+        read_kafka_events(kafka, &topics[1]),
+        expected,
+        "poll to Kafka"
+    );
 
-    // From documents that say the same.
-    let cosmos = Cosmos::start(2, &[]);
-    let document = |event: &Event| {
-        let mut document = cosmos::event(&event.key, &event.kind, &event.value);
+    // From equivalent Cosmos DB documents.
+    let cosmos = MockCosmos::start(2, &[]);
+    let document = |event: &EventContent| {
+        let mut document = cosmos::event_document(&event.key, &event.kind, &event.value);
         document["id"] = event.id.as_str().into();
         document
     };
     let documents: Vec<Value> = expected.iter().map(document).collect();
-    cosmos.put(&documents).await;
-    let mut of_documents = cosmos.read_by();
+    cosmos.insert_documents(&documents).await;
+    let mut cosmos_setup = cosmos.connector_setup();
     let topic = format!("{name}.documents");
     let map = format!("{topic}#orders");
-    of_documents.set("azure.cosmos.source.containers.topicMap", &map);
-    let mut outboxd = of_documents.spawn();
-    cosmos.all_published().await;
+    cosmos_setup.set("azure.cosmos.source.containers.topicMap", &map);
+    let mut outboxd = cosmos_setup.spawn();
+    cosmos.wait_until_published().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    assert_eq!(of_kafka(kafka, &topic), expected, "Cosmos DB to Kafka");
+    assert_eq!(
+        read_kafka_events(kafka, &topic),
+        expected,
+        "Cosmos DB to Kafka"
+    );
 
-    let mut to_queue = polled.instance("single");
+    let mut to_queue = polled.instance_setup("single");
     to_bus(&mut to_queue, "polled");
     poll(&to_queue).await;
     assert_eq!(read("polled"), expected, "poll to Service Bus");
 
-    let mut to_hub = polled.instance("single");
-    hubs.receives_from(&mut to_hub, KEY);
+    let mut to_hub = polled.instance_setup("single");
+    hubs.configure_sink(&mut to_hub, CONNECTION_STRING);
     to_topic(&mut to_hub, "hub");
     topic::create(&hubs.address(), "hub", 1).await;
     poll(&to_hub).await;
     assert_eq!(
-        of_kafka(&hubs.address(), "hub"),
+        read_kafka_events(&hubs.address(), "hub"),
         expected,
         "poll to Event Hubs"
     );

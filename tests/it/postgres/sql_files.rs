@@ -1,4 +1,4 @@
-//! The files in `sql/` do what their comments say, run by psql as a person would.
+//! The scripts in `sql/` behave as documented when run with psql.
 
 use std::path::Path;
 use std::process::Command;
@@ -28,28 +28,28 @@ fn psql(database: &TestDatabase, file: &str, variables: &[&str]) -> String {
         .env("PGPASSWORD", "postgres")
         .output()
         .expect("psql runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{file}: {said}");
-    String::from_utf8(output.stdout).expect("text")
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{file}: {stderr}");
+    String::from_utf8(output.stdout).expect("UTF-8 output")
 }
 
-/// The whole way with the role that `role.sql` makes, which may write nothing.
+/// Runs end to end as the read-only role that `role.sql` creates.
 #[tokio::test(flavor = "multi_thread")]
 async fn table_role_publication_slot_lag_and_cleanup_work_together() {
     let database = TestDatabase::empty(Services::shared()).await;
     psql(&database, "outbox.sql", &[]);
     psql(&database, "role.sql", &["password=it's"]);
     psql(&database, "publication.sql", &[]);
-    // Twice, since it makes the slot only where it is missing.
+    // Run twice: the script creates the slot only if it does not exist.
     psql(&database, "slot.sql", &[]);
     psql(&database, "slot.sql", &[]);
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.user", "debezium");
     setup.set("database.password", "it's");
     setup.set("publication.name", "claims_outbox_pub");
     let _outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
 
     let lag = psql(&database, "slot-lag.sql", &[]);
     assert!(
@@ -60,16 +60,16 @@ async fn table_role_publication_slot_lag_and_cleanup_work_together() {
     database
         .execute("UPDATE outbox SET created_at = now() - interval '8 days'")
         .await;
-    database.event("CLM-2", "{}").await;
+    database.insert_event("CLM-2", "{}").await;
     psql(&database, "cleanup.sql", &["days=7"]);
     assert_eq!(
         database
-            .ask("SELECT string_agg(aggregate_id, ',') FROM outbox")
+            .query_text("SELECT string_agg(aggregate_id, ',') FROM outbox")
             .await
             .as_deref(),
         Some("CLM-2")
     );
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(
         &database.services.kafka,
         &format!("{}.claim.events", database.name),
@@ -77,7 +77,7 @@ async fn table_role_publication_slot_lag_and_cleanup_work_together() {
     assert_eq!(
         records.len(),
         2,
-        "neither the update nor the deletion is an event"
+        "updates and deletes should not produce events"
     );
 
     psql(&database, "processed-events.sql", &[]);
@@ -87,10 +87,10 @@ async fn table_role_publication_slot_lag_and_cleanup_work_together() {
         )
         .await;
 
-    // The role is the server's, not the database's.
+    // Roles are cluster-wide, so this one outlives the database.
     let server = connect(database.services.pg_port, &database.name).await;
     server
         .batch_execute("DROP OWNED BY debezium")
         .await
-        .expect("the role loses its rights");
+        .expect("the role's privileges are revoked");
 }

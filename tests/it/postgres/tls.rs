@@ -1,16 +1,16 @@
-//! `database.sslmode`: encrypted when asked for, and the server's identity checked when asked for.
+//! Encryption and server certificate verification for each `database.sslmode`.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnPostgres, Services};
+use crate::support::services::{DedicatedPostgres, Services};
 
-/// Whether each of outboxd's sessions on the server is encrypted.
-async fn encrypted(database: &TestDatabase) -> Option<String> {
+/// Returns the distinct `pg_stat_ssl.ssl` values of outboxd's sessions, separated by commas.
+async fn query_ssl_status(database: &TestDatabase) -> Option<String> {
     database
-        .ask(&format!(
+        .query_text(&format!(
             "SELECT string_agg(DISTINCT ssl::text, ',') FROM pg_stat_activity JOIN pg_stat_ssl USING (pid)
              WHERE application_name = 'outboxd' AND datname = '{}'",
             database.name
@@ -19,7 +19,7 @@ async fn encrypted(database: &TestDatabase) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_replication_session_is_encrypted_as_asked() {
+async fn replication_session_encryption_follows_sslmode() {
     for (mode, expected) in [
         ("require", "true"),
         ("prefer", "true"),
@@ -27,11 +27,11 @@ async fn the_replication_session_is_encrypted_as_asked() {
         ("disable", "false"),
     ] {
         let database = TestDatabase::with_outbox(Services::shared()).await;
-        let mut setup = Setup::of(&database);
+        let mut setup = Setup::new(&database);
         setup.set("database.sslmode", mode);
         let _outboxd = setup.start().await;
         assert_eq!(
-            encrypted(&database).await.as_deref(),
+            query_ssl_status(&database).await.as_deref(),
             Some(expected),
             "{mode}"
         );
@@ -39,36 +39,36 @@ async fn the_replication_session_is_encrypted_as_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn verify_full_takes_the_right_authority_and_no_other() {
+async fn verify_full_accepts_only_the_issuing_ca() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let authority = database.services.pg_ca.clone();
-    let mut setup = Setup::of(&database);
+    let ca_path = database.services.pg_ca.clone();
+    let mut setup = Setup::new(&database);
     setup.set("database.sslmode", "verify-full");
-    setup.set("database.sslrootcert", authority.to_str().unwrap());
+    setup.set("database.sslrootcert", ca_path.to_str().unwrap());
     let mut outboxd = setup.start().await;
     assert_eq!(outboxd.stop().await, 0);
 
     setup.set(
         "database.sslrootcert",
-        authority.with_file_name("other-ca.pem").to_str().unwrap(),
+        ca_path.with_file_name("other-ca.pem").to_str().unwrap(),
     );
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
-    assert!(said.contains("database.sslrootcert"), "{said}");
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
+    assert!(output.contains("database.sslrootcert"), "{output}");
 }
 
-/// With pg_hba.conf letting in one kind of connection only, both sessions have to be of it.
+/// When pg_hba.conf allows only TLS or only plaintext, both sessions must use that transport.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_server_insists_on_decides_where_the_mode_leaves_it_open() {
-    let postgres = OwnPostgres::start();
+async fn allow_and_prefer_use_transport_required_by_server() {
+    let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     database
         .execute("CREATE ROLE relay SUPERUSER LOGIN PASSWORD 'relay'")
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.user", "relay");
     setup.set("database.password", "relay");
-    for (refused, mode, expected) in [
+    for (rejected, mode, expected) in [
         ("hostnossl", "allow", Some("true")),
         ("hostnossl", "require", Some("true")),
         ("hostnossl", "disable", None),
@@ -76,74 +76,78 @@ async fn what_the_server_insists_on_decides_where_the_mode_leaves_it_open() {
         ("hostssl", "require", None),
     ] {
         postgres
-            .hba(&[&format!("{refused} all relay all reject")])
+            .set_hba_rules(&[&format!("{rejected} all relay all reject")])
             .await;
         setup.set("database.sslmode", mode);
         if expected.is_some() {
             let mut outboxd = setup.start().await;
-            assert_eq!(encrypted(&database).await.as_deref(), expected, "{mode}");
+            assert_eq!(
+                query_ssl_status(&database).await.as_deref(),
+                expected,
+                "{mode}"
+            );
             assert_eq!(outboxd.stop().await, 0);
         } else {
-            let (code, said) = setup.fails();
-            assert_eq!(code, 3, "{said}");
-            assert!(said.contains("28000"), "{said}");
+            let (code, output) = setup.run_until_exit();
+            assert_eq!(code, 3, "{output}");
+            assert!(output.contains("28000"), "{output}");
         }
     }
 }
 
 /// The server's certificate is for localhost and 127.0.0.1.
 #[tokio::test(flavor = "multi_thread")]
-async fn verify_ca_and_require_with_an_authority_leave_the_name_alone() {
-    let postgres = OwnPostgres::start_with(&["listen_addresses=*"]);
+async fn verify_ca_and_require_check_ca_but_not_hostname() {
+    let postgres = DedicatedPostgres::start_with(&["listen_addresses=*"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let certificates = postgres.certificates();
-    let authority = |name: &str| certificates.join(name).to_str().unwrap().to_owned();
-    let mut setup = Setup::of(&database);
+    let certificates = postgres.certificates_dir();
+    let ca_path = |name: &str| certificates.join(name).to_str().unwrap().to_owned();
+    let mut setup = Setup::new(&database);
     setup.set("database.hostname", "127.0.0.2");
     for mode in ["verify-ca", "require"] {
         setup.set("database.sslmode", mode);
-        setup.set("database.sslrootcert", &authority("ca.pem"));
+        setup.set("database.sslrootcert", &ca_path("ca.pem"));
         let mut outboxd = setup.start().await;
         assert_eq!(outboxd.stop().await, 0);
-        setup.set("database.sslrootcert", &authority("other-ca.pem"));
-        let (code, said) = setup.fails();
-        assert_eq!(code, 3, "{said}");
+        setup.set("database.sslrootcert", &ca_path("other-ca.pem"));
+        let (code, output) = setup.run_until_exit();
+        assert_eq!(code, 3, "{output}");
         assert!(
-            said.contains("Put the certificate of 'CN=outboxd test authority'"),
-            "{said}"
+            output.contains("Add the certificate of 'CN=outboxd test authority'"),
+            "{output}"
         );
     }
     setup.set("database.sslmode", "verify-full");
-    setup.set("database.sslrootcert", &authority("ca.pem"));
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
+    setup.set("database.sslrootcert", &ca_path("ca.pem"));
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
     assert!(
-        said.contains("for localhost, 127.0.0.1, ::1, and not for '127.0.0.2'"),
-        "{said}"
+        output.contains("for localhost, 127.0.0.1, ::1, so it does not match '127.0.0.2'"),
+        "{output}"
     );
 }
 
-/// Certificates of all kinds on one server: libpq, which psql uses, says which are right.
+/// Serves a range of certificates from one server, with psql (libpq) as the reference.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_psql_says_of_a_certificate_is_said_here() {
-    let postgres = OwnPostgres::start_with(&["listen_addresses=*"]);
+async fn certificate_verification_matches_psql() {
+    let postgres = DedicatedPostgres::start_with(&["listen_addresses=*"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let folder = postgres.certificates();
-    let authority = folder.join("new-ca.pem");
+    let folder = postgres.certificates_dir();
+    let ca_path = folder.join("new-ca.pem");
     openssl(
         &folder,
         "req -x509 -newkey rsa:2048 -nodes -subj /CN=new -days 9 -keyout new-ca.key -out new-ca.pem",
     );
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.sslmode", "verify-full");
-    setup.set("database.sslrootcert", authority.to_str().unwrap());
+    setup.set("database.sslrootcert", ca_path.to_str().unwrap());
     let (p256, p521) = (
         "-newkey ec -pkeyopt ec_paramgen_curve:P-256",
         "-newkey ec -pkeyopt ec_paramgen_curve:P-521",
     );
-    let (mut accepted, mut refused) = (0, 0);
+    let (mut accepted, mut rejected) = (0, 0);
     for (key, common_name, extension, hosts) in [
-        // Without any extension it is of version 1.
+        // A certificate without extensions is X.509 version 1.
         (p256, "localhost", "", &["localhost", "127.0.0.1"][..]),
         (
             p521,
@@ -207,37 +211,37 @@ async fn what_psql_says_of_a_certificate_is_said_here() {
                 "x509 -req -in server.csr -CA new-ca.pem -CAkey new-ca.key -CAcreateserial -days 9 {extensions} -out server.pem"
             ),
         );
-        // Reads the certificate again, too.
-        postgres.hba(&[]).await;
+        // Reloading the configuration also reloads the certificate.
+        postgres.set_hba_rules(&[]).await;
         for host in hosts {
             let psql = Command::new("psql")
                 .arg(format!(
                     "host={host} port={} user=postgres dbname={} sslmode=verify-full sslrootcert={}",
                     postgres.port(),
                     database.name,
-                    authority.display()
+                    ca_path.display()
                 ))
                 .args(["-X", "-c", "SELECT 1"])
                 .env("PGPASSWORD", "postgres")
                 .output()
                 .expect("psql runs");
             setup.set("database.hostname", host);
-            let said = setup.tell("check", &[]);
-            let case = format!("{common_name} {extension} at {host}: {psql:?} {said}");
+            let output = setup.run_command("check", &[]);
+            let case = format!("{common_name} {extension} at {host}: {psql:?} {output}");
             if psql.status.success() {
                 accepted += 1;
-                assert_eq!(said.code, 0, "{case}");
+                assert_eq!(output.code, 0, "{case}");
             } else {
-                refused += 1;
-                assert_eq!(said.code, 3, "{case}");
-                assert!(case.contains("The certificate of"), "{case}");
+                rejected += 1;
+                assert_eq!(output.code, 3, "{case}");
+                assert!(case.contains("The certificate presented by"), "{case}");
             }
         }
     }
-    assert_eq!((accepted, refused), (7, 7));
+    assert_eq!((accepted, rejected), (7, 7));
 }
 
-/// Runs it with these arguments in the folder.
+/// Runs `openssl` with the given arguments in the given directory.
 fn openssl(folder: &Path, arguments: &str) {
     let output = Command::new("openssl")
         .args(arguments.split(' ').filter(|argument| !argument.is_empty()))
@@ -247,13 +251,13 @@ fn openssl(folder: &Path, arguments: &str) {
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
 
-/// Made as PostgreSQL's documentation makes one: no authority above it, and one itself.
+/// The certificate is created as in the PostgreSQL documentation: self-signed and marked as a CA.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_self_signed_certificate_is_trusted_by_itself() {
-    let postgres = OwnPostgres::start_with(&["listen_addresses=*"]);
+async fn self_signed_certificate_works_as_root_certificate() {
+    let postgres = DedicatedPostgres::start_with(&["listen_addresses=*"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let certificate = postgres.certificates().join("server.pem");
-    let made = Command::new("openssl")
+    let certificate = postgres.certificates_dir().join("server.pem");
+    let openssl_output = Command::new("openssl")
         .args(["req", "-x509", "-days", "30", "-subj", "/CN=localhost"])
         .args(["-addext", "subjectAltName=DNS:localhost", "-key"])
         .arg(certificate.with_file_name("server.key"))
@@ -261,49 +265,52 @@ async fn a_self_signed_certificate_is_trusted_by_itself() {
         .arg(&certificate)
         .output()
         .expect("openssl runs");
-    assert!(made.status.success(), "{made:?}");
-    // Reads the certificate again, too.
-    postgres.hba(&[]).await;
-    let mut setup = Setup::of(&database);
+    assert!(openssl_output.status.success(), "{openssl_output:?}");
+    // Reloading the configuration also reloads the certificate.
+    postgres.set_hba_rules(&[]).await;
+    let mut setup = Setup::new(&database);
     setup.set("database.sslmode", "verify-full");
     setup.set("database.sslrootcert", certificate.to_str().unwrap());
     let mut outboxd = setup.start().await;
     assert_eq!(outboxd.stop().await, 0);
     setup.set("database.hostname", "127.0.0.2");
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
-    assert!(said.contains("and not for '127.0.0.2'"), "{said}");
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
+    assert!(
+        output.contains("so it does not match '127.0.0.2'"),
+        "{output}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn system_trusts_the_authorities_of_the_machine_and_checks_everything() {
+async fn sslrootcert_system_verifies_against_system_trust_store() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.connector.remove("database.sslmode");
     setup.set("database.sslrootcert", "system");
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
     assert!(
-        said.contains("is not among the authorities of this system"),
-        "{said}"
+        output.contains("is not in the system trust store"),
+        "{output}"
     );
 
-    // Where OpenSSL, too, looks for them instead.
-    let authority = database.services.pg_ca.to_str().unwrap().to_owned();
+    // `SSL_CERT_FILE` overrides the system trust store, as it does for OpenSSL.
+    let ca_path = database.services.pg_ca.to_str().unwrap().to_owned();
     setup
         .environment
-        .push(("SSL_CERT_FILE".to_owned(), authority));
+        .push(("SSL_CERT_FILE".to_owned(), ca_path));
     let _outboxd = setup.start().await;
-    assert_eq!(encrypted(&database).await.as_deref(), Some("true"));
+    assert_eq!(query_ssl_status(&database).await.as_deref(), Some("true"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_password_is_refused_without_showing_it() {
+async fn wrong_password_is_rejected_and_not_logged() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.password", "S3cr3t-wrong");
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
-    assert!(said.contains("database.password"), "{said}");
-    assert!(!said.contains("S3cr3t"), "{said}");
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
+    assert!(output.contains("database.password"), "{output}");
+    assert!(!output.contains("S3cr3t"), "{output}");
 }

@@ -1,13 +1,15 @@
-//! What is meant for Azure Service Bus, taken by an ordinary AMQP broker: Apache ActiveMQ Artemis.
+//! The Service Bus sink against a generic AMQP broker, Apache ActiveMQ Artemis.
 
 use std::path::PathBuf;
 
 use crate::support::eventually;
-use crate::support::polled::{Load, Polled, arrived, assert_same};
-use crate::support::service_bus::Taken;
-use crate::support::services::{Services, dev, scratch};
+use crate::support::polled::{
+    BackgroundLoad, PolledOutbox, assert_sequences_eq, delivered_sequences,
+};
+use crate::support::service_bus::AcceptedMessage;
+use crate::support::services::{Services, run_dev_script, scratch_dir};
 
-/// A broker of the test's own, with the queue `claims`.
+/// A dedicated Artemis broker with a `claims` queue.
 struct Artemis {
     folder: PathBuf,
     port: String,
@@ -15,33 +17,33 @@ struct Artemis {
 
 impl Artemis {
     fn start() -> Self {
-        let folder = scratch("artemis");
-        let port = dev("artemis", &["start", folder.to_str().unwrap()]);
+        let folder = scratch_dir("artemis");
+        let port = run_dev_script("artemis", &["start", folder.to_str().unwrap()]);
         Self { folder, port }
     }
 
-    fn tell(&self, order: &[&str]) -> String {
+    fn run(&self, args: &[&str]) -> String {
         let folder = self.folder.to_str().unwrap();
-        dev("artemis", &[&order[..1], &[folder], &order[1..]].concat())
+        run_dev_script("artemis", &[&args[..1], &[folder], &args[1..]].concat())
     }
 
-    fn read(&self) -> Vec<Taken> {
-        let read = self.tell(&["read"]);
-        read.lines().map(Taken::of_log).collect()
+    fn read(&self) -> Vec<AcceptedMessage> {
+        let read = self.run(&["read"]);
+        read.lines().map(AcceptedMessage::from_log_line).collect()
     }
 }
 
 impl Drop for Artemis {
     fn drop(&mut self) {
-        self.tell(&["stop", "kill"]);
+        self.run(&["stop", "kill"]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_amqp_broker_that_ends_under_load_loses_nothing() {
+async fn amqp_broker_restart_under_load_loses_no_events() {
     let artemis = Artemis::start();
-    let polled = Polled::outbox(Services::shared()).await;
-    let mut setup = polled.instance("single");
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
+    let mut setup = polled.instance_setup("single");
     let connection = format!(
         "Endpoint=sb://127.0.0.1:{};SharedAccessKeyName=any;SharedAccessKey=any;UseDevelopmentEmulator=true",
         artemis.port
@@ -51,18 +53,21 @@ async fn an_amqp_broker_that_ends_under_load_loses_nothing() {
     setup.set("outboxd.servicebus.entity", "claims");
     let mut outboxd = setup.spawn();
 
-    let load = Load::start(&polled.database);
-    for end in [["stop"].as_slice(), &["stop", "kill"]] {
-        let before = polled.marked().await.len();
+    let load = BackgroundLoad::start(&polled.database);
+    for stop_command in [["stop"].as_slice(), &["stop", "kill"]] {
+        let before = polled.processed_ids().await.len();
         eventually("events are delivered", async || {
-            (polled.marked().await.len() > before + 500).then_some(())
+            (polled.processed_ids().await.len() > before + 500).then_some(())
         })
         .await;
-        artemis.tell(end);
-        artemis.tell(&["start"]);
+        artemis.run(stop_command);
+        artemis.run(&["start"]);
     }
-    load.end().await;
-    polled.all_marked().await;
+    load.finish().await;
+    polled.wait_until_processed().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    assert_same(&arrived(&artemis.read()), &polled.written().await);
+    assert_sequences_eq(
+        &delivered_sequences(&artemis.read()),
+        &polled.written_sequences().await,
+    );
 }

@@ -1,11 +1,11 @@
-//! Encrypted to Kafka, and the broker's identity checked.
+//! TLS connections to Kafka and verification of the broker's certificate.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, Services, scratch};
+use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::topic;
 
 fn openssl(folder: &Path, arguments: &str) {
@@ -14,14 +14,14 @@ fn openssl(folder: &Path, arguments: &str) {
         .current_dir(folder)
         .output()
         .expect("openssl runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "openssl {arguments}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "openssl {arguments}: {stderr}");
 }
 
-/// A folder with a server's and a client's certificate, signed by an authority that is signed by the
-/// one in `root.pem`; `other.pem` is nobody's. `store.pem` has all that the server shows.
+/// Creates a directory with server and client certificates, signed by an intermediate CA under
+/// `root.pem`. `other.pem` is an unrelated CA, and `store.pem` holds the server's key and chain.
 pub fn certificates() -> PathBuf {
-    let folder = scratch("kafka-certs");
+    let folder = scratch_dir("kafka-certs");
     std::fs::write(
         folder.join("openssl.cnf"),
         "[req]\ndistinguished_name = name\n[name]\n\
@@ -29,36 +29,37 @@ pub fn certificates() -> PathBuf {
          [server]\nsubjectAltName = IP:127.0.0.1\nbasicConstraints = CA:FALSE\n",
     )
     .expect("write openssl.cnf");
-    let make = |name: &str, section: &str, more: &str| {
+    let create_certificate = |name: &str, section: &str, extra_args: &str| {
         openssl(
             &folder,
             &format!(
-                "req -x509 -config openssl.cnf -extensions {section} -subj /CN={name} -days 3650 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem{more}"
+                "req -x509 -config openssl.cnf -extensions {section} -subj /CN={name} -days 3650 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem{extra_args}"
             ),
         );
     };
-    make("root", "authority", "");
-    make("other", "authority", "");
-    make("between", "authority", " -CA root.pem -CAkey root.key");
+    create_certificate("root", "authority", "");
+    create_certificate("other", "authority", "");
+    create_certificate("between", "authority", " -CA root.pem -CAkey root.key");
     for name in ["server", "client"] {
-        make(name, "server", " -CA between.pem -CAkey between.key");
+        create_certificate(name, "server", " -CA between.pem -CAkey between.key");
     }
-    let part = |name: &str| std::fs::read_to_string(folder.join(name)).expect("openssl wrote it");
+    let read_pem =
+        |name: &str| std::fs::read_to_string(folder.join(name)).expect("read the openssl output");
     let store = ["server.key", "server.pem", "between.pem"]
-        .map(part)
+        .map(read_pem)
         .concat();
     std::fs::write(folder.join("store.pem"), store).expect("write store.pem");
     folder
 }
 
-/// A broker whose second listener is encrypted.
-fn encrypted() -> (OwnKafka, PathBuf) {
+/// Starts a broker whose second listener uses TLS.
+fn start_tls_broker() -> (DedicatedKafka, PathBuf) {
     let folder = certificates();
     let store = format!(
         "ssl.keystore.location={}",
         folder.join("store.pem").display()
     );
-    let kafka = OwnKafka::start_with(&[
+    let kafka = DedicatedKafka::start_with(&[
         "--prop",
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PROXIED:SSL,CONTROLLER:PLAINTEXT",
         "--prop",
@@ -70,39 +71,39 @@ fn encrypted() -> (OwnKafka, PathBuf) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_authority_behind_the_brokers_own_is_trusted_and_a_wrong_one_is_named() {
-    let (kafka, folder) = encrypted();
+async fn root_ca_is_trusted_and_wrong_ca_is_reported() {
+    let (kafka, folder) = start_tls_broker();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = Setup::of(&database);
-    setup.kafka_at(&kafka.second_address());
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&kafka.second_address());
     setup.set("producer.override.security.protocol", "SSL");
-    let authority = |name: &str| folder.join(name).to_str().unwrap().to_owned();
-    let trust = |name: &str| std::fs::copy(authority(name), authority("trusted.pem"));
-    trust("other.pem").expect("copy the authority");
-    setup.set(
-        "producer.override.ssl.ca.location",
-        &authority("trusted.pem"),
+    let ca_path = |name: &str| folder.join(name).to_str().unwrap().to_owned();
+    let trust = |name: &str| std::fs::copy(ca_path(name), ca_path("trusted.pem"));
+    trust("other.pem").expect("copy the CA certificate");
+    setup.set("producer.override.ssl.ca.location", &ca_path("trusted.pem"));
+    let trusted = format!(
+        "trusted CA certificates were loaded from {}",
+        ca_path("trusted.pem")
     );
-    let trusted = format!("those in {}", authority("trusted.pem"));
-    let said = setup.tell("check", &[]);
-    said.expect(1, &["TLS with Kafka failed", &trusted]);
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(1, &["TLS with Kafka failed", &trusted]);
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    outboxd.says("certificate verify failed").await;
-    outboxd.ready_becomes(503).await;
+    database.insert_event("CLM-1", "{}").await;
+    outboxd.wait_for_log("certificate verify failed").await;
+    outboxd.wait_for_ready_status(503).await;
 
-    trust("root.pem").expect("replace the authority");
-    setup.tell("check", &[]).expect(0, &[]);
-    database.all_confirmed().await;
+    trust("root.pem").expect("replace the CA certificate");
+    setup.run_command("check", &[]).assert_exit(0, &[]);
+    database.wait_until_confirmed().await;
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&kafka.address(), &topic), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// What people have in a Connect worker's or a connector's file, under the Java client's names,
-/// and stores as Java's keytool makes them.
+/// Uses the Java client's option names, as in a Kafka Connect worker or connector file, and stores
+/// created by Java's keytool.
 #[tokio::test(flavor = "multi_thread")]
-async fn logins_and_stores_are_taken_under_the_java_clients_names() {
+async fn java_client_sasl_and_keystore_options_are_supported() {
     let folder = certificates();
     let path = |name: &str| folder.join(name).to_str().unwrap().to_owned();
     openssl(
@@ -128,7 +129,7 @@ async fn logins_and_stores_are_taken_under_the_java_clients_names() {
                 kind,
             ])
             .output()
-            .expect("keytool runs, it comes with Java");
+            .expect("run keytool, which is part of the JDK");
         assert!(output.status.success(), "{output:?}");
     }
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -148,19 +149,19 @@ async fn logins_and_stores_are_taken_under_the_java_clients_names() {
     ];
     let arguments: Vec<&str> = settings
         .iter()
-        .flat_map(|it| ["--prop", it.as_str()])
+        .flat_map(|setting| ["--prop", setting.as_str()])
         .collect();
-    let kafka = OwnKafka::start_with(&arguments);
+    let kafka = DedicatedKafka::start_with(&arguments);
     let add = "SCRAM-SHA-256=[password=s3cret]";
     let entity = ["--entity-type", "users", "--entity-name", "relay"];
     let alter = ["--alter", "--add-config", add];
-    kafka.tool("configs", &[alter.as_slice(), &entity].concat());
+    kafka.run_tool("configs", &[alter.as_slice(), &entity].concat());
 
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.claim.events", database.name);
-    let with = |mechanism: &str, module: &str, password: &str, trust: &str| {
-        let mut setup = Setup::of(&database);
-        setup.kafka_at(&kafka.second_address());
+    let make_setup = |mechanism: &str, module: &str, password: &str, trust: &str| {
+        let mut setup = Setup::new(&database);
+        setup.set_kafka_address(&kafka.second_address());
         let jaas = format!("{module} username=\"relay\" password=\"{password}\";");
         for (name, value) in [
             ("security.protocol", "SASL_SSL"),
@@ -187,10 +188,10 @@ async fn logins_and_stores_are_taken_under_the_java_clients_names() {
         ("PLAIN", plain, "s3cret;=", "trust.p12"),
         ("SCRAM-SHA-256", scram, "s3cret", "root.pem"),
     ] {
-        let setup = with(mechanism, module, password, trust);
+        let setup = make_setup(mechanism, module, password, trust);
         let mut outboxd = setup.start().await;
-        database.event("CLM-1", "{}").await;
-        database.all_confirmed().await;
+        database.insert_event("CLM-1", "{}").await;
+        database.wait_until_confirmed().await;
         events += 1;
         assert_eq!(
             topic::count(&kafka.address(), &topic),
@@ -201,18 +202,21 @@ async fn logins_and_stores_are_taken_under_the_java_clients_names() {
         for secret in ["s3cret", "changeit"] {
             assert!(!log.contains(secret), "{log}");
         }
-        let said = "producer.override.acks: it has no effect here";
-        assert!(log.contains(said), "{log}");
+        let output = "producer.override.acks: has no effect because";
+        assert!(log.contains(output), "{log}");
         assert_eq!(outboxd.stop().await, 0, "{log}");
     }
-    let (code, said) = with("PLAIN", plain, "s3cret;=", "trust.jks").fails();
-    assert_eq!(code, 2, "{said}");
-    assert!(said.contains("keytool -importkeystore"), "{said}");
-    let mut without_key = with("PLAIN", plain, "s3cret;=", "trust.p12");
+    let (code, output) = make_setup("PLAIN", plain, "s3cret;=", "trust.jks").run_until_exit();
+    assert_eq!(code, 2, "{output}");
+    assert!(output.contains("keytool -importkeystore"), "{output}");
+    let mut without_key = make_setup("PLAIN", plain, "s3cret;=", "trust.p12");
     without_key.set(
         "producer.override.ssl.keystore.location",
         &path("trust.p12"),
     );
-    let (_, said) = without_key.fails();
-    assert!(said.contains("it holds no private key"), "{said}");
+    let (_, output) = without_key.run_until_exit();
+    assert!(
+        output.contains("the key store contains no private key"),
+        "{output}"
+    );
 }

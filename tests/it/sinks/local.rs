@@ -1,4 +1,4 @@
-//! The sinks besides Kafka.
+//! The stdout and null sinks.
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
@@ -6,16 +6,18 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standard_output_shows_topic_key_headers_and_value() {
+async fn stdout_sink_prints_topic_key_headers_and_value() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.sink.type", "stdout");
     let mut outboxd = setup.start().await;
-    let id = database.event("CLM-1001", r#"{"amount": 1250.50}"#).await;
-    database.all_confirmed().await;
+    let id = database
+        .insert_event("CLM-1001", r#"{"amount": 1250.50}"#)
+        .await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
     assert_eq!(
-        outboxd.output(),
+        outboxd.stdout(),
         format!(
             "{}.claim.events  key=CLM-1001  headers=[id:{id}, eventType:ClaimSubmitted]  value={{\"amount\": 1250.50}}\n",
             database.name
@@ -24,17 +26,17 @@ async fn standard_output_shows_topic_key_headers_and_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_null_sink_acknowledges_everything() {
+async fn null_sink_acknowledges_all_events() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.sink.type", "null");
     let _outboxd = setup.start().await;
     for number in 0..10 {
-        database.event(&format!("CLM-{number}"), "{}").await;
+        database.insert_event(&format!("CLM-{number}"), "{}").await;
     }
     let end = database.wal_end().await;
-    eventually("the slot moves", async || {
-        database.confirmed(&end).await.then_some(())
+    eventually("the slot advances", async || {
+        database.is_confirmed(&end).await.then_some(())
     })
     .await;
 }

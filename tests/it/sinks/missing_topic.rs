@@ -1,80 +1,80 @@
-//! A topic that is missing, or that outboxd may not write to, holds its events up and loses none.
+//! A missing or unauthorised topic blocks its events without losing any.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, Services, dev};
+use crate::support::services::{DedicatedKafka, Services, run_dev_script};
 use crate::support::topic::{self, Record};
-use crate::support::{first_copies, http};
+use crate::support::{deduplicate, http};
 
-fn event(aggregate_type: &str, key: &str) -> String {
+fn insert_event_sql(aggregate_type: &str, key: &str) -> String {
     format!(
         "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
          VALUES (gen_random_uuid(), '{aggregate_type}', '{key}', 't', '{{}}');"
     )
 }
 
-fn keys(kafka: &OwnKafka, topic: &str) -> Vec<String> {
+fn read_keys(kafka: &DedicatedKafka, topic: &str) -> Vec<String> {
     let records = topic::read_all(&kafka.address(), topic);
     records.iter().map(Record::key_text).collect()
 }
 
-/// Four events, one of them for the topic of `second`, which cannot be had until `mend`; `words`
-/// are what is said of it.
-async fn holds_its_events_up(
-    kafka: &OwnKafka,
+/// Writes events to two topics, the second of which is unusable until the fix is applied. Asserts
+/// that readiness reports the expected text and that all events are delivered afterwards.
+async fn assert_blocks_until_fixed(
+    kafka: &DedicatedKafka,
     database: &TestDatabase,
-    words: &[&str],
-    mend: impl AsyncFnOnce(&str),
+    expected: &[&str],
+    fix: impl AsyncFnOnce(&str),
 ) {
     let [first, second] =
         ["first", "second"].map(|kind| format!("{}.{kind}.events", database.name));
-    let mut outboxd = Setup::of(database).start().await;
+    let mut outboxd = Setup::new(database).start().await;
     database
         .execute(&format!(
             "{} {} {} {}",
-            event("first", "1"),
-            event("second", "2").replace(
+            insert_event_sql("first", "1"),
+            insert_event_sql("second", "2").replace(
                 "gen_random_uuid()",
                 "'00000000-0000-0000-0000-000000000002'"
             ),
-            event("second", "3"),
-            event("first", "4"),
+            insert_event_sql("second", "3"),
+            insert_event_sql("first", "4"),
         ))
         .await;
-    outboxd.says("Failed.").await;
-    let said = outboxd.ready_becomes(503).await;
-    let event = "the event 00000000-0000-0000-0000-000000000002 of table public.outbox";
-    for word in words.iter().chain(&[event, second.as_str()]) {
-        assert!(said.contains(word), "{word} is missing in {said}");
+    outboxd.wait_for_log("Connector failed.").await;
+    let body = outboxd.wait_for_ready_status(503).await;
+    let event_description = "event 00000000-0000-0000-0000-000000000002 from table public.outbox";
+    for fragment in expected.iter().chain(&[event_description, second.as_str()]) {
+        assert!(body.contains(fragment), "{fragment} not found in {body}");
     }
-    assert!(!database.confirmed(&database.wal_end().await).await);
+    assert!(!database.is_confirmed(&database.wal_end().await).await);
 
-    mend(&second).await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
-    assert_eq!(keys(kafka, &second), ["2", "3"]);
-    // What was in flight with it may have come again, once, to see which it is.
-    let of_first = keys(kafka, &first);
-    assert!(of_first.len() <= 4, "{of_first:?}");
-    assert_eq!(first_copies(of_first), ["1", "4"]);
+    fix(&second).await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    assert_eq!(read_keys(kafka, &second), ["2", "3"]);
+    // Other in-flight events may have been resent once to isolate the failing event.
+    let first_keys = read_keys(kafka, &first);
+    assert!(first_keys.len() <= 4, "{first_keys:?}");
+    assert_eq!(deduplicate(first_keys), ["1", "4"]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_nobody_makes_is_named_and_waited_for() {
-    let kafka = OwnKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+async fn missing_topic_is_reported_and_retried_until_created() {
+    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let first = format!("{}.first.events", database.name);
     topic::create(&kafka.address(), &first, 1).await;
-    holds_its_events_up(&kafka, &database, &["create the topic"], async |second| {
+    assert_blocks_until_fixed(&kafka, &database, &["create the topic"], async |second| {
         topic::create(&kafka.address(), second, 1).await;
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_it_may_not_write_to_is_named_and_waited_for() {
-    let kafka = OwnKafka::start_with(&[
+async fn unauthorised_topic_is_reported_and_retried_until_granted() {
+    let kafka = DedicatedKafka::start_with(&[
         "--prop",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "--prop",
@@ -85,18 +85,18 @@ async fn a_topic_that_it_may_not_write_to_is_named_and_waited_for() {
         let topic = format!("{}.{kind}.events", database.name);
         topic::create(&kafka.address(), &topic, 1).await;
     }
-    // With this, all else is forbidden on the topic.
+    // Once a topic has an ACL, all other operations on it are denied.
     let second = format!("{}.second.events", database.name);
     let readers = ["--allow-principal", "User:*", "--operation", "Read"];
-    let of_second = ["--add", "--topic", &second];
-    kafka.tool("acls", &[&of_second[..], &readers].concat());
-    holds_its_events_up(
+    let add_acl = ["--add", "--topic", &second];
+    kafka.run_tool("acls", &[&add_acl[..], &readers].concat());
+    assert_blocks_until_fixed(
         &kafka,
         &database,
         &["grant the client Write"],
         async |second| {
             let writers = ["--allow-principal", "User:*", "--operation", "Write"];
-            kafka.tool(
+            kafka.run_tool(
                 "acls",
                 &[&["--add", "--topic", second][..], &writers].concat(),
             );
@@ -105,43 +105,43 @@ async fn a_topic_that_it_may_not_write_to_is_named_and_waited_for() {
     .await;
 }
 
-/// Dead letters are for events that can never be sent; a topic can come right.
-async fn makes_no_dead_letters(
+/// Asserts that a fixable topic error produces no dead letters, which are for poison events only.
+async fn assert_no_dead_letters(
     prepare: impl AsyncFnOnce(&TestDatabase, &str, &mut Setup),
-    word: &str,
-    mend: impl AsyncFnOnce(&str, &str),
+    fragment: &str,
+    fix: impl AsyncFnOnce(&str, &str),
 ) {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &format!("{}.dead", database.name));
     prepare(&database, &topic, &mut setup).await;
     let mut outboxd = setup.start().await;
     for key in ["1", "2", "1"] {
-        database.event(key, "{}").await;
+        database.insert_event(key, "{}").await;
     }
-    outboxd.says("Failed.").await;
-    let said = outboxd.ready_becomes(503).await;
-    assert!(said.contains(word) && said.contains(&topic), "{said}");
+    outboxd.wait_for_log("Connector failed.").await;
+    let body = outboxd.wait_for_ready_status(503).await;
+    assert!(body.contains(fragment) && body.contains(&topic), "{body}");
 
-    mend(kafka, &topic).await;
-    // It would look again by itself after a while.
-    let address = outboxd.listens_at().await;
+    fix(kafka, &topic).await;
+    // Restart rather than wait for the automatic retry.
+    let address = outboxd.wait_for_http_address().await;
     http::request(&address, "POST", "/connectors/test/restart", "").await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     let records = topic::read_all(kafka, &topic);
-    let keys: Vec<String> = records.iter().map(Record::key_text).collect();
-    assert_eq!(keys, ["1", "2", "1"]);
+    let record_keys: Vec<String> = records.iter().map(Record::key_text).collect();
+    assert_eq!(record_keys, ["1", "2", "1"]);
     let dead_letters = outboxd.metric("outboxd_dead_letters_total").await;
     assert_eq!(dead_letters, Some(0.0));
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_comes_late_makes_no_dead_letters() {
-    makes_no_dead_letters(
+async fn topic_created_late_causes_no_dead_letters() {
+    assert_no_dead_letters(
         async |_, _, setup| {
             setup.set("producer.override.allow.auto.create.topics", "false");
             setup.set("producer.override.topic.metadata.propagation.max.ms", "200");
@@ -153,11 +153,11 @@ async fn a_topic_that_comes_late_makes_no_dead_letters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_comes_late_makes_no_dead_letters() {
-    makes_no_dead_letters(
+async fn partition_added_late_causes_no_dead_letters() {
+    assert_no_dead_letters(
         async |database, topic, setup| {
-            let second = "ALTER TABLE outbox ADD COLUMN place int NOT NULL DEFAULT 1";
-            database.execute(second).await;
+            let add_column = "ALTER TABLE outbox ADD COLUMN place int NOT NULL DEFAULT 1";
+            database.execute(add_column).await;
             topic::create(&database.services.kafka, topic, 1).await;
             setup.set(
                 "transforms.outbox.table.fields.additional.placement",
@@ -168,7 +168,7 @@ async fn a_partition_that_comes_late_makes_no_dead_letters() {
         async |kafka, topic| {
             let partitions = ["--alter", "--topic", topic, "--partitions", "2"];
             let topics = ["topics", "--bootstrap-server", kafka];
-            dev("kafka-tool", &[&topics[..], &partitions].concat());
+            run_dev_script("kafka-tool", &[&topics[..], &partitions].concat());
         },
     )
     .await;

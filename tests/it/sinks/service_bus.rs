@@ -1,25 +1,24 @@
-//! Azure Service Bus as a sink, against an imitation; what is said to have arrived was read by
-//! Microsoft's own client.
+//! The Azure Service Bus sink, against a mock whose messages are read with Microsoft's client.
 
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::{Value, json};
 
 use crate::support::database::TestDatabase;
-use crate::support::first_copies;
+use crate::support::deduplicate;
 use crate::support::outboxd::Setup;
-use crate::support::service_bus::{ServiceBus, Taken};
-use crate::support::services::{Services, scratch};
+use crate::support::service_bus::{AcceptedMessage, MockServiceBus};
+use crate::support::services::{Services, scratch_dir};
 
-/// The queue or topic that the exercise's events are routed to.
+/// Returns the queue or topic to which the default test connector routes events.
 fn entity(database: &TestDatabase) -> String {
     format!("{}.claim.events", database.name)
 }
 
-/// A connector that sends to one queue or topic.
-fn setup(database: &TestDatabase, bus: &ServiceBus, entity: &str) -> Setup {
-    let mut setup = Setup::of(database);
-    bus.receives_from(&mut setup);
+/// Returns a connector that sends to a single queue or topic.
+fn setup(database: &TestDatabase, bus: &MockServiceBus, entity: &str) -> Setup {
+    let mut setup = Setup::new(database);
+    bus.configure_sink(&mut setup);
     setup.set("outboxd.servicebus.entity", entity);
     setup
 }
@@ -29,11 +28,11 @@ async fn database() -> TestDatabase {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_arrives_as_a_message_whatever_the_queue_needs() {
+async fn event_is_delivered_to_topic_and_partitioned_session_queue() {
     let database = database().await;
     let events = entity(&database);
     let (topic, all) = (events.as_str(), format!("{events}/all"));
-    let bus = ServiceBus::start(&[
+    let bus = MockServiceBus::start(&[
         "--tls",
         "--topic",
         topic,
@@ -42,7 +41,7 @@ async fn an_event_arrives_as_a_message_whatever_the_queue_needs() {
         "--queue",
         "claims,session,partitioned,dedup",
     ]);
-    let authority = bus.authority.clone().expect("TLS");
+    let ca_path = bus.ca_file.clone().expect("TLS");
     let expected = |id: uuid::Uuid| {
         json!({
             "message_id": id.to_string(),
@@ -61,14 +60,14 @@ async fn an_event_arrives_as_a_message_whatever_the_queue_needs() {
         message
     };
     let session = ["--session", "CLM-1"];
-    for (only, read, options) in [
+    for (fixed_entity, read, options) in [
         (None, all.as_str(), [].as_slice()),
         (Some("claims"), "claims", session.as_slice()),
     ] {
-        let mut setup = Setup::of(&database);
-        bus.receives_from(&mut setup);
-        if let Some(only) = only {
-            setup.set("outboxd.servicebus.entity", only);
+        let mut setup = Setup::new(&database);
+        bus.configure_sink(&mut setup);
+        if let Some(fixed_entity) = fixed_entity {
+            setup.set("outboxd.servicebus.entity", fixed_entity);
             setup.set(
                 "key.converter",
                 "org.apache.kafka.connect.json.JsonConverter",
@@ -76,19 +75,19 @@ async fn an_event_arrives_as_a_message_whatever_the_queue_needs() {
         }
         setup
             .environment
-            .push(("SSL_CERT_FILE".to_owned(), authority.clone()));
+            .push(("SSL_CERT_FILE".to_owned(), ca_path.clone()));
         let mut outboxd = setup.start().await;
-        let id = database.event("CLM-1", r#"{"by": "Zoë"}"#).await;
-        database.all_confirmed().await;
-        outboxd.ready_becomes(200).await;
-        let messages = bus.read(read, 1, options);
+        let id = database.insert_event("CLM-1", r#"{"by": "Zoë"}"#).await;
+        database.wait_until_confirmed().await;
+        outboxd.wait_for_ready_status(200).await;
+        let messages = bus.receive(read, 1, options);
         let messages: Vec<Value> = messages.into_iter().map(without_number).collect();
         assert_eq!(messages, [expected(id)]);
         assert_eq!(outboxd.stop().await, 0);
         assert!(
-            outboxd.complaints().is_empty(),
+            outboxd.warnings_and_errors().is_empty(),
             "{:?}",
-            outboxd.complaints()
+            outboxd.warnings_and_errors()
         );
         assert!(
             !outboxd.log().contains("SAS_KEY_VALUE"),
@@ -98,31 +97,31 @@ async fn an_event_arrives_as_a_message_whatever_the_queue_needs() {
     }
 }
 
-/// What a queue shows of numbered events.
+/// Counts of missing and reordered events in a queue.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Verdict {
+struct DeliveryErrors {
     missing: u64,
     out_of_order: usize,
 }
 
-fn judge(taken: &[Taken], written: u64) -> Verdict {
+fn count_delivery_errors(received: &[AcceptedMessage], written: u64) -> DeliveryErrors {
     let mut seen = HashMap::new();
     let mut last: BTreeMap<&str, u64> = BTreeMap::new();
-    let mut verdict = Verdict::default();
-    for message in taken {
+    let mut errors = DeliveryErrors::default();
+    for message in received {
         let number = message.body["n"].as_u64().expect("a number");
         if seen.insert(number, ()).is_some() {
             continue;
         }
         let last = last.entry(&message.key).or_default();
-        verdict.out_of_order += usize::from(number < *last);
+        errors.out_of_order += usize::from(number < *last);
         *last = number;
     }
-    verdict.missing = written - seen.len() as u64;
-    verdict
+    errors.missing = written - seen.len() as u64;
+    errors
 }
 
-/// The next 20 numbered events, in one transaction, of 50 keys.
+/// Writes the next 20 numbered events in one transaction, spread over 50 keys.
 async fn write(database: &TestDatabase, written: &mut u64) {
     let (first, last) = (*written + 1, *written + 20);
     database
@@ -136,11 +135,11 @@ async fn write(database: &TestDatabase, written: &mut u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_the_service_does_nothing_is_lost_or_out_of_order() {
-    // With partitions there are many transfers on their way, each of one key.
+async fn service_faults_do_not_lose_or_reorder_events() {
+    // A partitioned queue has many transfers in flight, each for a single key.
     for (kind, events) in [("claims", 2000), ("claims,partitioned", 500)] {
         let database = database().await;
-        let bus = ServiceBus::start(&["--queue", kind]);
+        let bus = MockServiceBus::start(&["--queue", kind]);
         let mut setup = setup(&database, &bus, "claims");
         setup.set("outboxd.servicebus.timeout.ms", "5000");
         let mut outboxd = setup.start().await;
@@ -155,89 +154,107 @@ async fn whatever_the_service_does_nothing_is_lost_or_out_of_order() {
         ];
         let mut written = 0;
         for (number, fault) in (1..).zip(faults) {
-            bus.fault(fault, 1, 1).await;
+            bus.inject_fault(fault, 1, 1).await;
             while written < events * number / faults.len() as u64 {
                 write(&database, &mut written).await;
             }
-            // They can have gone in fewer transfers than it takes.
-            while bus.faults_left().await > 0 {
+            // The events may have been sent in too few transfers to trigger the fault.
+            while bus.pending_fault_count().await > 0 {
                 write(&database, &mut written).await;
-                database.all_confirmed().await;
+                database.wait_until_confirmed().await;
             }
         }
-        database.all_confirmed().await;
-        let taken = bus.taken();
-        assert_eq!(judge(&taken, written), Verdict::default(), "{kind}");
-        // Only what was on its way when an answer was lost came again.
-        let answers_lost = 3;
-        let most = answers_lost * taken.iter().map(|it| it.together).max().unwrap().max(100);
-        let repeats = taken.len() as u64 - written;
-        assert!(repeats <= most, "{kind}: {repeats} repeats");
-        println!("{kind}: {written} events, {repeats} repeats");
+        database.wait_until_confirmed().await;
+        let received = bus.accepted();
+        assert_eq!(
+            count_delivery_errors(&received, written),
+            DeliveryErrors::default(),
+            "{kind}"
+        );
+        // Only events that were in flight when an acknowledgement was lost may be duplicated.
+        let lost_acks = 3;
+        let max_duplicates = lost_acks
+            * received
+                .iter()
+                .map(|message| message.batch_size)
+                .max()
+                .unwrap()
+                .max(100);
+        let duplicates = received.len() as u64 - written;
+        assert!(
+            duplicates <= max_duplicates,
+            "{kind}: {duplicates} duplicates"
+        );
+        println!("{kind}: {written} events, {duplicates} duplicates");
         assert_eq!(outboxd.stop().await, 0);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_end_of_what_idles_is_nothing_to_speak_of() {
+async fn closing_idle_links_and_connections_logs_no_warning() {
     let database = database().await;
-    let bus = ServiceBus::start(&["--queue", "claims,dedup"]);
+    let bus = MockServiceBus::start(&["--queue", "claims,dedup"]);
     let mut outboxd = setup(&database, &bus, "claims").start().await;
-    database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    for (path, order) in [
-        // Links end after 10 minutes.
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    for (path, body) in [
+        // Idle links are detached after 10 minutes.
         ("/clock", json!({"advance": 700})),
         ("/detach", json!({})),
         ("/close", json!({})),
         ("/close", json!({"abrupt": true})),
     ] {
-        bus.order(path, &order).await;
-        database.event("CLM-1", "{}").await;
-        database.all_confirmed().await;
+        bus.send_control(path, &body).await;
+        database.insert_event("CLM-1", "{}").await;
+        database.wait_until_confirmed().await;
     }
-    assert_eq!(bus.read("claims", 5, &[]).len(), 5);
-    outboxd.ready_becomes(200).await;
+    assert_eq!(bus.receive("claims", 5, &[]).len(), 5);
+    outboxd.wait_for_ready_status(200).await;
     assert_eq!(outboxd.stop().await, 0);
     assert!(
-        outboxd.complaints().is_empty(),
+        outboxd.warnings_and_errors().is_empty(),
         "{:?}",
-        outboxd.complaints()
+        outboxd.warnings_and_errors()
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_wait_for_a_queue_that_is_made_later() {
+async fn events_are_delivered_once_missing_queue_is_created() {
     let database = database().await;
-    let bus = ServiceBus::start(&["--queue", "other"]);
+    let bus = MockServiceBus::start(&["--queue", "other"]);
     let mut setup = setup(&database, &bus, "claims");
-    // An outage makes no dead letter.
+    // An outage must not produce dead letters.
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", "other");
-    setup.tell("check", &[]).expect(
+    setup.run_command("check", &[]).assert_exit(
         1,
         &["create the queue or topic", "Events can be sent to other"],
     );
     let mut outboxd = setup.start().await;
-    let id = database.event("CLM-1", "{}").await;
-    let said = outboxd.ready_becomes(503).await;
+    let id = database.insert_event("CLM-1", "{}").await;
+    let output = outboxd.wait_for_ready_status(503).await;
     assert!(
-        said.contains("claims") && said.contains("create the queue or topic"),
-        "{said}"
+        output.contains("claims") && output.contains("create the queue or topic"),
+        "{output}"
     );
-    bus.order("/entities", &json!({"queue": "claims"})).await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
-    let messages = bus.read("claims", 1, &[]);
+    bus.send_control("/entities", &json!({"queue": "claims"}))
+        .await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    let messages = bus.receive("claims", 1, &[]);
     assert_eq!(messages[0]["message_id"], id.to_string());
-    assert!(bus.taken().iter().all(|message| message.entity == "claims"));
+    assert!(
+        bus.accepted()
+            .iter()
+            .all(|message| message.entity == "claims")
+    );
     assert_eq!(outboxd.stop().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_too_large_or_has_too_long_a_key_is_refused_alone() {
+async fn oversized_message_or_key_is_rejected_individually() {
     let database = database().await;
-    let bus = ServiceBus::start(&["--queue", "claims", "--queue", "dead"]);
+    let bus = MockServiceBus::start(&["--queue", "claims", "--queue", "dead"]);
     let mut setup = setup(&database, &bus, "claims");
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", "dead");
@@ -251,23 +268,23 @@ async fn a_message_that_is_too_large_or_has_too_long_a_key_is_refused_alone() {
         (&long, "{}"),
         ("CLM-1", "{}"),
     ] {
-        ids.push(database.event(key, payload).await.to_string());
+        ids.push(database.insert_event(key, payload).await.to_string());
     }
-    database.all_confirmed().await;
-    let of = |messages: &[Value]| -> Vec<String> {
+    database.wait_until_confirmed().await;
+    let message_ids = |messages: &[Value]| -> Vec<String> {
         let ids = messages
             .iter()
             .map(|message| message["message_id"].as_str());
         ids.map(|id| id.unwrap_or_default().to_owned()).collect()
     };
-    let mut dead = bus.read("dead", 2, &[]);
-    // Until Service Bus has said how large a message may be, the second one is refused first.
+    let mut dead = bus.receive("dead", 2, &[]);
+    // Until Service Bus has reported its max message size, the long key is rejected first.
     dead.sort_by_key(|letter| letter["message_id"] != ids[1].as_str());
-    assert_eq!(of(&dead), ids[1..3]);
-    // The first one goes again if its acknowledgement was still on the way when the second was refused.
-    let taken = bus.taken().into_iter();
-    let claims = taken.filter(|message| message.entity == "claims");
-    let claims = first_copies(claims.map(|message| message.id));
+    assert_eq!(message_ids(&dead), ids[1..3]);
+    // The first event is resent if it was still unacknowledged when the second was rejected.
+    let received = bus.accepted().into_iter();
+    let claims = received.filter(|message| message.entity == "claims");
+    let claims = deduplicate(claims.map(|message| message.id));
     assert_eq!(claims, [ids[0].as_str(), &ids[3]]);
     let reason = |message: &Value| {
         let reason = &message["application_properties"]["__outboxd.error.reason"];
@@ -283,36 +300,36 @@ async fn a_message_that_is_too_large_or_has_too_long_a_key_is_refused_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_is_refused_or_ends_is_replaced() {
+async fn rejected_or_expired_token_is_replaced() {
     let database = database().await;
-    let folder = scratch("service-bus-tokens");
-    let (held, accepted) = (folder.join("token"), folder.join("accepted"));
+    let folder = scratch_dir("service-bus-tokens");
+    let (token_file, accepted) = (folder.join("token"), folder.join("accepted"));
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let in_a_while = now.expect("after 1970").as_secs() + 1000;
-    std::fs::write(&held, "wrong").expect("write the token");
-    std::fs::write(&accepted, format!("first {in_a_while}\nsecond")).expect("write the tokens");
-    let bus = ServiceBus::start(&[
+    let expires_at = now.expect("after 1970").as_secs() + 1000;
+    std::fs::write(&token_file, "wrong").expect("write the token");
+    std::fs::write(&accepted, format!("first {expires_at}\nsecond")).expect("write the tokens");
+    let bus = MockServiceBus::start(&[
         "--tls",
         "--queue",
         "claims",
         "--jwt",
         accepted.to_str().unwrap(),
     ]);
-    let mut setup = Setup::of(&database);
-    bus.receives_by_token(&mut setup, &held);
+    let mut setup = Setup::new(&database);
+    bus.configure_sink_with_token(&mut setup, &token_file);
     setup.set("outboxd.servicebus.entity", "claims");
     let mut outboxd = setup.start().await;
-    let id = database.event("CLM-1", "{}").await;
-    let said = outboxd.ready_becomes(503).await;
-    assert!(said.contains("refuses the login"), "{said}");
-    std::fs::write(&held, "first").expect("write the token");
-    database.all_confirmed().await;
-    // It ends while the link is in use.
-    std::fs::write(&held, "second").expect("write the token");
-    bus.order("/clock", &json!({"advance": 1100})).await;
-    let next = database.event("CLM-1", "{}").await;
-    database.all_confirmed().await;
-    let read = bus.read("claims", 2, &[]);
+    let id = database.insert_event("CLM-1", "{}").await;
+    let output = outboxd.wait_for_ready_status(503).await;
+    assert!(output.contains("rejected the credentials"), "{output}");
+    std::fs::write(&token_file, "first").expect("write the token");
+    database.wait_until_confirmed().await;
+    // The token expires while the link is in use.
+    std::fs::write(&token_file, "second").expect("write the token");
+    bus.send_control("/clock", &json!({"advance": 1100})).await;
+    let next = database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let read = bus.receive("claims", 2, &[]);
     let ids = read.iter().map(|message| message["message_id"].as_str());
     let expected = [id.to_string(), next.to_string()];
     assert!(
@@ -323,18 +340,18 @@ async fn a_token_that_is_refused_or_ends_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_reads_sessions_and_duplicate_detection_where_it_may() {
+async fn check_reports_sessions_and_duplicate_detection_when_permitted() {
     let database = database().await;
     let options = "--key owner=a --key sender=a:Send --queue short,session,dedup=20s --topic lonely \
         --topic events,dedup --subscription events/all --subscription events/ordered,session";
-    let bus = ServiceBus::start(&options.split(' ').collect::<Vec<_>>());
-    for (policy, entity, words) in [
+    let bus = MockServiceBus::start(&options.split(' ').collect::<Vec<_>>());
+    for (policy, entity, expected) in [
         (
             "owner",
             "short",
             [
                 "Queue short requires sessions",
-                "for 20 s, and an event can come again after 100 s",
+                "for 20 s, but an event can be resent after 100 s",
             ],
         ),
         (
@@ -348,23 +365,23 @@ async fn check_reads_sessions_and_duplicate_detection_where_it_may() {
         (
             "owner",
             "lonely",
-            ["has no subscription", "has no duplicate detection"],
+            ["has no subscription", "Duplicate detection is disabled for"],
         ),
         (
             "sender",
             "short",
             [
                 "can be sent to short",
-                "are not checked: this login may not read them",
+                "duplicate detection settings of short: access to the management API was denied",
             ],
         ),
     ] {
         let mut setup = setup(&database, &bus, entity);
-        let connection = bus.connection.replace("owner", policy);
+        let connection = bus.connection_string.replace("owner", policy);
         setup.set("outboxd.servicebus.connection.string", &connection);
         setup.set("outboxd.servicebus.management.port", bus.management_port());
-        let said = setup.tell("check", &[]);
-        said.expect(0, &words);
-        assert!(!said.output.contains("events/all"), "{said}");
+        let output = setup.run_command("check", &[]);
+        output.assert_exit(0, &expected);
+        assert!(!output.stdout.contains("events/all"), "{output}");
     }
 }

@@ -1,32 +1,36 @@
-//! Access tokens instead of passwords, for brokers and for the database.
+//! Access token authentication for Kafka and PostgreSQL.
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, OwnPostgres, Services, scratch};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, scratch_dir};
 use crate::support::token_server::{AUDIENCE, SECRET, TokenServer};
-use crate::support::{eventually, first_copies, http, topic};
+use crate::support::{deduplicate, eventually, http, topic};
 
-fn broker(tokens: &TokenServer) -> OwnKafka {
+fn start_broker(tokens: &TokenServer) -> DedicatedKafka {
     let arguments = tokens.broker_arguments();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    OwnKafka::start_with(&arguments)
+    DedicatedKafka::start_with(&arguments)
 }
 
-/// A connector that logs in to the broker's second listener with tokens from Azure.
-fn setup(database: &TestDatabase, kafka: &OwnKafka) -> Setup {
-    let mut setup = Setup::of(database);
-    setup.kafka_at(&kafka.second_address());
+/// Returns a connector that authenticates to the broker's second listener with Azure tokens.
+fn setup(database: &TestDatabase, kafka: &DedicatedKafka) -> Setup {
+    let mut setup = Setup::new(database);
+    setup.set_kafka_address(&kafka.second_address());
     setup.set("producer.override.security.protocol", "SASL_PLAINTEXT");
     setup.set("outboxd.kafka.login", "azure");
     setup.set("outboxd.kafka.login.scope", &format!("{AUDIENCE}/.default"));
     setup
 }
 
-/// One with the secret of an application.
-fn with_secret(database: &TestDatabase, kafka: &OwnKafka, tokens: &TokenServer) -> Setup {
+/// Returns a connector that obtains tokens with an application's client secret.
+fn setup_with_secret(
+    database: &TestDatabase,
+    kafka: &DedicatedKafka,
+    tokens: &TokenServer,
+) -> Setup {
     let mut setup = setup(database, kafka);
     setup.set("outboxd.azure.authority", &tokens.address);
     setup.set("outboxd.azure.tenant.id", "tenant");
@@ -36,12 +40,12 @@ fn with_secret(database: &TestDatabase, kafka: &OwnKafka, tokens: &TokenServer) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_identity_is_let_in_by_the_broker() {
+async fn broker_accepts_every_identity_type() {
     let tokens = TokenServer::start(Duration::from_secs(3600)).await;
-    let kafka = broker(&tokens);
+    let kafka = start_broker(&tokens);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-    let file = scratch("federated").join("token");
+    let file = scratch_dir("federated").join("token");
     std::fs::write(&file, format!("{SECRET}\n")).expect("write the cluster's token");
 
     let mut machine = setup(&database, &kafka);
@@ -59,8 +63,8 @@ async fn every_kind_of_identity_is_let_in_by_the_broker() {
         variable("AZURE_CLIENT_ID", "client"),
         variable("AZURE_FEDERATED_TOKEN_FILE", file.to_str().unwrap()),
     ];
-    let mut oauth = Setup::of(&database);
-    oauth.kafka_at(&kafka.second_address());
+    let mut oauth = Setup::new(&database);
+    oauth.set_kafka_address(&kafka.second_address());
     let endpoint = format!("{}/oauth", tokens.address);
     for (name, value) in [
         ("security.protocol", "SASL_PLAINTEXT"),
@@ -72,90 +76,96 @@ async fn every_kind_of_identity_is_let_in_by_the_broker() {
     ] {
         oauth.set(&format!("producer.override.{name}"), value);
     }
-    let secret = with_secret(&database, &kafka, &tokens);
+    let secret = setup_with_secret(&database, &kafka, &tokens);
     let all = [&machine, &apps, &workload, &oauth, &secret];
     for (setup, number) in all.into_iter().zip(1..) {
         let mut outboxd = setup.start().await;
-        database.event(&format!("CLM-{number}"), "{}").await;
-        database.all_confirmed().await;
-        assert_eq!(tokens.given(), number);
+        database.insert_event(&format!("CLM-{number}"), "{}").await;
+        database.wait_until_confirmed().await;
+        assert_eq!(tokens.issued_count(), number);
         assert_eq!(outboxd.stop().await, 0);
         let log = outboxd.log();
         assert!(!log.contains(SECRET), "{log}");
     }
-    secret.tell("check", &[]).expect(0, &[]);
+    secret.run_command("check", &[]).assert_exit(0, &[]);
     let events = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&kafka.address(), &events), 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_secret_is_told_with_the_servers_reason() {
+async fn rejected_secret_is_reported_with_server_reason() {
     let tokens = TokenServer::start(Duration::from_secs(3600)).await;
-    let kafka = broker(&tokens);
+    let kafka = start_broker(&tokens);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut setup = with_secret(&database, &kafka, &tokens);
+    let mut setup = setup_with_secret(&database, &kafka, &tokens);
     setup.set("outboxd.azure.client.secret", "wr0ng");
     let reason = "invalid_client: AADSTS7000215: Invalid client secret provided.";
-    setup.tell("check", &[]).expect(1, &[reason]);
-    let (code, said) = setup.fails();
-    assert_eq!(code, 3, "{said}");
+    setup.run_command("check", &[]).assert_exit(1, &[reason]);
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
     assert!(
-        said.contains(reason) && said.contains("outboxd.kafka.login"),
-        "{said}"
+        output.contains(reason) && output.contains("outboxd.kafka.login"),
+        "{output}"
     );
-    assert!(!said.contains("wr0ng"), "{said}");
+    assert!(!output.contains("wr0ng"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_are_renewed_while_producing_and_waited_for_once_they_have_expired() {
+async fn tokens_renew_under_load_and_delivery_resumes_after_expiry() {
     // The client logs in again when a tenth of a token's life is left, and looks once a second for the next one.
     // A broker refuses two logins within a second, so that tenth has to be well over a second.
     let tokens = TokenServer::start(Duration::from_secs(30)).await;
-    let kafka = broker(&tokens);
+    let kafka = start_broker(&tokens);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let outboxd = with_secret(&database, &kafka, &tokens).start().await;
+    let outboxd = setup_with_secret(&database, &kafka, &tokens).start().await;
     let mut sent = 0;
-    eventually(
-        "the first token has expired, and its successor is renewed",
-        async || {
+    let mut produce_until_token = async |number| {
+        eventually(&format!("token {number} is issued"), async || {
             sent += 1;
-            database.event(&format!("CLM-{sent}"), "{}").await;
-            (tokens.given() >= 3).then_some(())
-        },
-    )
-    .await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
-    let complaints = outboxd.serious_complaints();
-    assert!(complaints.is_empty(), "{complaints:?}");
+            database.insert_event(&format!("CLM-{sent}"), "{}").await;
+            (tokens.issued_count() >= number).then_some(())
+        })
+        .await;
+    };
+    produce_until_token(2).await;
+    // A broker that has just started can take longer than a probe's timeout for its first login.
+    let mut slow_first_login = outboxd.warnings_except_timeouts();
+    slow_first_login.retain(|line| line.contains("BrokerTransportFailure"));
+    // By now the first token has expired, and the client has logged in with the second.
+    produce_until_token(3).await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    let mut errors = outboxd.warnings_except_timeouts();
+    errors.retain(|line| !slow_first_login.contains(line));
+    assert!(errors.is_empty(), "{errors:?}");
     let expiry = r#"outboxd_token_expiry_timestamp_seconds,for="kafka""#;
     assert!(outboxd.metric(expiry).await > Some(1e9));
 
-    tokens.is_down(true);
-    // The broker ends a connection whose token has expired.
-    let said = outboxd.ready_becomes(503).await;
-    println!("no token: {said}");
+    tokens.set_down(true);
+    // The broker closes connections whose token has expired.
+    let output = outboxd.wait_for_ready_status(503).await;
+    println!("no token: {output}");
     sent += 1;
-    database.event(&format!("CLM-{sent}"), "{}").await;
-    tokens.is_down(false);
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    database.insert_event(&format!("CLM-{sent}"), "{}").await;
+    tokens.set_down(false);
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
     let events = format!("{}.claim.events", database.name);
     let records = topic::read_all(&kafka.address(), &events);
     let keys: Vec<String> = records.iter().map(topic::Record::key_text).collect();
     let expected: Vec<String> = (1..=sent).map(|number| format!("CLM-{number}")).collect();
     println!("{} events, {} sent", keys.len(), expected.len());
-    assert_eq!(first_copies(keys), expected);
+    assert_eq!(deduplicate(keys), expected);
 }
 
-/// One that lasts for an hour would be shown for most of it otherwise.
+/// Otherwise a rejected token with a one-hour lifetime would be reused for most of that hour.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_the_broker_refuses_is_replaced() {
+async fn token_rejected_by_broker_is_replaced() {
     let tokens = TokenServer::start(Duration::from_secs(3600)).await;
-    let others = TokenServer::start(Duration::from_secs(3600)).await;
-    let kafka = broker(&tokens);
+    let other_issuer = TokenServer::start(Duration::from_secs(3600)).await;
+    let kafka = start_broker(&tokens);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let file = scratch("token").join("token");
+    let file = scratch_dir("token").join("token");
     let write = async |server: &TokenServer| {
         let address = server.address.trim_start_matches("http://");
         let form = format!(
@@ -166,28 +176,28 @@ async fn a_token_that_the_broker_refuses_is_replaced() {
         assert_eq!(code, 200, "{token}");
         std::fs::write(&file, token).expect("write the token");
     };
-    write(&others).await;
+    write(&other_issuer).await;
     let mut setup = setup(&database, &kafka);
     setup.set("outboxd.kafka.login", "file");
     setup.set("outboxd.kafka.login.file", file.to_str().unwrap());
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
-    outboxd.ready_becomes(503).await;
+    database.insert_event("CLM-1", "{}").await;
+    outboxd.wait_for_ready_status(503).await;
     write(&tokens).await;
-    database.all_confirmed().await;
-    outboxd.ready_becomes(200).await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
-/// A role's password that is valid for a few seconds stands for a token, as on Azure and AWS: it
-/// is looked at only when a session begins.
+/// A role password that is valid for a few seconds simulates a token. As on Azure and AWS, it is
+/// only checked when a session starts.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_token_expires_under_load_and_the_next_one_is_taken() {
-    let postgres = OwnPostgres::start();
+async fn expired_database_token_is_replaced_under_load() {
+    let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let folder = scratch("database-token");
+    let folder = scratch_dir("database-token");
     database.execute("CREATE ROLE relay SUPERUSER LOGIN").await;
-    let script = command(&folder);
+    let script = create_token_script(&folder);
     let renew = async |token: &str, seconds: u32| {
         let valid = format!("now() + interval '{seconds} seconds'");
         let sql = format!(
@@ -197,7 +207,7 @@ async fn a_database_token_expires_under_load_and_the_next_one_is_taken() {
         std::fs::write(folder.join("token"), token).expect("write the token");
     };
     renew("t0ken-1", 3).await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.user", "relay");
     setup.connector.remove("database.password");
     setup.set("outboxd.database.login", "command");
@@ -206,33 +216,36 @@ async fn a_database_token_expires_under_load_and_the_next_one_is_taken() {
     let mut sent = 0;
     let mut send = async || {
         sent += 1;
-        database.event(&format!("CLM-{sent}"), "{}").await;
+        database.insert_event(&format!("CLM-{sent}"), "{}").await;
         sent
     };
     let expired = "SELECT (rolvaliduntil < now())::text FROM pg_roles WHERE rolname = 'relay'";
     eventually("the token expires", async || {
         send().await;
-        (database.ask(expired).await.as_deref() == Some("true")).then_some(())
+        (database.query_text(expired).await.as_deref() == Some("true")).then_some(())
     })
     .await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(
         outboxd.metric("outboxd_reconnects_total").await,
         Some(0.0),
-        "an open session lives on"
+        "an open session should outlive its token"
     );
-    // The old one is not taken any more, and the next one is a moment late.
+    // The old token is no longer accepted, and the new one is not available yet.
     database
         .execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'relay'")
         .await;
-    eventually("the old token is refused", async || {
+    eventually("the old token is rejected", async || {
         send().await;
-        outboxd.log().contains("refused").then_some(())
+        outboxd
+            .log()
+            .contains("Authentication failed; retrying")
+            .then_some(())
     })
     .await;
     renew("t0ken-2", 3600).await;
     let sent = send().await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(
         outboxd.metric("outboxd_reconnects_total").await,
         Some(1.0),
@@ -245,13 +258,13 @@ async fn a_database_token_expires_under_load_and_the_next_one_is_taken() {
     assert!(!log.contains("t0ken"), "{log}");
 }
 
-/// A program that prints what the file `token` has; its path.
-fn command(folder: &Path) -> String {
+/// Creates a script that prints the `token` file, and returns its path.
+fn create_token_script(folder: &Path) -> String {
     use std::os::unix::fs::PermissionsExt;
     let script = folder.join("print-token");
     let text = format!("#!/bin/sh\ncat {}/token\n", folder.display());
-    std::fs::write(&script, text).expect("write the program");
+    std::fs::write(&script, text).expect("write the script");
     let executable = std::fs::Permissions::from_mode(0o755);
-    std::fs::set_permissions(&script, executable).expect("make it a program");
+    std::fs::set_permissions(&script, executable).expect("make the script executable");
     script.to_str().unwrap().to_owned()
 }

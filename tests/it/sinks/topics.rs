@@ -1,23 +1,23 @@
-//! Missing topics are made before their first record, as Kafka Connect makes them.
+//! Missing topics are created before their first record is sent, as in Kafka Connect.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{OwnKafka, Services};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
-fn event(aggregate: &str) -> String {
+fn insert_event_sql(aggregate: &str) -> String {
     format!("INSERT INTO outbox VALUES (gen_random_uuid(), '{aggregate}', 'k', 't', '{{}}');")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_and_the_default_say_how_and_what_is_there_is_left_as_it_is() {
-    let kafka = OwnKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+async fn creation_uses_group_settings_and_leaves_existing_topics_unchanged() {
+    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let address = kafka.address();
-    let [there, plain, audit] =
+    let [existing, plain, audit] =
         ["there", "plain", "audit"].map(|kind| format!("{}.{kind}.events", database.name));
-    topic::create(&address, &there, 2).await;
-    let mut setup = Setup::of(&database);
+    topic::create(&address, &existing, 2).await;
+    let mut setup = Setup::new(&database);
     for (key, value) in [
         ("topic.creation.groups", "audit"),
         ("topic.creation.default.partitions", "3"),
@@ -32,43 +32,45 @@ async fn groups_and_the_default_say_how_and_what_is_there_is_left_as_it_is() {
         setup.set(key, value);
     }
     let mut outboxd = setup.start().await;
-    let events = ["there", "plain", "audit", "plain"].map(event).concat();
+    let events = ["there", "plain", "audit", "plain"]
+        .map(insert_event_sql)
+        .concat();
     database.execute(&events).await;
-    database.all_confirmed().await;
-    for (topic, partitions, events) in [(&there, 2, 1), (&plain, 3, 2), (&audit, 5, 1)] {
+    database.wait_until_confirmed().await;
+    for (topic, partitions, events) in [(&existing, 2, 1), (&plain, 3, 2), (&audit, 5, 1)] {
         assert_eq!(topic::partitions(&address, topic), partitions, "{topic}");
         assert_eq!(topic::count(&address, topic), events, "{topic}");
     }
-    // The setting holds: a larger event is refused for it.
+    // The group's size limit was applied, so a larger event is rejected.
     let payload = "x".repeat(3000);
-    let large = event("audit").replace("'{}'", &format!("'\"{payload}\"'"));
+    let large = insert_event_sql("audit").replace("'{}'", &format!("'\"{payload}\"'"));
     database.execute(&large).await;
-    outboxd.says("Failed.").await;
+    outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
     assert!(
         log.contains(&format!("Created topic {audit} (5 partitions)")),
         "{log}"
     );
-    assert!(!log.contains(&format!("Created topic {there}")), "{log}");
+    assert!(!log.contains(&format!("Created topic {existing}")), "{log}");
     outboxd.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_cannot_be_made_holds_its_events_up_until_it_is_there() {
-    let kafka = OwnKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+async fn failed_creation_blocks_events_until_topic_exists() {
+    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.claim.events", database.name);
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("topic.creation.default.partitions", "3");
     setup.set("topic.creation.default.replication.factor", "2");
     let mut outboxd = setup.start().await;
-    database.event("CLM-1", "{}").await;
+    database.insert_event("CLM-1", "{}").await;
     outboxd
-        .says("is missing and cannot be created as topic.creation.* says")
+        .wait_for_log("does not exist and could not be created with the topic.creation.* settings")
         .await;
-    outboxd.says("Failed.").await;
+    outboxd.wait_for_log("Connector failed.").await;
     topic::create(&kafka.address(), &topic, 1).await;
-    database.all_confirmed().await;
+    database.wait_until_confirmed().await;
     assert_eq!(topic::count(&kafka.address(), &topic), 1);
     assert_eq!(outboxd.stop().await, 0);
 }

@@ -1,8 +1,8 @@
-//! What needs nothing but SQL of the server. `make test-sqlserver` runs these against a real one.
+//! Tests that use only SQL, so that `make test-sqlserver` can run them against a real server.
 
+mod adopt;
 mod audit;
-mod captured;
+mod cdc;
 mod commands;
-mod exercise;
+mod failover;
 mod statements;
-mod taking_over;

@@ -1,67 +1,68 @@
-//! What a server does to its clients now and then.
+//! Transient SQL Server faults: lock timeouts, deadlocks, failovers and connection resets.
 
-use super::{all_marked, instance, written};
-use crate::sqlserver_model::outbox::Table;
-use crate::sqlserver_model::{DEADLOCK, FAILOVER, How, LOCK_TIMEOUT, Model};
+use super::{expected_ids, instance_setup, wait_until_all_marked};
+use crate::sqlserver_mock::outbox::Table;
+use crate::sqlserver_mock::{DEADLOCK, FAILOVER, FaultKind, LOCK_TIMEOUT, MockSqlServer};
 use crate::support::eventually;
-use crate::support::polled::{arrived, assert_same};
-use crate::support::service_bus::ServiceBus;
+use crate::support::polled::{assert_sequences_eq, delivered_sequences};
+use crate::support::service_bus::MockServiceBus;
 
 const READ: &str = "SELECT TOP (@P1)";
 const MARK: &str = "UPDATE [dbo].[OutboxMessages] WITH (ROWLOCK) SET [ProcessedOnUtc]";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_missing_or_out_of_order_after_any_of_them() {
-    let model = Model::start(vec![Table::outbox_messages()]);
-    let gateway = Model::start(Vec::new());
-    gateway.redirect_to(&model);
-    let bus = ServiceBus::start(&["--topic", "claim-events,dedup"]);
-    let mut outboxd = instance(&gateway, "single", &bus).spawn();
-    outboxd.says("Publishing dbo.OutboxMessages").await;
-    for (on, how) in [
-        (READ, How::Refused(LOCK_TIMEOUT)),
-        (READ, How::RefusedBehindRows(FAILOVER)),
-        (READ, How::Reset),
-        (MARK, How::Refused(DEADLOCK)),
-        (MARK, How::RefusedBehindRows(FAILOVER)),
-        (MARK, How::Reset),
-        ("sp_getapplock", How::Reset),
-        ("APPLOCK_TEST", How::Refused(FAILOVER)),
+async fn transient_faults_do_not_lose_or_reorder_events() {
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    let gateway = MockSqlServer::start(Vec::new());
+    gateway.redirect_to(&mock);
+    let bus = MockServiceBus::start(&["--topic", "claim-events,dedup"]);
+    let mut outboxd = instance_setup(&gateway, "single", &bus).spawn();
+    outboxd.wait_for_log("Publishing dbo.OutboxMessages").await;
+    for (statement, fault) in [
+        (READ, FaultKind::Error(LOCK_TIMEOUT)),
+        (READ, FaultKind::ErrorAfterRows(FAILOVER)),
+        (READ, FaultKind::ConnectionReset),
+        (MARK, FaultKind::Error(DEADLOCK)),
+        (MARK, FaultKind::ErrorAfterRows(FAILOVER)),
+        (MARK, FaultKind::ConnectionReset),
+        ("sp_getapplock", FaultKind::ConnectionReset),
+        ("APPLOCK_TEST", FaultKind::Error(FAILOVER)),
     ] {
-        // What comes only after a new connection needs one.
-        if on == "sp_getapplock" {
-            model.fail(READ, How::Reset);
+        // This statement only runs on a new connection, so force a reconnect.
+        if statement == "sp_getapplock" {
+            mock.inject_fault(READ, FaultKind::ConnectionReset);
         }
-        model.fail(on, how);
+        mock.inject_fault(statement, fault);
         for claim in 0..5 {
-            model.write(&format!("CLM-{claim}"), "ClaimSubmitted");
+            mock.write(&format!("CLM-{claim}"), "ClaimSubmitted");
         }
-        eventually(&format!("a fault strikes: {on}"), async || {
-            model.has_failed().then_some(())
-        })
+        eventually(
+            &format!("the fault is triggered by {statement}"),
+            async || mock.all_faults_triggered().then_some(()),
+        )
         .await;
-        all_marked(&model).await;
+        wait_until_all_marked(&mock).await;
     }
-    let taken = bus.taken();
-    assert_same(&arrived(&taken), &written(&model));
-    // The producer outlives the connection, and with it what is known of its messages.
-    assert_eq!(taken.len(), 40, "none came twice");
-    outboxd.ready_becomes(200).await;
+    let received = bus.accepted();
+    assert_sequences_eq(&delivered_sequences(&received), &expected_ids(&mock));
+    // The producer and its delivery state outlive the database connection.
+    assert_eq!(received.len(), 40, "there should be no duplicates");
+    outboxd.wait_for_ready_status(200).await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    model.knew_every_statement();
-    gateway.knew_every_statement();
+    mock.assert_no_unknown_statements();
+    gateway.assert_no_unknown_statements();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_in_the_middle_of_a_scan_keeps_its_rows_in_order() {
-    let model = Model::start(vec![Table::outbox_messages()]);
-    let bus = ServiceBus::start(&["--topic", "claim-events"]);
-    let transaction = model.begin();
+async fn commit_during_scan_keeps_rows_in_order() {
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    let bus = MockServiceBus::start(&["--topic", "claim-events"]);
+    let transaction = mock.begin();
     transaction.write("CLM-1", "ClaimSubmitted");
     transaction.write("CLM-1", "ClaimApproved");
-    transaction.commit_in_scan();
-    let _outboxd = instance(&model, "single", &bus).spawn();
-    all_marked(&model).await;
-    assert_same(&arrived(&bus.taken()), &written(&model));
-    model.knew_every_statement();
+    transaction.commit_during_scan();
+    let _outboxd = instance_setup(&mock, "single", &bus).spawn();
+    wait_until_all_marked(&mock).await;
+    assert_sequences_eq(&delivered_sequences(&bus.accepted()), &expected_ids(&mock));
+    mock.assert_no_unknown_statements();
 }

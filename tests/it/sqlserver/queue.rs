@@ -1,14 +1,19 @@
-//! The outbox table as the source asks it.
+//! Helpers that query the outbox table through the source's API.
 
-use outboxd::model::{TableFilter, TableSelection, TableWay, Way};
-use outboxd::source::postgres::{Keep, Queue, QueueColumns, QueueOptions, Share, Taken, Wanted};
+use outboxd::model::{Disposition, DispositionResolver, TableFilter, TableSelection};
+use outboxd::source::postgres::{
+    Keep, QueryResult, Queue, QueueColumns, QueueOptions, RowQuery, Share,
+};
 use outboxd::source::sqlserver::{Database, SqlServerError};
 
 pub async fn queue(database: &Database, keep: Keep) -> Queue {
-    let lists = TableFilter::new(Some("dbo.OutboxMessages"), None).unwrap();
-    let lists = TableSelection::new(lists);
-    let lists = lists.routed(Vec::new(), TableWay::new(|_| Ok(Way::Routed)));
-    let found = database.outboxes(&lists).await.unwrap();
+    let selection = TableFilter::new(Some("dbo.OutboxMessages"), None).unwrap();
+    let selection = TableSelection::new(selection);
+    let selection = selection.routed(
+        Vec::new(),
+        DispositionResolver::new(|_| Ok(Disposition::Routed)),
+    );
+    let found = database.outboxes(&selection).await.unwrap();
     assert_eq!(found.tables.len(), 1);
     let options = QueueOptions {
         keep,
@@ -19,19 +24,19 @@ pub async fn queue(database: &Database, keep: Keep) -> Queue {
     queue.await.unwrap().expect("a table that can be polled")
 }
 
-pub async fn take(
+pub async fn read_batch(
     database: &Database,
     queue: &Queue,
     share: &Share,
-    without: &[i64],
-) -> Result<Taken, SqlServerError> {
-    let wanted = Wanted {
-        without: without.to_vec(),
-        ..Wanted::first(100)
+    excluded: &[i64],
+) -> Result<QueryResult, SqlServerError> {
+    let request = RowQuery {
+        without: excluded.to_vec(),
+        ..RowQuery::first(100)
     };
-    database.take(queue, share, wanted).await
+    database.take(queue, share, request).await
 }
 
-pub fn numbers(taken: &Taken) -> Vec<i64> {
-    taken.rows.iter().map(|row| row.number).collect()
+pub fn row_numbers(batch: &QueryResult) -> Vec<i64> {
+    batch.rows.iter().map(|row| row.number).collect()
 }

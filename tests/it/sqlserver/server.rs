@@ -1,159 +1,177 @@
-//! A database on any SQL Server: on the one that `OUTBOXD_TEST_SQLSERVER` names by a connection string, and else on
-//! a model. It is asked by SQL alone, so that what passes on the model can be tried on the product.
+//! A test database on a real or mock SQL Server.
+//!
+//! `OUTBOXD_TEST_SQLSERVER` holds the connection string of a real server; if it is unset, the mock
+//! is used. All access is through SQL, so the same tests can run against either.
 
 use outboxd::config::{self, AnyConfig, Environment};
-use outboxd::source::sqlserver::{Session, SqlServerOptions, texts};
+use outboxd::source::sqlserver::{Session, SqlServerOptions, row_to_text};
 use serde_json::json;
 use tiberius::ToSql;
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::sqlserver_model::application::{self, MASTER};
-use crate::sqlserver_model::outbox::Written;
-use crate::sqlserver_model::{Model, PASSWORD, USER};
+use crate::sqlserver_mock::application::{self, MASTER};
+use crate::sqlserver_mock::outbox::WrittenMessage;
+use crate::sqlserver_mock::{MockSqlServer, PASSWORD, USER};
 use crate::support::outboxd::Setup;
 use crate::support::polled::Sequences;
 use crate::support::services::Services;
-use crate::support::{PATIENCE, eventually};
+use crate::support::{WAIT_TIMEOUT, eventually};
 
-const SERVER: &str = "OUTBOXD_TEST_SQLSERVER";
-/// An empty database to use, where none may be created.
-const DATABASE: &str = "OUTBOXD_TEST_SQLSERVER_DATABASE";
+const SERVER_ENV_VAR: &str = "OUTBOXD_TEST_SQLSERVER";
+/// Environment variable that names an empty database, for logins that cannot create one.
+const DATABASE_ENV_VAR: &str = "OUTBOXD_TEST_SQLSERVER_DATABASE";
 
-/// Two tests cannot use one database at a time.
-static GIVEN: Mutex<()> = Mutex::const_new(());
+/// Serialises the tests that share the existing database.
+static EXISTING_DATABASE_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// A test's database, which is gone or empty again when it is dropped.
+/// A test database that is dropped or emptied when this value is dropped.
 pub struct TestServer {
     connection: String,
     name: String,
-    /// Until the end, since a database in use cannot be dropped.
+    /// Closed before cleanup, because a database that is in use cannot be dropped.
     session: Option<Session>,
-    /// Held where the database was there before.
-    given: Option<MutexGuard<'static, ()>>,
-    /// What stands in for the server.
-    model: Option<Model>,
+    /// Lock that is held while the test uses an existing database.
+    existing_lock: Option<MutexGuard<'static, ()>>,
+    /// The mock, if no real server is configured.
+    mock: Option<MockSqlServer>,
 }
 
-/// A transaction of the application.
+/// An application transaction.
 pub struct Transaction(Session);
 
 impl TestServer {
-    /// With the outbox table that users have.
+    /// Opens a database and creates the standard outbox table.
     pub async fn with_messages() -> Self {
-        let server = match std::env::var(SERVER).ok().filter(|it| !it.is_empty()) {
+        let server = match std::env::var(SERVER_ENV_VAR)
+            .ok()
+            .filter(|value| !value.is_empty())
+        {
             Some(connection) => {
-                let given = std::env::var(DATABASE).ok().filter(|it| !it.is_empty());
-                Self::open(connection, given, None).await
+                let existing = std::env::var(DATABASE_ENV_VAR)
+                    .ok()
+                    .filter(|value| !value.is_empty());
+                Self::open(connection, existing, None).await
             }
             None => {
-                let model = Model::start(Vec::new());
-                Self::open(connection_to(&model), None, Some(model)).await
+                let mock = MockSqlServer::start(Vec::new());
+                Self::open(connection_string(&mock), None, Some(mock)).await
             }
         };
-        server.run(application::TABLES).await;
+        server.run(application::TABLES_SCRIPT).await;
         server
     }
 
-    /// Creates a database, or takes the given one if there is nothing in it.
-    pub async fn open(connection: String, given: Option<String>, model: Option<Model>) -> Self {
-        let lock = match &given {
-            Some(_) => Some(GIVEN.lock().await),
+    /// Creates a database, or uses the existing one if it is empty.
+    pub async fn open(
+        connection: String,
+        existing: Option<String>,
+        mock: Option<MockSqlServer>,
+    ) -> Self {
+        let lock = match &existing {
+            Some(_) => Some(EXISTING_DATABASE_LOCK.lock().await),
             None => None,
         };
-        let name = match given {
+        let name = match existing {
             Some(name) => name,
             None => {
                 let name = format!("outboxd_test_{}", uuid::Uuid::new_v4().simple());
                 let master = connect(&connection, MASTER).await;
-                let create = application::CREATE.replace("{}", &format!("[{name}]"));
+                let create = application::CREATE_DATABASE.replace("{}", &format!("[{name}]"));
                 let created = master.batch("creating a database", &create).await;
-                created.expect("a login that may create databases, or a DATABASE that is empty");
+                created.expect(
+                    "the login needs CREATE DATABASE, or set OUTBOXD_TEST_SQLSERVER_DATABASE",
+                );
                 name
             }
         };
         let session = connect(&connection, &name).await;
         if lock.is_some() {
-            let content = number(&session, application::CONTENT, &[]).await;
+            let content = query_number(&session, application::COUNT_USER_OBJECTS, &[]).await;
             assert_eq!(
                 content, 0,
-                "database {name} is not empty, and is left alone"
+                "database {name} is not empty; refusing to use it"
             );
         }
         Self {
             connection,
             name,
             session: Some(session),
-            given: lock,
-            model,
+            existing_lock: lock,
+            mock,
         }
     }
 
     fn session(&self) -> &Session {
-        self.session.as_ref().expect("it is there until the end")
+        self.session
+            .as_ref()
+            .expect("the session is open until drop")
     }
 
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// A connector that reads its outbox.
+    /// Returns a connector that reads this database's outbox table.
     pub fn setup(&self) -> Setup {
         setup(&self.connection, &self.name)
     }
 
-    /// How outboxd reaches it.
+    /// Returns the connection options for this database.
     pub fn options(&self) -> SqlServerOptions {
         options(&self.connection, &self.name)
     }
 
     /// Runs a batch.
     pub async fn run(&self, sql: &str) {
-        let done = self.session().batch("preparing a test", sql).await;
-        done.unwrap_or_else(|error| panic!("{error}: {sql}"));
+        let result = self.session().batch("preparing a test", sql).await;
+        result.unwrap_or_else(|error| panic!("{error}: {sql}"));
     }
 
-    /// The number that a statement answers.
-    pub async fn number(&self, sql: &str) -> i64 {
-        number(self.session(), sql, &[]).await
+    /// Runs a query that returns a single number.
+    pub async fn query_number(&self, sql: &str) -> i64 {
+        query_number(self.session(), sql, &[]).await
     }
 
-    /// The rows that a statement answers, as text.
-    pub async fn rows(&self, sql: &str) -> Vec<Vec<String>> {
-        let answer = self.session().query("reading", sql, &[]).await;
-        let answer = answer.unwrap_or_else(|error| panic!("{error}: {sql}"));
-        let rows = answer.into_iter().flatten().map(texts);
+    /// Runs a query and returns its rows as text.
+    pub async fn query_rows(&self, sql: &str) -> Vec<Vec<String>> {
+        let response = self.session().query("reading", sql, &[]).await;
+        let response = response.unwrap_or_else(|error| panic!("{error}: {sql}"));
+        let rows = response.into_iter().flatten().map(row_to_text);
         rows.map(|row| row.into_iter().map(Option::unwrap_or_default).collect())
             .collect()
     }
 
-    /// Lets the server capture changes, by the script that users have.
-    pub async fn capture_changes(&self) {
-        self.run(application::USER).await;
-        for statement in application::capture() {
+    /// Enables CDC with the script that is provided to users.
+    pub async fn enable_cdc(&self) {
+        self.run(application::CREATE_USER).await;
+        for statement in application::cdc_statements() {
             self.run(&statement).await;
         }
     }
 
     pub async fn begin(&self) -> Transaction {
         let session = connect(&self.connection, &self.name).await;
-        let begun = session.batch("beginning", application::BEGIN).await;
-        begun.expect("a transaction");
+        let result = session.batch("beginning", application::BEGIN).await;
+        result.expect("a transaction");
         Transaction(session)
     }
 
-    /// Writes a message in a transaction of its own.
-    pub async fn write(&self, claim: &str, kind: &str) -> Written {
+    /// Writes a message in its own transaction.
+    pub async fn write(&self, claim: &str, kind: &str) -> WrittenMessage {
         write(self.session(), claim, kind).await
     }
 
-    /// Of each row the key, the message's id, and whether it is marked.
+    /// Returns each row's key and message id, and whether the row is marked.
     pub async fn messages(&self) -> Vec<(String, String, bool)> {
-        let rows = self.rows(application::MESSAGES).await.into_iter();
+        let rows = self
+            .query_rows(application::SELECT_MESSAGES)
+            .await
+            .into_iter();
         let rows = rows.map(|row| (row[0].clone(), row[1].clone(), row[2] == "t"));
         rows.collect()
     }
 
-    /// What has to arrive: the ids of each claim's messages, in their order.
+    /// Returns the expected message ids of each claim, in order.
     pub async fn written(&self) -> Sequences {
         let mut written = Sequences::new();
         for (claim, id, _) in self.messages().await {
@@ -162,7 +180,7 @@ impl TestServer {
         written
     }
 
-    pub async fn all_marked(&self) {
+    pub async fn wait_until_all_marked(&self) {
         eventually("every row is marked", async || {
             let messages = self.messages().await;
             messages
@@ -173,21 +191,23 @@ impl TestServer {
         .await;
     }
 
-    /// Panics with the first statement that a model did not know.
+    /// Panics with the first statement that the mock did not recognise.
     #[track_caller]
-    pub fn knew_every_statement(&self) {
-        self.model.iter().for_each(Model::knew_every_statement);
+    pub fn assert_no_unknown_statements(&self) {
+        self.mock
+            .iter()
+            .for_each(MockSqlServer::assert_no_unknown_statements);
     }
 }
 
 impl Transaction {
-    pub async fn write(&self, claim: &str, kind: &str) -> Written {
+    pub async fn write(&self, claim: &str, kind: &str) -> WrittenMessage {
         write(&self.0, claim, kind).await
     }
 
     pub async fn commit(self) {
-        let done = self.0.batch("committing", application::COMMIT).await;
-        done.expect("a commit");
+        let result = self.0.batch("committing", application::COMMIT).await;
+        result.expect("a commit");
     }
 }
 
@@ -195,38 +215,39 @@ impl Drop for TestServer {
     fn drop(&mut self) {
         self.session = None;
         let (connection, name) = (self.connection.clone(), self.name.clone());
-        let is_given = self.given.is_some();
-        let cleaning = std::thread::spawn(move || {
+        let is_existing = self.existing_lock.is_some();
+        let cleanup_thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Runtime::new().unwrap();
             let clean = async {
                 let session = connect(&connection, &name).await;
-                let emptied = session.batch("emptying", application::EMPTY).await;
+                let emptied = session.batch("emptying", application::RESET_DATABASE).await;
                 drop(session);
-                if is_given {
+                if is_existing {
                     return emptied.map(drop);
                 }
                 let master = connect(&connection, MASTER).await;
                 let name = format!("[{name}]");
-                let close = application::CLOSE.replace("{}", &name);
+                let close = application::DISCONNECT_SESSIONS.replace("{}", &name);
                 let _ = master.batch("closing", &close).await;
-                let drop_it = application::DROP.replace("{}", &name);
-                master.batch("dropping", &drop_it).await.map(drop)
+                let drop_sql = application::DROP_DATABASE.replace("{}", &name);
+                master.batch("dropping", &drop_sql).await.map(drop)
             };
-            let cleaned = runtime.block_on(async { tokio::time::timeout(PATIENCE, clean).await });
+            let cleaned =
+                runtime.block_on(async { tokio::time::timeout(WAIT_TIMEOUT, clean).await });
             if !matches!(cleaned, Ok(Ok(()))) {
-                eprintln!("the tests could not take database {name} away: {cleaned:?}");
+                eprintln!("failed to clean up test database {name}: {cleaned:?}");
             }
         });
-        // What went wrong there is printed there.
-        let _ = cleaning.join();
+        // The thread prints its own errors.
+        let _ = cleanup_thread.join();
     }
 }
 
-/// As people write it for a server with a certificate of its own.
-pub fn connection_to(model: &Model) -> String {
+/// Returns a typical connection string for a server with a self-signed certificate.
+pub fn connection_string(mock: &MockSqlServer) -> String {
     format!(
         "Server=localhost,{};User ID={USER};Password={PASSWORD};TrustServerCertificate=True",
-        model.port
+        mock.port
     )
 }
 
@@ -240,43 +261,43 @@ fn setup(connection: &str, database: &str) -> Setup {
         "outboxd.http.port": "0",
     });
     let serde_json::Value::Object(connector) = connector else {
-        unreachable!("an object is an object")
+        unreachable!("the literal is a JSON object")
     };
-    Setup::with(connector, Services::shared())
+    Setup::from_connector(connector, Services::shared())
 }
 
 pub fn options(connection: &str, database: &str) -> SqlServerOptions {
     let mut setup = setup(connection, database);
-    // Which needs no router.
+    // Polling mode does not require an event router.
     setup.set("outboxd.source.mode", "poll");
-    let file = setup.file_of_connector();
+    let file = setup.write_connector_file();
     let broker = ["bootstrap.servers=localhost:1".to_owned()];
-    let loaded = config::load(&file, None, &broker, &Environment::of_process());
+    let loaded = config::load(&file, None, &broker, &Environment::from_process());
     match loaded.expect("a connection string").config {
         AnyConfig::SqlServer(config) => config.source,
-        _ => unreachable!("the class is that of SQL Server"),
+        _ => unreachable!("connector.class selects SQL Server"),
     }
 }
 
 async fn connect(connection: &str, database: &str) -> Session {
     let session = Session::connect(&options(connection, database), database).await;
-    session.expect("the server lets the tests in")
+    session.expect("the test login succeeds")
 }
 
-async fn number(session: &Session, sql: &str, values: &[&dyn ToSql]) -> i64 {
-    let answer = session.query("preparing a test", sql, values).await;
-    let answer = answer.unwrap_or_else(|error| panic!("{error}: {sql}"));
-    let row = answer.into_iter().flatten().next().map(texts);
-    let number = row.and_then(|row| row.into_iter().next()?);
-    number.expect("a row").parse().expect("a number")
+async fn query_number(session: &Session, sql: &str, values: &[&dyn ToSql]) -> i64 {
+    let response = session.query("preparing a test", sql, values).await;
+    let response = response.unwrap_or_else(|error| panic!("{error}: {sql}"));
+    let row = response.into_iter().flatten().next().map(row_to_text);
+    let value = row.and_then(|row| row.into_iter().next()?);
+    value.expect("a row").parse().expect("a number")
 }
 
-async fn write(session: &Session, claim: &str, kind: &str) -> Written {
+async fn write(session: &Session, claim: &str, kind: &str) -> WrittenMessage {
     let id = uuid::Uuid::new_v4().to_string().to_uppercase();
     let payload = format!(r#"{{"claimId": "{claim}", "amount": 10.50, "currency": "USD"}}"#);
     let values: [&dyn ToSql; 4] = [&id, &kind, &payload, &claim];
-    Written {
-        number: number(session, application::WRITE, &values).await,
+    WrittenMessage {
+        number: query_number(session, application::INSERT_MESSAGE, &values).await,
         id,
     }
 }

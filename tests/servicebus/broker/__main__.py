@@ -28,29 +28,29 @@ TICK = 0.2
 def arguments():
     parser = argparse.ArgumentParser(
         prog="dev/servicebus run", formatter_class=argparse.RawDescriptionHelpFormatter,
-        description="Imitates Azure Service Bus on 127.0.0.1 until SIGTERM. The first line on standard output is a connection\n"
+        description="Runs a mock Azure Service Bus on 127.0.0.1 until SIGTERM. The first line on standard output is a connection\n"
                     "string for Microsoft's clients; lines `control: URL`, `log: FILE` and, with --tls, `ca: FILE` follow.",
-        epilog="An ENTITY is a name and, after commas, what is special about it: session, partitioned, disabled, dedup=10m,\n"
+        epilog="An ENTITY is a name followed by comma-separated options: session, partitioned, disabled, dedup=10m,\n"
                "lock=60s, ttl=1h, keep-expired (to the dead-letter queue), max-size=BYTES, max-deliveries=10.\n"
                "example: dev/servicebus run --queue orders,dedup --topic claims --subscription claims/all,session")
-    parser.add_argument("--port", type=int, default=0, help=f"AMQP port (default: the first free one from {PORTS[0]} on)")
-    parser.add_argument("--control-port", type=int, default=0, help="HTTP port for faults (default: the next free one)")
-    parser.add_argument("--config", help="entities from a file in the format of Microsoft's emulator (Config.json)")
+    parser.add_argument("--port", type=int, default=0, help=f"AMQP port (default: the first free port from {PORTS[0]})")
+    parser.add_argument("--control-port", type=int, default=0, help="HTTP port for fault injection (default: the next free port)")
+    parser.add_argument("--config", help="load entities from a file in the format of Microsoft's emulator (Config.json)")
     for kind in ("queue", "topic", "subscription"):
         parser.add_argument(f"--{kind}", action="append", default=[], metavar="ENTITY", help=f"adds a {kind}; may be repeated")
     parser.add_argument("--log", help="file for accepted messages, one JSON line each (default: a new temporary file)")
     parser.add_argument("--trace", help="file for every AMQP frame, one JSON line each")
-    parser.add_argument("--tls", action="store_true", help="speak TLS; the test CA to trust is written beside the log")
-    parser.add_argument("--namespace", default=HOST, help="host name that tokens must be made for, besides 127.0.0.1 and "
+    parser.add_argument("--tls", action="store_true", help="enable TLS; the test CA certificate is written next to the log")
+    parser.add_argument("--namespace", default=HOST, help="host name accepted as a token audience, in addition to 127.0.0.1 and "
                                                                  "localhost (default: %(default)s)")
     parser.add_argument("--key", action="append", default=[], metavar="RULE=KEY[:RIGHT,RIGHT]",
                         help=f"a shared access rule; rights are Send, Listen, Manage (default: {RULE} with all)")
-    parser.add_argument("--jwt", metavar="FILE", help="accepted bearer tokens, a line each: TOKEN [EXPIRES [RIGHT,RIGHT]]")
+    parser.add_argument("--jwt", metavar="FILE", help="accepted bearer tokens, one per line: TOKEN [EXPIRES [RIGHT,RIGHT]]")
     parser.add_argument("--credit", type=int, default=1000, help="credit given to senders (default: %(default)s)")
-    parser.add_argument("--idle-link", type=topology.seconds, default=600, help="detach links unused for so long (default: 10m)")
+    parser.add_argument("--idle-link", type=topology.seconds, default=600, help="detach links after this idle time (default: 10m)")
     parser.add_argument("--idle-connection", type=topology.seconds, default=300,
-                        help="close connections without links after so long (default: 5m)")
-    parser.add_argument("--quiet", action="store_true", help="say nothing about links and tokens on standard error")
+                        help="close connections without links after this idle time (default: 5m)")
+    parser.add_argument("--quiet", action="store_true", help="do not log link and token activity to standard error")
     return parser.parse_args()
 
 

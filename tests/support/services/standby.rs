@@ -1,25 +1,25 @@
-//! A standby of a test's own server, made as an administrator makes one, that takes its place.
+//! Creates a physical standby of a dedicated server and fails over to it.
 
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use super::{OwnPostgres, scratch};
+use super::{DedicatedPostgres, scratch_dir};
 use crate::support::database::{connect, execute};
-use crate::support::{PATIENCE, pause};
+use crate::support::{WAIT_TIMEOUT, sleep_poll_interval};
 
-/// What a standby brings along or gets from the server it follows.
-const COPY: &str = r#"tar -C "$0" --exclude='./pg_wal/0*' --exclude='./pg_replslot/*' \
+/// Copies the data directory, except for WAL segments, replication slots and the PID file.
+const COPY_DATA_DIR: &str = r#"tar -C "$0" --exclude='./pg_wal/0*' --exclude='./pg_replslot/*' \
     --exclude=./postmaster.pid -c . | tar -C "$1" -x"#;
 
-impl OwnPostgres {
-    /// Ends the server in good order and puts a standby in its place, at the same address, that
-    /// has everything it wrote. A standby has no slots: only these are copied to it, as some tools
-    /// do. The settings are those of [`Self::start_with`].
-    pub async fn be_replaced_by_a_standby(&self, slots: &[&str], settings: &[&str]) {
-        let standby = self.standby().await;
-        // It ends when the standby has the last of its log.
+impl DedicatedPostgres {
+    /// Shuts the server down cleanly and replaces it, at the same address, with a promoted standby
+    /// that has all its WAL. A standby has no slots, so only `slots` are copied to it, as some
+    /// failover tools do. `settings` are as for [`Self::start_with`].
+    pub async fn fail_over_to_standby(&self, slots: &[&str], settings: &[&str]) {
+        let standby = self.start_standby().await;
+        // A fast shutdown completes only after the standby has received all WAL.
         tokio::task::block_in_place(|| self.stop("fast"));
         execute(
             &connect(standby.port, "postgres").await,
@@ -28,27 +28,27 @@ impl OwnPostgres {
         .await;
         tokio::task::block_in_place(|| {
             standby.stop("fast");
-            let (old, new) = (self.data(), standby.data());
+            let (old, new) = (self.data_dir(), standby.data_dir());
             for slot in slots {
                 let slot = Path::new("pg_replslot").join(slot);
-                std::fs::rename(old.join(&slot), new.join(&slot)).expect("the slot is there");
+                std::fs::rename(old.join(&slot), new.join(&slot)).expect("move the slot");
             }
-            // What a copied slot reads from.
-            for folder in ["pg_wal", "pg_logical/snapshots"] {
-                add_files(&old.join(folder), &new.join(folder));
+            // A copied slot needs the old WAL segments and logical snapshots.
+            for dir in ["pg_wal", "pg_logical/snapshots"] {
+                move_missing_files(&old.join(dir), &new.join(dir));
             }
-            std::fs::remove_dir_all(&old).expect("the old data");
-            std::fs::rename(&new, &old).expect("the new data");
-            self.start_again(settings);
+            std::fs::remove_dir_all(&old).expect("remove the old data directory");
+            std::fs::rename(&new, &old).expect("move the standby's data directory");
+            self.restart(settings);
         });
     }
 
-    /// One that receives what the server writes.
-    pub async fn standby(&self) -> Self {
-        let folder = scratch("pg");
-        let copy = folder.join("data");
-        std::fs::create_dir(&copy).expect("a folder for the copy");
-        self.own(&folder);
+    /// Starts a standby that streams from this server.
+    pub async fn start_standby(&self) -> Self {
+        let dir = scratch_dir("pg");
+        let data_dir = dir.join("data");
+        std::fs::create_dir(&data_dir).expect("create the standby's data directory");
+        self.chown_to_server(&dir);
         let session = connect(self.port, "postgres").await;
         let (start, stop) = match super::postgres_version() {
             ..15 => (
@@ -58,62 +58,65 @@ impl OwnPostgres {
             _ => ("pg_backup_start('standby', true)", "pg_backup_stop()"),
         };
         execute(&session, &format!("SELECT {start}")).await;
-        // What vanishes while it is copied is fixed by the log.
+        // Files that disappear during the copy are handled by WAL replay.
         let copied = Command::new("sh")
-            .args(["-c", COPY])
-            .args([&self.data(), &copy])
+            .args(["-c", COPY_DATA_DIR])
+            .args([&self.data_dir(), &data_dir])
             .stderr(Stdio::null())
             .status();
-        assert!(copied.expect("sh runs").success(), "the copy fails");
+        assert!(
+            copied.expect("run sh").success(),
+            "failed to copy the data directory"
+        );
         let label = session
             .query_one(&format!("SELECT labelfile FROM {stop}"), &[])
             .await
-            .expect("the backup ends");
+            .expect("stop the backup");
         for (name, content) in [("backup_label", label.get(0)), ("standby.signal", "")] {
-            let file = copy.join(name);
-            std::fs::write(&file, content).expect("the file can be written");
-            self.own(&file);
+            let file = data_dir.join(name);
+            std::fs::write(&file, content).expect("write the file");
+            self.chown_to_server(&file);
         }
         let certificates = Command::new("cp")
             .arg("-a")
-            .args([self.certificates(), folder.join("certs")])
+            .args([self.certificates_dir(), dir.join("certs")])
             .status();
-        assert!(certificates.expect("cp runs").success());
+        assert!(certificates.expect("run cp").success());
         let primary = format!(
             "primary_conninfo=host={} port={} user=postgres",
-            self.folder.display(),
+            self.dir.display(),
             self.port
         );
-        let standby = tokio::task::block_in_place(|| Self::start_in(folder, &[&primary]));
-        let follows = "SELECT FROM pg_stat_replication WHERE application_name = 'walreceiver' AND state = 'streaming'";
-        // No async closure: the future has to be Send for every lifetime.
-        let deadline = Instant::now() + PATIENCE;
+        let standby = tokio::task::block_in_place(|| Self::start_in(dir, &[&primary]));
+        let streaming_query = "SELECT FROM pg_stat_replication WHERE application_name = 'walreceiver' AND state = 'streaming'";
+        // Avoid an async closure here, because the future must be `Send` for every lifetime.
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while session
-            .query(follows, &[])
+            .query(streaming_query, &[])
             .await
-            .expect("an answer")
+            .expect("query pg_stat_replication")
             .is_empty()
         {
-            assert!(Instant::now() < deadline, "the standby does not follow");
-            pause().await;
+            assert!(Instant::now() < deadline, "the standby is not streaming");
+            sleep_poll_interval().await;
         }
         standby
     }
 
-    /// Gives the server what root has made.
-    fn own(&self, path: &Path) {
-        let folder = std::fs::metadata(&self.folder).expect("the server's folder");
-        chown(path, Some(folder.uid()), Some(folder.gid())).expect("it is ours to give");
+    /// Transfers ownership of a file created by root to the server's user.
+    fn chown_to_server(&self, path: &Path) {
+        let dir = std::fs::metadata(&self.dir).expect("read the directory metadata");
+        chown(path, Some(dir.uid()), Some(dir.gid())).expect("change the file's owner");
     }
 }
 
-/// Moves the files that are not there yet.
-fn add_files(from: &Path, to: &Path) {
-    for file in std::fs::read_dir(from).expect("a folder") {
-        let file = file.expect("an entry");
+/// Moves the files that do not exist in `to` yet.
+fn move_missing_files(from: &Path, to: &Path) {
+    for file in std::fs::read_dir(from).expect("read the directory") {
+        let file = file.expect("read a directory entry");
         let target = to.join(file.file_name());
         if !target.exists() {
-            std::fs::rename(file.path(), target).expect("the file can be moved");
+            std::fs::rename(file.path(), target).expect("move the file");
         }
     }
 }

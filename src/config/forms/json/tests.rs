@@ -1,18 +1,20 @@
+//! Tests for the connector JSON reader.
+
 use super::*;
 
-fn parse(json: &str) -> Result<Document, Remark> {
-    super::parse(&Excerpt::of(json, 1))
+fn parse(json: &str) -> Result<Document, Diagnostic> {
+    super::parse(&Excerpt::new(json, 1))
 }
 
-fn text(key: &str, line: usize, value: &str) -> Member {
-    Member::text(key, value, line)
+fn text(key: &str, line: usize, value: &str) -> RawProperty {
+    RawProperty::text(key, value, line)
 }
 
 #[test]
-fn reads_the_bare_configuration_with_the_line_of_each_value() {
+fn reads_bare_configuration_with_line_numbers() {
     let json = "{\n  \"a\": \"x\",\n\n  \"b\": 5432, \"c\": true,\n  \"d\": null,\n  \"e\": {\"f\": 1},\n\"g\": [\n1]}";
     let document = parse(json).unwrap();
-    let other = |key: &str, line, value| Member {
+    let property = |key: &str, line, value| RawProperty {
         key: key.into(),
         value,
         line,
@@ -22,30 +24,30 @@ fn reads_the_bare_configuration_with_the_line_of_each_value() {
         text("a", 2, "x"),
         text("b", 4, "5432"),
         text("c", 4, "true"),
-        other("d", 5, Value::Null),
-        other("e", 6, Value::Nested),
-        other("g", 7, Value::Nested),
+        property("d", 5, Value::Null),
+        property("e", 6, Value::Nested),
+        property("g", 7, Value::Nested),
     ];
     assert!(document.connectors == [expected], "{document:?}");
-    assert!(document.remarks.is_empty());
+    assert!(document.warnings.is_empty());
 }
 
 #[test]
-fn reads_the_form_that_connect_is_posted() {
+fn reads_connect_request_envelope() {
     let json = "{\"name\": \"n\",\n\"tasks\": [],\n\"confg\": 1, \"config\": {\n\"a\": \"\\u00e4\\n\",\n\"name\": \"n\"}}";
     let document = parse(json).unwrap();
     assert!(
         document.connectors == [[text("name", 1, "n"), text("a", 4, "ä\n")]],
         "{document:?}"
     );
-    let [stray] = document.remarks.as_slice() else {
+    let [warning] = document.warnings.as_slice() else {
         panic!("{document:?}")
     };
-    assert_eq!((stray.key.as_str(), stray.line), ("confg", 3));
+    assert_eq!((warning.key.as_str(), warning.line), ("confg", 3));
 }
 
-/// `GET /connectors` with `expand=info`, and with `expand=status` besides; by names and as an
-/// array.
+/// Covers `GET /connectors` with `expand=info`, with and without `expand=status`, both as a map by
+/// name and as an array.
 #[test]
 fn reads_lists_of_connectors() {
     let config = r#"{"connector.class": "P", "name": "n"}"#;
@@ -59,7 +61,7 @@ fn reads_lists_of_connectors() {
         r#"{"n": {"connector.class": "P"}}"#.to_owned(),
     ] {
         let document = parse(&json).unwrap();
-        assert_eq!(document.form, LISTED, "{json}");
+        assert_eq!(document.form, FORM_LIST, "{json}");
         let [members] = document.connectors.as_slice() else {
             panic!("{json}: {document:?}")
         };
@@ -68,44 +70,44 @@ fn reads_lists_of_connectors() {
         }
         assert_eq!(members.len(), 2, "{json}: {document:?}");
     }
-    let two = format!("[{info},\n{info}]");
-    assert_eq!(parse(&two).unwrap().connectors.len(), 2);
+    let two_connectors = format!("[{info},\n{info}]");
+    assert_eq!(parse(&two_connectors).unwrap().connectors.len(), 2);
 }
 
 #[test]
-fn other_answers_and_documents_are_named() {
+fn other_responses_and_documents_are_identified() {
     let nested = "[".repeat(9) + &"]".repeat(9);
-    for (json, what) in [
-        (r#"["claims-outbox"]"#, "only names"),
-        (&*nested, "only names"),
-        ("[]", "no connector in this list"),
+    for (json, message) in [
+        (r#"["claims-outbox"]"#, "only connector names"),
+        (&*nested, "only connector names"),
+        ("[]", "list contains no connector"),
         (
             r#"{"n": {"status": {"name": "n"}}}"#,
-            "how a connector runs",
+            "a connector's status",
         ),
         (
             r#"{"name": "n", "connector": {"state": "RUNNING"}, "tasks": []}"#,
-            "how a connector runs",
+            "a connector's status",
         ),
         (
             r#"{"error_code": 404, "message": "no n"}"#,
-            "an error that Kafka Connect answered",
+            "an error response from Kafka Connect",
         ),
         (
             r#"{"type": "record", "name": "R", "fields": []}"#,
             "Avro schema",
         ),
-        ("\"hunter2\"", "one object"),
-        (" \n", "nothing in this file"),
+        ("\"hunter2\"", "a single object"),
+        (" \n", "file is empty"),
     ] {
         let error = parse(json).unwrap_err();
-        assert!(error.what.contains(what), "{json}: {error:?}");
+        assert!(error.message.contains(message), "{json}: {error:?}");
         assert!(!format!("{error:?}").contains("hunter2"));
     }
 }
 
 #[test]
-fn keeps_two_names_that_differ() {
+fn keeps_conflicting_names() {
     let document = parse(r#"{"name": "n", "config": {"name": "m"}}"#).unwrap();
     assert_eq!(document.connectors[0].len(), 2);
 }

@@ -1,93 +1,93 @@
-//! Debezium Server's `application.yaml`, as Quarkus reads it (`YamlConfigSource`).
+//! Reads Debezium Server's `application.yaml` the way Quarkus does (`YamlConfigSource`).
 
-use crate::config::forms::document::{Document, Member, Remark, Value};
-use crate::config::forms::yaml::{Content, Node, Pair, Schema};
+use crate::config::forms::document::{Diagnostic, Document, RawProperty, Value};
+use crate::config::forms::yaml::{Content, Node, Pair, YamlSchema};
 
-/// Whether a document is such a file: it has the keys of a Debezium Server at its top.
-pub(super) fn is_one(root: &Node) -> bool {
-    let is_known = |key: &str| {
+/// Returns whether the document has Debezium Server keys at the top level.
+pub(super) fn is_server_config(root: &Node) -> bool {
+    let is_debezium_key = |key: &str| {
         let key = key.trim_matches('"');
         key == "debezium" || key.starts_with("debezium.")
     };
     root.pairs().iter().any(|pair| {
-        let profile = pair.key.text().starts_with('%');
-        is_known(pair.key.text()) || profile && is_one(&pair.node)
+        let is_profile = pair.key.text().starts_with('%');
+        is_debezium_key(pair.key.text()) || is_profile && is_server_config(&pair.node)
     })
 }
 
-/// The keys as `application.properties` would have them.
+/// Reads the document and flattens its keys to `application.properties` form.
 pub(super) fn read(root: &Node) -> Document {
-    let mut found = Vec::new();
-    flatten("", false, root.pairs(), &mut found);
+    let mut output = Vec::new();
+    flatten("", false, root.pairs(), &mut output);
     let mut document = Document {
-        form: "a Debezium Server's application.yaml",
+        form: "a Debezium Server application.yaml",
         ..Document::default()
     };
-    // Quarkus puts quotes around a key with dots, so that nobody finds it. Only where no Debezium
-    // Server starts with the rest can all of them be meant.
-    let runs = found
+    // Quarkus quotes keys that contain dots, so lookups never match them. Such keys are accepted
+    // only if Debezium Server could not start without them.
+    let has_sink_type = output
         .iter()
-        .any(|(member, has_dots)| !has_dots && member.key == "debezium.sink.type");
-    let mut members = Vec::new();
-    for (member, has_dots) in found {
-        match runs && has_dots {
-            true => document.remarks.push(Remark {
-                line: member.line,
-                key: member.key,
-                what: "a Debezium Server passes over a key with dots in YAML, and so does outboxd"
+        .any(|(property, has_dots)| !has_dots && property.key == "debezium.sink.type");
+    let mut properties = Vec::new();
+    for (property, has_dots) in output {
+        match has_sink_type && has_dots {
+            true => document.warnings.push(Diagnostic {
+                line: property.line,
+                key: property.key,
+                message: "Debezium Server ignores YAML keys that contain dots, and so does outboxd"
                     .to_owned(),
-                remedy: "write each part on a line of its own, one below the other".to_owned(),
+                fix: "use a nested key for each segment".to_owned(),
             }),
-            false => members.push(member),
+            false => properties.push(property),
         }
     }
-    document.connectors.push(members);
+    document.connectors.push(properties);
     document
 }
 
-/// Puts a key's path before those below it. `~` stands for the value of the key above. Each is told
-/// whether a part of it `has_dots`.
-fn flatten(path: &str, has_dots: bool, pairs: &[Pair], found: &mut Vec<(Member, bool)>) {
+/// Flattens nested keys into dotted paths. The key `~` sets the value of its parent. Each result
+/// carries a flag indicating whether any path segment contains a dot.
+fn flatten(path: &str, has_dots: bool, pairs: &[Pair], output: &mut Vec<(RawProperty, bool)>) {
     for Pair { line, key, node } in pairs {
-        let own = key.read(Schema::Quarkus).unwrap_or_default();
-        let has_dots = has_dots || own.contains('.');
-        let key = match (path, own.as_ref()) {
+        let segment = key.read(YamlSchema::Quarkus).unwrap_or_default();
+        let has_dots = has_dots || segment.contains('.');
+        let key = match (path, segment.as_ref()) {
             (path, "") => path.to_owned(),
-            ("", own) => own.to_owned(),
-            (path, own) => format!("{path}.{own}"),
+            ("", segment) => segment.to_owned(),
+            (path, segment) => format!("{path}.{segment}"),
         };
         let value = match &node.content {
             Content::Map(pairs) => {
-                flatten(&key, has_dots, pairs, found);
+                flatten(&key, has_dots, pairs, output);
                 continue;
             }
-            Content::List(items) => list(items),
-            Content::Scalar(scalar) => match scalar.read(Schema::Quarkus) {
+            Content::List(items) => join_list(items),
+            Content::Scalar(scalar) => match scalar.read(YamlSchema::Quarkus) {
                 Some(text) => Value::Text(text.into_owned()),
-                // It is left out.
+                // Null values are omitted.
                 None => continue,
             },
         };
-        let member = Member {
+        let property = RawProperty {
             key,
             value,
             line: *line,
             file: None,
         };
-        found.push((member, has_dots));
+        output.push((property, has_dots));
     }
 }
 
-/// A list is one text, with a backslash before each comma that is a part of a value.
-fn list(items: &[Node]) -> Value {
-    let mut texts = Vec::new();
+/// Joins a list into one comma-separated string, escaping commas inside the values.
+fn join_list(items: &[Node]) -> Value {
+    let mut values = Vec::new();
     for item in items {
         match item.scalar() {
-            Some(scalar) => texts.extend(scalar.read(Schema::Quarkus)),
+            Some(scalar) => values.extend(scalar.read(YamlSchema::Quarkus)),
             None => return Value::Nested,
         }
     }
-    let escaped = texts
+    let escaped = values
         .iter()
         .map(|text| text.replace('\\', r"\\").replace(',', r"\,"));
     Value::Text(escaped.collect::<Vec<_>>().join(","))
@@ -99,16 +99,16 @@ mod tests {
     use crate::config::forms::yaml;
 
     fn read(text: &str) -> (Vec<(String, String)>, Vec<usize>) {
-        let mut found = super::read(&yaml::documents(text).unwrap()[0]);
-        let members = found.connectors.remove(0).into_iter();
-        let text = |member: Member| Some((member.key, member.value.text()?.to_owned()));
-        let lines = found.remarks.iter().map(|remark| remark.line);
-        (members.filter_map(text).collect(), lines.collect())
+        let mut output = super::read(&yaml::documents(text).unwrap()[0]);
+        let properties = output.connectors.remove(0).into_iter();
+        let text = |property: RawProperty| Some((property.key, property.value.text()?.to_owned()));
+        let lines = output.warnings.iter().map(|warning| warning.line);
+        (properties.filter_map(text).collect(), lines.collect())
     }
 
-    /// What SmallRye Config 3.15 gives a Debezium Server.
+    /// The expected values are those that SmallRye Config 3.15 passes to Debezium Server.
     #[test]
-    fn keys_and_values_are_those_that_quarkus_makes() {
+    fn keys_and_values_match_quarkus() {
         let text = "debezium:\n  sink: {type: kafka}\n  transforms:\n    ~: outbox\n  source:\n    \
                     slot.name: dotted\n    port: 0123\n    x: on\n    none: ~\n    l: [a, 'b,c', 1]\n\
                     '%prod': {debezium: {sink: {type: http}}}\n";
@@ -125,10 +125,10 @@ mod tests {
     }
 
     #[test]
-    fn keys_with_dots_are_meant_where_there_are_no_others() {
-        let (found, remarks) = read("debezium.sink.type: kafka\ndebezium.source.slot.name: a\n");
-        let keys: Vec<_> = found.iter().map(|(key, _)| key.as_str()).collect();
+    fn dotted_keys_are_accepted_without_nested_keys() {
+        let (output, warnings) = read("debezium.sink.type: kafka\ndebezium.source.slot.name: a\n");
+        let keys: Vec<_> = output.iter().map(|(key, _)| key.as_str()).collect();
         assert_eq!(keys, ["debezium.sink.type", "debezium.source.slot.name"]);
-        assert_eq!(remarks, [0; 0]);
+        assert_eq!(warnings, [0; 0]);
     }
 }

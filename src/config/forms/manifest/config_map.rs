@@ -1,27 +1,28 @@
-//! A `ConfigMap` or `Secret` with the files that a container finds mounted: properties, JSON or
-//! YAML, each of which may be a connector's configuration or the worker's.
+//! Reads the files embedded in a `ConfigMap` or `Secret`.
+//!
+//! Each file may be properties, JSON or YAML, and may configure a connector or the worker.
 
 use std::path::Path;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::config::forms::document::{Document, Input, Member, Remark};
-use crate::config::forms::understand;
-use crate::config::forms::yaml::{Node, Pair, Scalar};
+use crate::config::forms::document::{Diagnostic, Document, Input, RawProperty};
+use crate::config::forms::parse_document;
+use crate::config::forms::yaml::{Node, Pair, YamlScalar};
 
-/// What a connector's configuration has, and what a Debezium Server's.
-const MARKS: [&str; 2] = [CLASS, "debezium."];
+/// Key prefixes that identify a connector or Debezium Server configuration.
+const CONNECTOR_MARKERS: [&str; 2] = [CLASS, "debezium."];
 const CLASS: &str = "connector.class";
-/// What the worker's configuration has.
-const OF_WORKER: [&str; 2] = ["key.converter", "config.storage.topic"];
+/// Key prefixes that identify a worker configuration.
+const WORKER_MARKERS: [&str; 2] = ["key.converter", "config.storage.topic"];
 
-/// What the files in it say.
-pub(super) fn read(resource: &Node, input: &Input<'_>) -> Result<Document, Remark> {
+/// Reads and merges the embedded files.
+pub(super) fn read(resource: &Node, input: &Input<'_>) -> Result<Document, Diagnostic> {
     let is_secret = resource.get("kind").and_then(Node::text) == Some("Secret");
     let pairs = |key: &str| resource.get(key).map(Node::pairs).unwrap_or_default();
-    let plain = pairs("stringData").iter();
-    let plain = plain.chain(pairs("data").iter().filter(|_| !is_secret));
+    let plaintext_files = pairs("stringData").iter();
+    let plaintext_files = plaintext_files.chain(pairs("data").iter().filter(|_| !is_secret));
     let mut document = Document {
         form: match is_secret {
             true => "a file in a Secret",
@@ -29,62 +30,68 @@ pub(super) fn read(resource: &Node, input: &Input<'_>) -> Result<Document, Remar
         },
         ..Document::default()
     };
-    for pair in plain {
+    for pair in plaintext_files {
         if let Some(text) = pair.node.text() {
-            let first_line = match pair.node.scalar().is_some_and(Scalar::is_block) {
+            let first_line = match pair.node.scalar().is_some_and(YamlScalar::is_block) {
                 true => pair.line + 1,
                 false => pair.node.line,
             };
-            let mut found = file(pair, text, first_line, input)?;
-            found.form = document.form;
-            document.add(found);
+            let mut embedded = file(pair, text, first_line, input)?;
+            embedded.form = document.form;
+            document.add(embedded);
         }
     }
     for pair in pairs("data").iter().filter(|_| is_secret) {
         let text = pair.node.text().unwrap_or_default();
         let bytes = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
         if let Some(text) = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
-            let mut found = file(pair, &text, pair.line, input)?;
-            // Its lines are not those of the text behind base64.
-            found.renumber(|_| pair.line);
-            found.form = document.form;
-            document.add(found);
+            let mut embedded = file(pair, &text, pair.line, input)?;
+            // Line numbers in the decoded text do not correspond to lines of the manifest.
+            embedded.renumber(|_| pair.line);
+            embedded.form = document.form;
+            document.add(embedded);
         }
     }
     Ok(document)
 }
 
-/// One of the files, if it says anything of a connector or a worker. Others' files are none of ours.
-fn file(pair: &Pair, text: &str, first_line: usize, input: &Input<'_>) -> Result<Document, Remark> {
-    let above = first_line.saturating_sub(1);
+/// Reads one embedded file. Files that configure neither a connector nor a worker are ignored.
+fn file(
+    pair: &Pair,
+    text: &str,
+    first_line: usize,
+    input: &Input<'_>,
+) -> Result<Document, Diagnostic> {
+    let line_offset = first_line.saturating_sub(1);
     let file = Input {
         text,
-        first_other_line: None,
+        first_non_utf8_line: None,
         path: Path::new(pair.key.text()),
         environment: input.environment,
     };
-    let mut found = match understand(&file) {
-        Ok(found) => found,
-        // Rules for metrics speak of Debezium too.
-        Err(mut remark) if text.contains(CLASS) => {
-            remark.line += above;
-            return Err(remark);
+    let mut embedded = match parse_document(&file) {
+        Ok(embedded) => embedded,
+        // Metrics rules also mention Debezium, so only report errors in connector files.
+        Err(mut error) if text.contains(CLASS) => {
+            error.line += line_offset;
+            return Err(error);
         }
         Err(_) => return Ok(Document::default()),
     };
-    let has = |members: &[Member], keys: &[&str]| {
-        let is_one = |member: &Member| keys.iter().any(|key| member.key.starts_with(key));
-        members.iter().any(is_one)
+    let has_key_prefix = |properties: &[RawProperty], keys: &[&str]| {
+        let has_prefix =
+            |property: &RawProperty| keys.iter().any(|key| property.key.starts_with(key));
+        properties.iter().any(has_prefix)
     };
-    for members in std::mem::take(&mut found.connectors) {
-        if has(&members, &MARKS) {
-            found.connectors.push(members);
-        } else if has(&members, &OF_WORKER) {
-            found.worker.get_or_insert_default().extend(members);
+    for properties in std::mem::take(&mut embedded.connectors) {
+        if has_key_prefix(&properties, &CONNECTOR_MARKERS) {
+            embedded.connectors.push(properties);
+        } else if has_key_prefix(&properties, &WORKER_MARKERS) {
+            embedded.worker.get_or_insert_default().extend(properties);
         }
     }
-    found.renumber(|line| line + above);
-    Ok(found)
+    embedded.renumber(|line| line + line_offset);
+    Ok(embedded)
 }
 
 #[cfg(test)]
@@ -93,16 +100,16 @@ mod tests {
     use crate::config::forms::yaml;
 
     #[test]
-    fn rules_for_metrics_are_others_files() {
+    fn metrics_rules_are_ignored() {
         let text = "kind: ConfigMap\ndata:\n  metrics.yaml: |\n    rules:\n      - pattern: debezium.([^:]+)\n";
         let documents = yaml::documents(text).unwrap();
         let environment = Default::default();
         let input = Input {
             text,
-            first_other_line: None,
+            first_non_utf8_line: None,
             path: Path::new("all.yaml"),
             environment: &environment,
         };
-        assert!(!read(&documents[0], &input).unwrap().is_of_interest());
+        assert!(!read(&documents[0], &input).unwrap().has_config());
     }
 }

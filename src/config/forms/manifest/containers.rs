@@ -1,15 +1,14 @@
-//! What Kubernetes tells containers by their environment: in a Deployment and everything else that
-//! makes pods.
+//! Reads container environment variables from a Deployment or other Kubernetes workload.
 
 use std::convert::Infallible;
 
-use crate::config::forms::document::{Document, Input, Remark, Value};
+use crate::config::forms::document::{Diagnostic, Document, Input, Value};
 use crate::config::forms::expression;
-use crate::config::forms::variables::{self, Variable};
-use crate::config::forms::yaml::{Node, Schema};
+use crate::config::forms::variables::{self, ContainerVariable};
+use crate::config::forms::yaml::{Node, YamlSchema};
 
-/// Where a resource describes its pods.
-const PODS: [&[&str]; 3] = [
+/// The paths at which a resource can list its containers.
+const CONTAINER_PATHS: [&[&str]; 3] = [
     &["spec", "template", "spec", "containers"],
     &[
         "spec",
@@ -22,16 +21,16 @@ const PODS: [&[&str]; 3] = [
     &["spec", "containers"],
 ];
 
-/// What the containers with a Debezium Server or a Connect worker say; `None` for a resource that
-/// has no containers.
+/// Reads the containers that run a Debezium Server or a Connect worker. Returns `None` if the
+/// resource has no containers.
 pub(super) fn read(resource: &Node, input: &Input<'_>) -> Option<Document> {
-    let containers = PODS.iter().find_map(|path| resource.at(path))?;
+    let containers = CONTAINER_PATHS.iter().find_map(|path| resource.at(path))?;
     let mut document = Document {
-        form: "the environment of a container in Kubernetes",
+        form: "a Kubernetes container environment",
         ..Document::default()
     };
     for container in containers.items() {
-        let mut variables: Vec<Variable> = Vec::new();
+        let mut variables: Vec<ContainerVariable> = Vec::new();
         for item in container.get("env").map(Node::items).unwrap_or_default() {
             let Some(name) = item.get("name").and_then(Node::text) else {
                 continue;
@@ -41,20 +40,20 @@ pub(super) fn read(resource: &Node, input: &Input<'_>) -> Option<Document> {
                 (Some(value), None, _) => {
                     let text = value
                         .scalar()
-                        .and_then(|text| text.read(Schema::Kubernetes));
-                    Value::Text(of_others(&text.unwrap_or_default(), &variables))
+                        .and_then(|text| text.read(YamlSchema::Kubernetes));
+                    Value::Text(expand_references(&text.unwrap_or_default(), &variables))
                 }
-                (_, Some(_), Some(text)) => Value::Provided(text.to_owned()),
+                (_, Some(_), Some(text)) => Value::External(text.to_owned()),
                 (_, Some(from), None) => {
-                    if is_of_interest(name) {
-                        document.remarks.push(elsewhere(name, from));
+                    if is_config_variable(name) {
+                        document.warnings.push(unreadable_value_warning(name, from));
                     }
                     continue;
                 }
                 (None, None, _) => Value::Text(String::new()),
             };
             variables.retain(|variable| variable.name != name);
-            variables.push(Variable {
+            variables.push(ContainerVariable {
                 name: name.to_owned(),
                 value,
                 line: value_line(item),
@@ -71,33 +70,35 @@ fn value_line(item: &Node) -> usize {
     item.get("value").map_or(item.line, |value| value.line)
 }
 
-fn is_of_interest(name: &str) -> bool {
+fn is_config_variable(name: &str) -> bool {
     variables::server_key(name).is_some() || name.starts_with("CONNECT_")
 }
 
-/// A variable whose value lies in a Secret or a ConfigMap.
-fn elsewhere(name: &str, from: &Node) -> Remark {
+/// Returns the warning for a variable whose value is stored in a Secret or a ConfigMap.
+fn unreadable_value_warning(name: &str, from: &Node) -> Diagnostic {
     let kinds = [("secretKeyRef", "Secret"), ("configMapKeyRef", "ConfigMap")];
-    let found = kinds.iter().find_map(|(key, kind)| {
-        let named = from.get(key)?.get("name")?.text()?;
-        Some(format!("the {kind} {named}"))
+    let source = kinds.iter().find_map(|(key, kind)| {
+        let reference = from.get(key)?.get("name")?.text()?;
+        Some(format!("the {kind} {reference}"))
     });
-    let place = found.unwrap_or_else(|| "the cluster".to_owned());
-    let what = format!("the value of {name} lies in {place}, where it cannot be read from here");
-    let remedy = format!("set the variable {name} for outboxd, too");
-    Remark::new(from.line, what, remedy)
+    let location = source.unwrap_or_else(|| "the cluster".to_owned());
+    let message = format!("the value of {name} is stored in {location}, which outboxd cannot read");
+    let fix = format!("set {name} in outboxd's environment as well");
+    Diagnostic::new(from.line, message, fix)
 }
 
-/// Replaces `$(NAME)` by the variable of this name that stands before; `$$(` keeps it.
-fn of_others(text: &str, variables: &[Variable]) -> String {
-    let replaced = expression::replaced::<Infallible>(text, |behind| {
-        let named = behind.strip_prefix('(').and_then(|it| it.split_once(')'));
-        Ok(named.and_then(|(name, behind)| {
+/// Replaces `$(NAME)` with the previously defined variable of that name. `$$(` escapes it.
+fn expand_references(text: &str, variables: &[ContainerVariable]) -> String {
+    let result = expression::expand::<Infallible>(text, |after| {
+        let reference = after
+            .strip_prefix('(')
+            .and_then(|rest| rest.split_once(')'));
+        Ok(reference.and_then(|(name, after)| {
             let variable = variables.iter().find(|variable| variable.name == name)?;
-            Some((variable.value.text()?.to_owned(), behind))
+            Some((variable.value.text()?.to_owned(), after))
         }))
     });
-    match replaced {
+    match result {
         Ok(text) => text,
     }
 }

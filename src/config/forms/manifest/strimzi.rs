@@ -1,91 +1,101 @@
-//! Strimzi's resources: `KafkaConnector` is a connector, `KafkaConnect` the worker.
+//! Reads Strimzi's `KafkaConnector` (connector) and `KafkaConnect` (worker) resources.
 
-use crate::config::forms::document::{Document, Member, Remark};
-use crate::config::forms::yaml::{Node, Schema};
+use crate::config::forms::document::{Diagnostic, Document, RawProperty};
+use crate::config::forms::yaml::{Node, YamlSchema};
 
-/// What Strimzi puts into the worker's properties where nothing is said of it.
-const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
+/// Strimzi's default key and value converter.
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// What a `KafkaConnector` says (`AbstractConnectOperator.asJson`).
-pub(super) fn connector(resource: &Node) -> Document {
-    let mut members = Vec::new();
-    let mut remarks = Vec::new();
+/// Reads a `KafkaConnector` resource (`AbstractConnectOperator.asJson`).
+pub(super) fn read_connector(resource: &Node) -> Document {
+    let mut properties = Vec::new();
+    let mut warnings = Vec::new();
     if let Some(name) = resource.at(&["metadata", "name"]) {
-        members.push(name.member("name", Schema::Kubernetes));
+        properties.push(name.to_property("name", YamlSchema::Kubernetes));
     }
     let spec = |key: &str| resource.at(&["spec", key]);
-    let of_spec = [("class", "connector.class"), ("tasksMax", "tasks.max")];
-    for (field, key) in of_spec {
-        members.extend(spec(field).map(|node| node.member(key, Schema::Kubernetes)));
+    let spec_fields = [("class", "connector.class"), ("tasksMax", "tasks.max")];
+    for (field, key) in spec_fields {
+        properties.extend(spec(field).map(|node| node.to_property(key, YamlSchema::Kubernetes)));
     }
     for pair in spec("config").map(Node::pairs).unwrap_or_default() {
-        let member = pair.member(Schema::Kubernetes);
-        match members.iter().find(|known| known.key == member.key) {
-            Some(known) if known.value != member.value => remarks.push(Remark {
-                line: member.line,
-                what: format!("it has no effect there: line {} says it", known.line),
-                remedy: "leave it out of spec.config".to_owned(),
-                key: member.key,
+        let property = pair.to_property(YamlSchema::Kubernetes);
+        match properties
+            .iter()
+            .find(|existing| existing.key == property.key)
+        {
+            Some(existing) if existing.value != property.value => warnings.push(Diagnostic {
+                line: property.line,
+                message: format!(
+                    "this option has no effect because line {} takes precedence",
+                    existing.line
+                ),
+                fix: "remove it from spec.config".to_owned(),
+                key: property.key,
             }),
             Some(_) => {}
-            None => members.push(member),
+            None => properties.push(property),
         }
     }
-    remarks.extend(halted(spec("state"), spec("pause")));
+    warnings.extend(suspension_warning(spec("state"), spec("pause")));
     Document {
-        form: "a KafkaConnector of Strimzi",
-        connectors: vec![members],
-        remarks,
+        form: "a Strimzi KafkaConnector resource",
+        connectors: vec![properties],
+        warnings,
         ..Document::default()
     }
 }
 
-/// The connector does not run in the cluster, as it should be while outboxd reads its slot.
-fn halted(state: Option<&Node>, pause: Option<&Node>) -> Option<Remark> {
-    let says =
-        |node: &Node, text: &str| node.text().is_some_and(|it| it.eq_ignore_ascii_case(text));
-    let halted = match (state, pause) {
-        (Some(state), _) if says(state, "paused") || says(state, "stopped") => state,
-        (None, Some(pause)) if says(pause, "true") => pause,
+/// Returns a warning if the connector is paused or stopped in the cluster, which is its expected
+/// state while outboxd reads from the replication slot.
+fn suspension_warning(state: Option<&Node>, pause: Option<&Node>) -> Option<Diagnostic> {
+    let has_value = |node: &Node, text: &str| {
+        node.text()
+            .is_some_and(|value| value.eq_ignore_ascii_case(text))
+    };
+    let node = match (state, pause) {
+        (Some(state), _) if has_value(state, "paused") || has_value(state, "stopped") => state,
+        (None, Some(pause)) if has_value(pause, "true") => pause,
         _ => return None,
     };
-    let what = "the connector is halted in Kafka Connect by this line, which does not halt outboxd";
-    let remedy = "stop the process to halt it, or pause it at POST /connectors/NAME/pause";
-    Some(Remark::new(halted.line, what, remedy))
+    let message =
+        "this line pauses or stops the connector in Kafka Connect but has no effect on outboxd";
+    let fix = "stop the outboxd process, or pause delivery with PUT /connectors/NAME/pause";
+    Some(Diagnostic::new(node.line, message, fix))
 }
 
-/// What a `KafkaConnect` says of the worker.
-pub(super) fn worker(resource: &Node) -> Document {
+/// Reads the worker properties from a `KafkaConnect` resource.
+pub(super) fn read_worker(resource: &Node) -> Document {
     let mut document = Document {
-        form: "a KafkaConnect of Strimzi",
+        form: "a Strimzi KafkaConnect resource",
         ..Document::default()
     };
     let Some(spec) = resource.get("spec") else {
         return document;
     };
-    let mut members: Vec<Member> = Vec::new();
+    let mut properties: Vec<RawProperty> = Vec::new();
     if let Some(brokers) = spec.get("bootstrapServers") {
-        members.push(brokers.member("bootstrap.servers", Schema::Kubernetes));
+        properties.push(brokers.to_property("bootstrap.servers", YamlSchema::Kubernetes));
     }
     for pair in spec.get("config").map(Node::pairs).unwrap_or_default() {
-        members.push(pair.member(Schema::Kubernetes));
+        properties.push(pair.to_property(YamlSchema::Kubernetes));
     }
     for key in ["key.converter", "value.converter"] {
-        if !members.iter().any(|member| member.key == key) {
-            members.push(Member::text(key, JSON, spec.line));
+        if !properties.iter().any(|property| property.key == key) {
+            properties.push(RawProperty::text(key, JSON_CONVERTER, spec.line));
         }
     }
-    let (access, remarks) = access(spec);
-    members.extend(access);
-    document.worker = Some(members);
-    document.remarks = remarks;
+    let (security_properties, warnings) = security_settings(spec);
+    properties.extend(security_properties);
+    document.worker = Some(properties);
+    document.warnings = warnings;
     document
 }
 
-/// How the worker reaches its brokers: all but what lies in Secrets.
-fn access(spec: &Node) -> (Vec<Member>, Vec<Remark>) {
-    let (tls, login) = (spec.get("tls"), spec.get("authentication"));
-    let kind = login.and_then(|login| login.get("type")?.text());
+/// Returns the worker's broker security settings, except for those stored in Secrets.
+fn security_settings(spec: &Node) -> (Vec<RawProperty>, Vec<Diagnostic>) {
+    let (tls, auth) = (spec.get("tls"), spec.get("authentication"));
+    let kind = auth.and_then(|auth| auth.get("type")?.text());
     let is_sasl = kind.is_some_and(|kind| kind != "tls");
     let protocol = match (tls, is_sasl) {
         (None, false) => return (Vec::new(), Vec::new()),
@@ -93,20 +103,23 @@ fn access(spec: &Node) -> (Vec<Member>, Vec<Remark>) {
         (Some(_), false) => "SSL",
         (Some(_), true) => "SASL_SSL",
     };
-    let line = tls.or(login).map_or(spec.line, |node| node.line);
-    let mut members = vec![Member::text("security.protocol", protocol, line)];
-    let mut remarks = Vec::new();
+    let line = tls.or(auth).map_or(spec.line, |node| node.line);
+    let mut properties = vec![RawProperty::text("security.protocol", protocol, line)];
+    let mut warnings = Vec::new();
     let certificates = tls.and_then(|tls| tls.get("trustedCertificates"));
-    if let Some(first) = certificates.and_then(|it| it.items().first()) {
-        let what = format!("the brokers' authorities lie in {}", secret(first));
-        let remedy = "name a file with them: producer.override.ssl.truststore.location, \
+    if let Some(first) = certificates.and_then(|list| list.items().first()) {
+        let message = format!(
+            "the brokers' CA certificates are stored in {}",
+            describe_secret(first)
+        );
+        let fix = "save them to a file and set producer.override.ssl.truststore.location, \
                       with producer.override.ssl.truststore.type=PEM";
-        remarks.push(Remark::new(first.line, what, remedy));
+        warnings.push(Diagnostic::new(first.line, message, fix));
     }
-    let Some((login, kind)) = login.zip(kind) else {
-        return (members, remarks);
+    let Some((auth, kind)) = auth.zip(kind) else {
+        return (properties, warnings);
     };
-    let user = login.get("username").and_then(Node::text).unwrap_or("USER");
+    let user = auth.get("username").and_then(Node::text).unwrap_or("USER");
     let module = match kind {
         "plain" => Some(("PLAIN", "plain.PlainLoginModule")),
         "scram-sha-256" => Some(("SCRAM-SHA-256", "scram.ScramLoginModule")),
@@ -114,38 +127,39 @@ fn access(spec: &Node) -> (Vec<Member>, Vec<Remark>) {
         _ => None,
     };
     let secrets = ["passwordSecret", "certificateAndKey", "clientSecret"];
-    let place = secrets.iter().find_map(|key| login.get(key));
-    let place = place.map_or_else(|| "the cluster".to_owned(), secret);
-    let (what, remedy) = match (module, kind) {
+    let location = secrets.iter().find_map(|key| auth.get(key));
+    let location = location.map_or_else(|| "the cluster".to_owned(), describe_secret);
+    let (message, fix) = match (module, kind) {
         (Some((mechanism, module)), _) => {
-            members.push(Member::text("sasl.mechanism", mechanism, login.line));
-            let what = format!("the password of {user} lies in {place}");
-            let remedy = format!(
-                "give it in producer.override.sasl.jaas.config: \
+            properties.push(RawProperty::text("sasl.mechanism", mechanism, auth.line));
+            let message = format!("the password for {user} is stored in {location}");
+            let fix = format!(
+                "set it in producer.override.sasl.jaas.config: \
                  org.apache.kafka.common.security.{module} required username=\"{user}\" \
                  password=\"…\";"
             );
-            (what, remedy)
+            (message, fix)
         }
         (None, "tls") => {
-            let what = format!("the client's certificate and key lie in {place}");
-            let remedy = "name a file with them: producer.override.ssl.keystore.location, \
+            let message = format!("the client certificate and key are stored in {location}");
+            let fix = "save them to a file and set producer.override.ssl.keystore.location, \
                           with producer.override.ssl.keystore.type=PEM";
-            (what, remedy.to_owned())
+            (message, fix.to_owned())
         }
         (None, kind) => {
-            let what = format!("the login {kind} is not taken over from here");
-            let remedy = "write producer.override.sasl.* into the connector's configuration";
-            (what, remedy.to_owned())
+            let message =
+                format!("the authentication type {kind} cannot be imported from this resource");
+            let fix = "set producer.override.sasl.* in the connector configuration";
+            (message, fix.to_owned())
         }
     };
-    remarks.push(Remark::new(login.line, what, remedy));
-    (members, remarks)
+    warnings.push(Diagnostic::new(auth.line, message, fix));
+    (properties, warnings)
 }
 
-fn secret(reference: &Node) -> String {
+fn describe_secret(reference: &Node) -> String {
     match reference.get("secretName").and_then(Node::text) {
-        Some(name) => format!("the Secret {name}, which cannot be read from here"),
-        None => "a Secret, which cannot be read from here".to_owned(),
+        Some(name) => format!("the Secret {name}, which outboxd cannot read"),
+        None => "a Secret, which outboxd cannot read".to_owned(),
     }
 }

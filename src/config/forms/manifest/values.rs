@@ -1,30 +1,31 @@
-//! Maps in YAML that are a connector's configuration wherever they stand: in Helm's values, in
-//! Ansible's variables, or alone in a file.
+//! Finds connector configurations at any depth of a YAML document.
+//!
+//! This covers Helm values, Ansible variables and standalone configuration files.
 
-use crate::config::forms::document::{Document, Member};
-use crate::config::forms::yaml::{Content, Node, Scalar, Schema};
+use crate::config::forms::document::{Document, RawProperty};
+use crate::config::forms::yaml::{Content, Node, YamlScalar, YamlSchema};
 
-/// A connector has no other key that nobody else has.
+/// The only key that reliably identifies a connector.
 const CLASS: &str = "connector.class";
-/// What charts call the connector's class beside its configuration.
-const CLASSES: [&str; 3] = ["class", "className", "connectorClass"];
+/// Keys that Helm charts use for the connector class, next to `config`.
+const CLASS_KEYS: [&str; 3] = ["class", "className", "connectorClass"];
 
-/// Keys before a connector that are no names of it.
-const NO_NAMES: [&str; 5] = ["config", "connector", "debezium", "spec", "values"];
+/// Parent keys that are not connector names.
+const GENERIC_KEYS: [&str; 5] = ["config", "connector", "debezium", "spec", "values"];
 
-/// The connectors in it.
+/// Reads all connectors in the document.
 pub(super) fn read(root: &Node) -> Document {
     let mut connectors = Vec::new();
     collect(root, None, &mut connectors);
     Document {
-        form: "a connector's configuration in YAML",
+        form: "a connector configuration in YAML",
         connectors,
         ..Document::default()
     }
 }
 
-/// Looks for connectors in a value that goes by this name.
-fn collect(node: &Node, name: Option<&Scalar>, connectors: &mut Vec<Vec<Member>>) {
+/// Searches `node` for connectors. `name` is the name inherited from the enclosing keys.
+fn collect(node: &Node, name: Option<&YamlScalar>, connectors: &mut Vec<Vec<RawProperty>>) {
     if let Content::List(items) = &node.content {
         for item in items {
             collect(item, None, connectors);
@@ -35,14 +36,14 @@ fn collect(node: &Node, name: Option<&Scalar>, connectors: &mut Vec<Vec<Member>>
         connectors.push(connector(node, None, name));
         return;
     }
-    let class = CLASSES.iter().find_map(|key| node.get(key));
-    let class = class.filter(|class| class.text().is_some_and(|it| it.contains("Connector")));
+    let class = CLASS_KEYS.iter().find_map(|key| node.get(key));
+    let class = class.filter(|class| class.text().is_some_and(|text| text.contains("Connector")));
     if let (Some(_), Some(config)) = (class, node.get("config")) {
         connectors.push(connector(config, class, name));
         return;
     }
     for pair in node.pairs() {
-        let is_name = !NO_NAMES.contains(&pair.key.text());
+        let is_name = !GENERIC_KEYS.contains(&pair.key.text());
         collect(
             &pair.node,
             is_name.then_some(&pair.key).or(name),
@@ -51,15 +52,15 @@ fn collect(node: &Node, name: Option<&Scalar>, connectors: &mut Vec<Vec<Member>>
     }
 }
 
-fn connector(config: &Node, class: Option<&Node>, name: Option<&Scalar>) -> Vec<Member> {
-    let mut members: Vec<Member> = Vec::new();
+fn connector(config: &Node, class: Option<&Node>, name: Option<&YamlScalar>) -> Vec<RawProperty> {
+    let mut properties: Vec<RawProperty> = Vec::new();
     if let Some(name) = name.filter(|_| config.get("name").is_none()) {
-        members.push(Member::text("name", name.text(), config.line));
+        properties.push(RawProperty::text("name", name.text(), config.line));
     }
     if let Some(class) = class.filter(|_| config.get(CLASS).is_none()) {
-        members.push(class.member(CLASS, Schema::Kubernetes));
+        properties.push(class.to_property(CLASS, YamlSchema::Kubernetes));
     }
     let pairs = config.pairs().iter();
-    members.extend(pairs.map(|pair| pair.member(Schema::Kubernetes)));
-    members
+    properties.extend(pairs.map(|pair| pair.to_property(YamlSchema::Kubernetes)));
+    properties
 }

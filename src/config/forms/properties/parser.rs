@@ -1,37 +1,37 @@
-//! The rules of `java.util.Properties.load`, with the line that each property begins on.
+//! A parser compatible with `java.util.Properties.load` that records line numbers.
 
 use std::str::Chars;
 
-/// One property and the line it begins on, counted from 1.
+/// A property and its 1-based line number.
 #[derive(PartialEq, Eq)]
 pub struct Property {
-    /// The key, its escapes resolved.
+    /// The unescaped key.
     pub key: String,
-    /// The value, its escapes resolved.
+    /// The unescaped value.
     pub value: String,
-    /// The line it begins on.
+    /// The line on which the property starts.
     pub line: usize,
 }
 
-/// Shows no value: it can be a secret.
+/// Omits the value, because it may be a secret.
 impl std::fmt::Debug for Property {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} (line {})", self.key, self.line)
     }
 }
 
-/// A `\u` escape that Java would refuse, or that makes no character.
+/// A `\u` escape that Java would reject or that does not encode a character.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("\\u is not followed by the four hexadecimal digits of a character")]
+#[error("invalid \\u escape: expected four hexadecimal digits encoding a valid character")]
 pub struct MalformedEscape {
-    /// The line on which the property begins.
+    /// The line on which the property starts.
     pub line: usize,
 }
 
-/// All properties in order, duplicates included; in Java the last one counts.
+/// Parses all properties in order, including duplicates. In Java, the last duplicate wins.
 ///
 /// # Errors
-/// At a malformed `\u` escape, as in Java, or at one that makes half a character.
+/// Fails on a malformed `\u` escape, as Java does, and on an unpaired surrogate.
 pub fn parse(text: &str) -> Result<Vec<Property>, MalformedEscape> {
     logical_lines(text)
         .into_iter()
@@ -51,16 +51,19 @@ fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\x0c')
 }
 
-/// Lines without comments and blank ones, each joined with those it is continued on by a final
-/// backslash; still escaped. (`Properties.LineReader`.)
+/// Returns the logical lines, still escaped: comments and blank lines are dropped, and lines that
+/// end in a backslash are joined with the next (`Properties.LineReader`).
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
-    let mut open: Option<(usize, String)> = None;
-    for (index, natural) in natural_lines(text).enumerate() {
-        let content = natural.trim_start_matches(is_blank);
-        let (first, mut logical) = match open.take() {
-            // An empty start stays a new line: what follows it may be a comment.
-            Some((first, logical)) if !logical.is_empty() => (first, logical),
+    let mut pending_line: Option<(usize, String)> = None;
+    for (index, natural_line) in natural_lines(text).enumerate() {
+        let content = natural_line.trim_start_matches(is_blank);
+        let (first_line, mut logical_line) = match pending_line.take() {
+            // If the line being continued is empty, the next line starts a new logical line and may
+            // be a comment.
+            Some((first_line, logical_line)) if !logical_line.is_empty() => {
+                (first_line, logical_line)
+            }
             _ if content.is_empty() || content.starts_with(['#', '!']) => continue,
             _ => (index + 1, String::new()),
         };
@@ -69,23 +72,23 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
             .rev()
             .take_while(|&byte| byte == b'\\')
             .count();
-        let continued = backslashes % 2 == 1;
-        logical.push_str(if continued {
+        let is_continued = backslashes % 2 == 1;
+        logical_line.push_str(if is_continued {
             content.strip_suffix('\\').unwrap_or(content)
         } else {
             content
         });
-        if continued {
-            open = Some((first, logical));
+        if is_continued {
+            pending_line = Some((first_line, logical_line));
         } else {
-            lines.push((first, logical));
+            lines.push((first_line, logical_line));
         }
     }
-    lines.extend(open.filter(|(_, logical)| !logical.is_empty()));
+    lines.extend(pending_line.filter(|(_, logical_line)| !logical_line.is_empty()));
     lines
 }
 
-/// Lines ended by LF, CR or CR LF.
+/// Splits the text into lines terminated by LF, CR or CRLF.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -93,8 +96,8 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
         let Some((line, after)) = current.split_once(['\n', '\r']) else {
             return rest.take();
         };
-        let ended_by_cr = current.as_bytes().get(line.len()) == Some(&b'\r');
-        rest = Some(if ended_by_cr {
+        let ends_with_cr = current.as_bytes().get(line.len()) == Some(&b'\r');
+        rest = Some(if ends_with_cr {
             after.strip_prefix('\n').unwrap_or(after)
         } else {
             after
@@ -103,14 +106,14 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Splits at the first unescaped `=`, `:` or blank; blanks around one `=` or `:` belong to
-/// neither side.
+/// Splits at the first unescaped `=`, `:` or whitespace. Whitespace around the separator is
+/// dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c: char| {
-        let ends = !escaped && (matches!(c, '=' | ':') || is_blank(c));
+        let is_separator = !escaped && (matches!(c, '=' | ':') || is_blank(c));
         escaped = c == '\\' && !escaped;
-        ends
+        is_separator
     });
     let (key, rest) = line.split_at(end.unwrap_or(line.len()));
     let rest = rest.trim_start_matches(is_blank);
@@ -118,8 +121,8 @@ fn split(line: &str) -> (&str, &str) {
     (key, value.trim_start_matches(is_blank))
 }
 
-/// Resolves escapes; an unknown one is the character itself. Works in UTF-16 as Java does,
-/// where two `\u` may make one character.
+/// Resolves escapes; an unknown escape yields the character itself. Works in UTF-16 like Java, so
+/// two `\u` escapes can form a surrogate pair.
 fn unescape(text: &str) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
@@ -131,7 +134,7 @@ fn unescape(text: &str) -> Option<String> {
                 Some('r') => '\r',
                 Some('f') => '\x0c',
                 Some('u') => {
-                    units.push(hexadecimal(&mut chars)?);
+                    units.push(parse_hex_unit(&mut chars)?);
                     continue;
                 }
                 Some(other) => other,
@@ -144,7 +147,7 @@ fn unescape(text: &str) -> Option<String> {
     String::from_utf16(&units).ok()
 }
 
-fn hexadecimal(chars: &mut Chars<'_>) -> Option<u16> {
+fn parse_hex_unit(chars: &mut Chars<'_>) -> Option<u16> {
     (0..4).try_fold(0, |unit, _| {
         let digit = u16::try_from(chars.next()?.to_digit(16)?).ok()?;
         Some(unit << 4 | digit)
@@ -166,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn follows_java_and_keeps_line_numbers() {
+    fn matches_java_and_tracks_line_numbers() {
         for (text, key, value, line) in [
             ("a=1", "a", "1", 1),
             ("# c\n! c\r\n\r  a : 1 ", "a", "1 ", 4),
@@ -193,13 +196,13 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_unicode_escape_names_its_line() {
+    fn malformed_unicode_escape_reports_its_line() {
         for text in ["\na=\\u12", "\na=\\u12g4", "\na=\\ud83d", "\n\\u=1"] {
             assert_eq!(parse(text), Err(MalformedEscape { line: 2 }), "{text:?}");
         }
     }
 
-    /// The same by another implementation; without lines, which it does not keep.
+    /// Parses with an independent implementation, which does not track line numbers.
     fn oracle(text: &str) -> Option<Vec<(String, String, usize)>> {
         let mut properties = Vec::new();
         java_properties::PropertiesIter::new(text.as_bytes())
@@ -214,15 +217,15 @@ mod tests {
     }
 
     proptest! {
-        // Kept out: where the oracle differs from Java. It drops a property that ends with the
-        // file in a backslash, refuses a malformed \u in a comment, and continues a comment
-        // that follows a line of nothing but a backslash.
+        // Excludes the cases in which the oracle differs from Java: it drops a property that ends
+        // in a backslash at end of file, rejects a malformed \u in a comment, and continues a
+        // comment that follows a line containing only a backslash.
         #[test]
-        fn reads_as_the_oracle_does(text in r"([ab=: \\#!\n\r\ttn0]|\\u0041){0,30}") {
+        fn matches_reference_implementation(text in r"([ab=: \\#!\n\r\ttn0]|\\u0041){0,30}") {
             let text = text + "\nz=z";
             prop_assume!(!natural_lines(&text).any(|line| line.trim_start() == "\\"));
-            let ours = parse(&text).ok().map(|all| all.into_iter().map(|p| (p.key, p.value, 0)).collect());
-            prop_assert_eq!(ours, oracle(&text));
+            let actual = parse(&text).ok().map(|properties| properties.into_iter().map(|p| (p.key, p.value, 0)).collect());
+            prop_assert_eq!(actual, oracle(&text));
         }
     }
 }

@@ -1,89 +1,95 @@
+//! Expansion of SmallRye Config property expressions.
+
 use std::collections::BTreeMap;
 
-use super::as_variable;
+use super::to_variable_name;
 use crate::config::environment::Environment;
-use crate::config::forms::expression::braced;
+use crate::config::forms::expression::split_braced;
 
-/// Where expressions find what they stand for.
+/// The sources from which expressions are resolved.
 pub(super) struct Lookup<'a> {
-    /// What the keys of the file say.
-    pub(super) known: &'a BTreeMap<String, String>,
+    /// The file's values by key.
+    pub(super) properties: &'a BTreeMap<String, String>,
     pub(super) environment: &'a Environment,
 }
 
-/// Why an expression stands for nothing.
+/// The reason an expression cannot be resolved.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unresolved {
-    #[error("${{{0}}} is neither a variable of the environment nor a key")]
+pub(super) enum ExpressionError {
+    #[error("${{{0}}} is not defined as an environment variable or a configuration key")]
     Missing(String),
-    #[error("${{{0}}} stands for itself in the end")]
-    Endless(String),
+    #[error("${{{0}}} is a circular reference")]
+    Circular(String),
 }
 
 impl Lookup<'_> {
-    /// So often a value can refer to another one (`ExpressionConfigSourceInterceptor`).
+    /// The maximum depth of nested references (`ExpressionConfigSourceInterceptor`).
     const MAX_DEPTH: usize = 32;
 
-    /// The text with its expressions replaced, and whether anything came from outside of it.
-    pub(super) fn expanded(&self, text: &str, depth: usize) -> Result<(String, bool), Unresolved> {
+    /// Returns the expanded text, and whether it includes an external value.
+    pub(super) fn expand(
+        &self,
+        text: &str,
+        depth: usize,
+    ) -> Result<(String, bool), ExpressionError> {
         let mut result = String::new();
-        let mut from_outside = false;
+        let mut is_external = false;
         let mut rest = text;
         while let Some(at) = rest.find('$') {
             let (before, after) = rest.split_at(at);
-            let behind = after.get(1..).unwrap_or_default();
-            if let Some(kept) = before.strip_suffix('\\') {
-                result.push_str(kept);
+            let tail = after.get(1..).unwrap_or_default();
+            if let Some(prefix) = before.strip_suffix('\\') {
+                result.push_str(prefix);
                 result.push('$');
-                rest = behind;
+                rest = tail;
                 continue;
             }
             result.push_str(before);
-            if let Some(behind) = behind.strip_prefix('$') {
+            if let Some(tail) = tail.strip_prefix('$') {
                 result.push('$');
-                rest = behind;
+                rest = tail;
                 continue;
             }
-            let Some((inside, behind)) = braced(behind) else {
+            let Some((expression, tail)) = split_braced(tail) else {
                 result.push('$');
-                rest = behind;
+                rest = tail;
                 continue;
             };
-            let (name, default) = match inside.split_once(':') {
+            let (name, default) = match expression.split_once(':') {
                 Some((name, default)) => (name, Some(default)),
-                None => (inside, None),
+                None => (expression, None),
             };
             match (self.value(name), default) {
                 (Some(_), _) if depth == Self::MAX_DEPTH => {
-                    return Err(Unresolved::Endless(name.to_owned()));
+                    return Err(ExpressionError::Circular(name.to_owned()));
                 }
                 (Some(value), _) => {
-                    result.push_str(&self.expanded(value, depth + 1)?.0);
-                    from_outside = true;
+                    result.push_str(&self.expand(value, depth + 1)?.0);
+                    is_external = true;
                 }
-                // The router's group, which a Debezium Server does not start with unless it is
-                // escaped; and what a config provider is asked for.
+                // Keep config provider placeholders and the router's capture group. Debezium Server
+                // itself fails to start unless the latter is escaped.
                 _ if name == "routedByValue" || ["file", "dir", "env"].contains(&name) => {
-                    result.push_str(&format!("${{{inside}}}"));
+                    result.push_str(&format!("${{{expression}}}"));
                 }
                 (None, Some(default)) => {
-                    let (default, is_from_outside) = self.expanded(default, depth)?;
+                    let (default, is_default_external) = self.expand(default, depth)?;
                     result.push_str(&default);
-                    from_outside |= is_from_outside;
+                    is_external |= is_default_external;
                 }
-                (None, None) => return Err(Unresolved::Missing(name.to_owned())),
+                (None, None) => return Err(ExpressionError::Missing(name.to_owned())),
             }
-            rest = behind;
+            rest = tail;
         }
         result.push_str(rest);
-        Ok((result, from_outside))
+        Ok((result, is_external))
     }
 
     fn value(&self, name: &str) -> Option<&str> {
         let variable = self.environment.get(name);
         variable
-            .or_else(|| self.environment.get(&as_variable(name)))
-            .or_else(|| self.known.get(name).map(String::as_str))
+            .or_else(|| self.environment.get(&to_variable_name(name)))
+            .or_else(|| self.properties.get(name).map(String::as_str))
     }
 }
 
@@ -93,16 +99,16 @@ mod tests {
 
     #[test]
     fn expressions_are_replaced_and_escaped_ones_kept() {
-        let known = [
+        let properties = [
             ("other.key", "v"),
             ("chained", "${other.key}-${DB}"),
             ("itself", "a${itself}"),
         ];
-        let known = known.map(|(key, text)| (key.to_owned(), text.to_owned()));
-        let known = BTreeMap::from(known);
+        let properties = properties.map(|(key, text)| (key.to_owned(), text.to_owned()));
+        let properties = BTreeMap::from(properties);
         let environment = Environment::from([("DB", "claims"), ("DB_PASSWORD", "s")]);
         let lookup = Lookup {
-            known: &known,
+            properties: &properties,
             environment: &environment,
         };
         for (text, expected) in [
@@ -114,7 +120,10 @@ mod tests {
             ("${DB:${other.key}}.", Ok(("claims.", true))),
             ("${NO:${other.key}}.", Ok(("v.", true))),
             ("${NO:${NO:y}}.", Ok(("y.", false))),
-            ("${itself}", Err(Unresolved::Endless("itself".to_owned()))),
+            (
+                "${itself}",
+                Err(ExpressionError::Circular("itself".to_owned())),
+            ),
             (
                 "claims.$${routedByValue}.events",
                 Ok(("claims.${routedByValue}.events", false)),
@@ -129,11 +138,11 @@ mod tests {
             ),
             ("${file:/a:b}", Ok(("${file:/a:b}", false))),
             ("p$1 $", Ok(("p$1 $", false))),
-            ("${NO}", Err(Unresolved::Missing("NO".to_owned()))),
+            ("${NO}", Err(ExpressionError::Missing("NO".to_owned()))),
         ] {
-            let found = lookup.expanded(text, 0);
-            let expected = expected.map(|(text, outside)| (text.to_owned(), outside));
-            assert_eq!(found, expected, "{text}");
+            let actual = lookup.expand(text, 0);
+            let expected = expected.map(|(text, is_external)| (text.to_owned(), is_external));
+            assert_eq!(actual, expected, "{text}");
         }
     }
 }

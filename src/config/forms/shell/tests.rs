@@ -1,14 +1,16 @@
+//! Tests for shell word splitting and variable expansion.
+
 use super::*;
 
-fn all(script: &str) -> Vec<(String, usize)> {
+fn split_words(script: &str) -> Vec<(String, usize)> {
     let environment = Environment::from([("SET", "s"), ("BLANK", "")]);
-    let words = words(&Excerpt::of(script, 1), &environment);
+    let words = words(&Excerpt::new(script, 1), &environment);
     let word = |word: Word| (word.text.text().to_owned(), word.text.line_at(0));
     words.into_iter().map(word).collect()
 }
 
 #[test]
-fn words_come_out_of_quotes_with_their_lines() {
+fn words_are_unquoted_and_keep_line_numbers() {
     for (script, expected) in [
         ("a 'b c'\\ d # e\n", &[("a", 1), ("b c d", 1)][..]),
         ("a \\\n 'b'\"c\"d", &[("a", 1), ("bcd", 2)]),
@@ -35,12 +37,12 @@ fn words_come_out_of_quotes_with_their_lines() {
         let expected = expected
             .iter()
             .map(|(text, line)| ((*text).to_owned(), *line));
-        assert_eq!(all(script), Vec::from_iter(expected), "{script}");
+        assert_eq!(split_words(script), Vec::from_iter(expected), "{script}");
     }
 }
 
 #[test]
-fn variables_are_replaced_as_the_shell_does() {
+fn variable_expansion_matches_the_shell() {
     for (word, expected) in [
         ("$SET-${SET}", "s-s"),
         ("\"$SET\"'$SET'", "s$SET"),
@@ -53,25 +55,25 @@ fn variables_are_replaced_as_the_shell_does() {
         ),
         ("a$ $?", "a$"),
     ] {
-        assert_eq!(all(word)[0].0, expected, "{word}");
+        assert_eq!(split_words(word)[0].0, expected, "{word}");
     }
-    assert_eq!(all("A=1 B=\"$A\"2\nexport C=$B\n$C")[4].0, "12");
+    assert_eq!(split_words("A=1 B=\"$A\"2\nexport C=$B\n$C")[4].0, "12");
 }
 
 #[test]
-fn what_only_a_shell_finds_is_no_value() {
+fn unsupported_expansions_are_marked_missing() {
     for word in ["a$(date)", "a`date`", "a${SET%x}"] {
-        let words = words(&Excerpt::of(word, 1), &Environment::from([("SET", "s")]));
+        let words = words(&Excerpt::new(word, 1), &Environment::from([("SET", "s")]));
         let text = &words.last().unwrap().text;
         assert!(text.missing_in(&(0..9)).is_some(), "{word}");
     }
 }
 
 #[test]
-fn variables_that_double_each_other_come_to_an_end() {
+fn exponential_expansion_terminates() {
     let mut script = "A=aaaaaaaaaa\n".to_owned();
     script.push_str(&"A=$A$A\n".repeat(100));
     script.push_str(&"$(".repeat(100_000));
     script.push_str(&"${A:-".repeat(1000));
-    assert!(!all(&script).is_empty());
+    assert!(!split_words(&script).is_empty());
 }

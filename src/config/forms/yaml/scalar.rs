@@ -1,70 +1,73 @@
+//! YAML scalars and how each tool interprets them.
+
 use std::borrow::Cow;
 
-/// A text, and whether something may be read into it that it does not say.
+/// A scalar's text and style. The style determines whether the text is subject to type conversion.
 #[derive(Clone, PartialEq, Eq)]
-pub(in crate::config::forms) struct Scalar {
+pub(in crate::config::forms) struct YamlScalar {
     text: String,
-    style: Style,
+    style: QuoteStyle,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Style {
-    /// Without quotes: it can be a number, a boolean or nothing.
+enum QuoteStyle {
+    /// Unquoted text, which may be a number, a boolean or null.
     Plain,
     Quoted,
-    /// Behind `|` or `>`, on lines of its own.
+    /// A block scalar introduced by `|` or `>`.
     Block,
 }
 
-/// What a tool makes of a text without quotes before Kafka Connect or a Debezium Server sees it.
+/// The rules by which a tool converts unquoted scalars for Kafka Connect or Debezium Server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::config::forms) enum Schema {
-    /// As `kubectl` and Helm do, which turn YAML into JSON (YAML 1.1; `on` is `true`).
+pub(in crate::config::forms) enum YamlSchema {
+    /// The rules of `kubectl` and Helm, which convert YAML to JSON (YAML 1.1; `on` is `true`).
     Kubernetes,
-    /// As `docker compose` does (YAML 1.2 with the numbers of 1.1).
+    /// The rules of `docker compose` (YAML 1.2 with YAML 1.1 numbers).
     Compose,
-    /// As Quarkus does: numbers stay as they are written, `on` is `true`.
+    /// The rules of Quarkus: numbers are left unchanged, and `on` is `true`.
     Quarkus,
 }
 
-impl Scalar {
+impl YamlScalar {
     pub(in crate::config::forms) fn plain(text: Cow<'_, str>) -> Self {
-        Self::new(text, Style::Plain)
+        Self::new(text, QuoteStyle::Plain)
     }
 
     pub(in crate::config::forms) fn quoted(text: Cow<'_, str>) -> Self {
-        Self::new(text, Style::Quoted)
+        Self::new(text, QuoteStyle::Quoted)
     }
 
     pub(super) fn block(text: Cow<'_, str>) -> Self {
-        Self::new(text, Style::Block)
+        Self::new(text, QuoteStyle::Block)
     }
 
-    fn new(text: Cow<'_, str>, style: Style) -> Self {
+    fn new(text: Cow<'_, str>, style: QuoteStyle) -> Self {
         Self {
             text: text.into_owned(),
             style,
         }
     }
 
-    /// As it is written, without quotes.
+    /// Returns the literal text, without quotes.
     pub(in crate::config::forms) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether it has lines of its own, of which the first follows the one it begins on.
+    /// Returns whether this is a block scalar, whose content starts on the line after its
+    /// indicator.
     pub(in crate::config::forms) fn is_block(&self) -> bool {
-        self.style == Style::Block
+        self.style == QuoteStyle::Block
     }
 
     pub(super) fn is_merge(&self) -> bool {
-        self.style == Style::Plain && self.text == "<<"
+        self.style == QuoteStyle::Plain && self.text == "<<"
     }
 
-    /// The text that a tool hands on; `None` for nothing.
-    pub(in crate::config::forms) fn read(&self, schema: Schema) -> Option<Cow<'_, str>> {
+    /// Returns the text after conversion according to `schema`, or `None` for null.
+    pub(in crate::config::forms) fn read(&self, schema: YamlSchema) -> Option<Cow<'_, str>> {
         let text = self.text.as_str();
-        if self.style != Style::Plain {
+        if self.style != QuoteStyle::Plain {
             return Some(Cow::Borrowed(text));
         }
         if matches!(text, "" | "~" | "null" | "Null" | "NULL") {
@@ -74,40 +77,40 @@ impl Scalar {
             return Some(Cow::Borrowed(boolean));
         }
         let number = match schema {
-            Schema::Kubernetes | Schema::Compose => number(text),
-            Schema::Quarkus => None,
+            YamlSchema::Kubernetes | YamlSchema::Compose => number(text),
+            YamlSchema::Quarkus => None,
         };
         Some(number.map_or(Cow::Borrowed(text), Cow::Owned))
     }
 }
 
-/// Shows no text: it can be a secret.
-impl std::fmt::Debug for Scalar {
+/// Omits the text, because it may be a secret.
+impl std::fmt::Debug for YamlScalar {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.style.fmt(f)
     }
 }
 
-fn boolean(text: &str, schema: Schema) -> Option<&'static str> {
+fn boolean(text: &str, schema: YamlSchema) -> Option<&'static str> {
     let lower = text.to_ascii_lowercase();
-    let capitalized = text.len() > 1
+    let is_capitalised = text.len() > 1
         && text.starts_with(|c: char| c.is_ascii_uppercase())
         && text.get(1..) == lower.get(1..);
-    if text != lower && text != text.to_ascii_uppercase() && !capitalized {
+    if text != lower && text != text.to_ascii_uppercase() && !is_capitalised {
         return None;
     }
     match (lower.as_str(), schema) {
         ("true", _) => Some("true"),
         ("false", _) => Some("false"),
-        (_, Schema::Compose) => None,
-        ("yes" | "on", _) | ("y", Schema::Kubernetes) => Some("true"),
-        ("no" | "off", _) | ("n", Schema::Kubernetes) => Some("false"),
+        (_, YamlSchema::Compose) => None,
+        ("yes" | "on", _) | ("y", YamlSchema::Kubernetes) => Some("true"),
+        ("no" | "off", _) | ("n", YamlSchema::Kubernetes) => Some("false"),
         _ => None,
     }
 }
 
-/// A number as go-yaml reads it, written as JSON has it: `0123` is octal, `_` means nothing,
-/// `1.0` is 1.
+/// Parses a number as go-yaml does and formats it as JSON: `0123` is octal, `_` is ignored, and
+/// `1.0` becomes `1`.
 fn number(text: &str) -> Option<String> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '.')) {
         return None;
@@ -121,22 +124,22 @@ fn number(text: &str) -> Option<String> {
         true => "-",
         false => "",
     };
-    if let Some(whole) = integer(unsigned) {
-        return Some(match whole {
+    if let Some(integer_part) = integer(unsigned) {
+        return Some(match integer_part {
             0 => "0".to_owned(),
-            whole => format!("{sign}{whole}"),
+            integer_part => format!("{sign}{integer_part}"),
         });
     }
-    let digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+    let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
     let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.trim_start_matches(['+', '-'])),
         None => (unsigned, "0"),
     };
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let is_number = digits(whole)
-        && digits(fraction)
-        && !(whole.is_empty() && fraction.is_empty())
-        && digits(exponent)
+    let (integer_part, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let is_number = is_digits(integer_part)
+        && is_digits(fraction)
+        && !(integer_part.is_empty() && fraction.is_empty())
+        && is_digits(exponent)
         && !exponent.is_empty();
     let value: f64 = is_number.then(|| text.parse().ok())??;
     value.is_finite().then(|| value.to_string())
@@ -150,7 +153,7 @@ fn integer(text: &str) -> Option<u64> {
         Some(_) if text.starts_with('0') => (text, 8),
         _ => (text, 10),
     };
-    // A sign would be understood here, too.
+    // `from_str_radix` would also accept a sign.
     let is_digits = digits.chars().all(|c| c.is_digit(radix));
     is_digits.then(|| u64::from_str_radix(digits, radix).ok())?
 }

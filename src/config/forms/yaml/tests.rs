@@ -1,6 +1,8 @@
+//! Tests for the YAML parser.
+
 use super::*;
 
-fn one(text: &str) -> Node {
+fn parse_one(text: &str) -> Node {
     let documents = documents(text).unwrap();
     let [document] = documents.as_slice() else {
         panic!("{documents:?}")
@@ -9,8 +11,9 @@ fn one(text: &str) -> Node {
 }
 
 #[test]
-fn values_know_their_lines() {
-    let document = one("a: 1\nb:\n  c: |\n    x\n    y\n  d:\n    - e\n    - f\n'g': h # i\n");
+fn nodes_record_line_numbers() {
+    let document =
+        parse_one("a: 1\nb:\n  c: |\n    x\n    y\n  d:\n    - e\n    - f\n'g': h # i\n");
     let line = |path: &[&str]| document.at(path).unwrap().line;
     assert_eq!((line(&["a"]), line(&["b", "c"]), line(&["g"])), (1, 4, 9));
     let items = document.at(&["b", "d"]).unwrap().items();
@@ -30,15 +33,15 @@ fn values_know_their_lines() {
 }
 
 #[test]
-fn documents_are_kept_apart_and_empty_ones_left_out() {
-    let found = documents("---\n# nothing\n---\na: 1\n---\n\n---\nb: 2\n").unwrap();
-    let keys = found.iter().map(|document| document.pairs()[0].key.text());
+fn documents_are_split_and_empty_ones_skipped() {
+    let parsed = documents("---\n# nothing\n---\na: 1\n---\n\n---\nb: 2\n").unwrap();
+    let keys = parsed.iter().map(|document| document.pairs()[0].key.text());
     assert_eq!(keys.collect::<Vec<_>>(), ["a", "b"]);
 }
 
 #[test]
-fn aliases_and_merged_maps_are_put_in_place() {
-    let document = one("x: &x {a: 1, b: 2}\ny: {<<: *x, b: 3}\nz: {<<: [*x, {c: 4}]}\nv: *x");
+fn aliases_and_merge_keys_are_resolved() {
+    let document = parse_one("x: &x {a: 1, b: 2}\ny: {<<: *x, b: 3}\nz: {<<: [*x, {c: 4}]}\nv: *x");
     let text = |path: &[&str]| document.at(path).and_then(Node::text);
     assert_eq!(
         (text(&["y", "a"]), text(&["y", "b"])),
@@ -52,22 +55,22 @@ fn aliases_and_merged_maps_are_put_in_place() {
 }
 
 #[test]
-fn what_would_fill_the_memory_is_refused() {
-    let mut multiplied = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
+fn oversized_documents_are_rejected() {
+    let mut alias_bomb = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..12 {
-        let below = format!("*a{}", level - 1);
-        let items = vec![below; 10].join(", ");
-        multiplied.push_str(&format!("a{level}: &a{level} [{items}]\n"));
+        let alias = format!("*a{}", level - 1);
+        let items = vec![alias; 10].join(", ");
+        alias_bomb.push_str(&format!("a{level}: &a{level} [{items}]\n"));
     }
-    let error = documents(&multiplied).unwrap_err();
-    assert!(error.what.contains("more than"), "{error:?}");
+    let error = documents(&alias_bomb).unwrap_err();
+    assert!(error.message.contains("more than"), "{error:?}");
     let error = documents(&"- ".repeat(100_000)).unwrap_err();
-    assert!(error.what.contains("nested deeper"), "{error:?}");
+    assert!(error.message.contains("nested deeper"), "{error:?}");
     assert!(documents("a: &a [*a]").is_err());
 }
 
 #[test]
-fn broken_yaml_says_where_without_quoting_it() {
+fn invalid_yaml_is_reported_by_line_without_content() {
     for (text, line) in [
         ("a: 1\nb: 'hunter2", 2),
         ("a:\n\t- hunter2", 2),
@@ -75,14 +78,15 @@ fn broken_yaml_says_where_without_quoting_it() {
     ] {
         let error = documents(text).unwrap_err();
         assert_eq!(error.line, line, "{error:?}");
-        assert!(!error.what.contains("hunter2"), "{error:?}");
+        assert!(!error.message.contains("hunter2"), "{error:?}");
     }
 }
 
-/// What `sigs.k8s.io/yaml` 1.6, `go.yaml.in/yaml/v4` and SnakeYAML as Quarkus sets it up give.
+/// The expected values come from `sigs.k8s.io/yaml` 1.6, `go.yaml.in/yaml/v4`, and SnakeYAML as
+/// configured by Quarkus.
 #[test]
-fn scalars_are_what_each_tool_makes_of_them() {
-    for (written, kubernetes, compose, quarkus) in [
+fn scalar_conversion_matches_each_tool() {
+    for (literal, kubernetes, compose, quarkus) in [
         ("0123", "83", "83", "0123"),
         ("0o17", "15", "15", "0o17"),
         ("089", "89", "89", "089"),
@@ -114,15 +118,20 @@ fn scalars_are_what_each_tool_makes_of_them() {
             "public.outbox",
         ),
     ] {
-        let document = one(&format!("k: {written}"));
+        let document = parse_one(&format!("k: {literal}"));
         let scalar = document.get("k").and_then(Node::scalar).unwrap();
         let read = |schema| scalar.read(schema).unwrap().into_owned();
-        let all = [Schema::Kubernetes, Schema::Compose, Schema::Quarkus].map(read);
-        assert_eq!(all, [kubernetes, compose, quarkus], "{written}");
+        let actual = [
+            YamlSchema::Kubernetes,
+            YamlSchema::Compose,
+            YamlSchema::Quarkus,
+        ]
+        .map(read);
+        assert_eq!(actual, [kubernetes, compose, quarkus], "{literal}");
     }
-    for nothing in ["", "~", "null"] {
-        let document = one(&format!("k: {nothing}"));
+    for null in ["", "~", "null"] {
+        let document = parse_one(&format!("k: {null}"));
         let scalar = document.get("k").and_then(Node::scalar).unwrap();
-        assert_eq!(scalar.read(Schema::Kubernetes), None);
+        assert_eq!(scalar.read(YamlSchema::Kubernetes), None);
     }
 }

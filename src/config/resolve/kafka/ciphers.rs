@@ -1,8 +1,8 @@
-//! Ciphers, which Java and OpenSSL call by other names.
+//! Translates Java cipher suite names to OpenSSL names.
 
-/// OpenSSL's names for a list of Java's; names that are OpenSSL's already stay. Without the ciphers
-/// of TLS 1.3, which are no matter of such a list: OpenSSL always offers all of its own.
-pub(super) fn for_openssl(list: &str) -> String {
+/// Converts a Java cipher list to OpenSSL format, keeping names that are already in that format.
+/// TLS 1.3 suites are dropped, because OpenSSL always offers all of them regardless of this list.
+pub(super) fn to_openssl(list: &str) -> String {
     let names = list.split([',', ':', ' ']).filter(|name| !name.is_empty());
     let names = names.filter_map(|name| match name.split_once("_WITH_") {
         Some((exchange, cipher)) => Some(cipher_name(exchange, cipher)),
@@ -12,14 +12,14 @@ pub(super) fn for_openssl(list: &str) -> String {
     names.collect::<Vec<_>>().join(":")
 }
 
-/// `TLS_ECDHE_RSA` and `AES_128_GCM_SHA256` is `ECDHE-RSA-AES128-GCM-SHA256` (openssl-ciphers, "Cipher
-/// suite names").
+/// Builds an OpenSSL name: `TLS_ECDHE_RSA` and `AES_128_GCM_SHA256` give
+/// `ECDHE-RSA-AES128-GCM-SHA256` (openssl-ciphers, "Cipher suite names").
 fn cipher_name(exchange: &str, cipher: &str) -> String {
     let exchange = exchange
         .trim_start_matches("TLS_")
         .trim_start_matches("SSL_");
     let cipher = match cipher {
-        // Its hash goes without saying.
+        // The OpenSSL name omits the hash.
         "CHACHA20_POLY1305_SHA256" => "CHACHA20-POLY1305".to_owned(),
         "3DES_EDE_CBC_SHA" => "DES-CBC3-SHA".to_owned(),
         _ => cipher
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn javas_names_become_openssls() {
+    fn java_names_map_to_openssl_names() {
         for (java, openssl) in [
             (
                 "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
@@ -68,7 +68,7 @@ mod tests {
                 "ECDHE-RSA-AES128-GCM-SHA256:HIGH:!aNULL",
             ),
         ] {
-            assert_eq!(for_openssl(java), openssl, "{java}");
+            assert_eq!(to_openssl(java), openssl, "{java}");
         }
     }
 }

@@ -1,62 +1,67 @@
-/// What a login module is told (`sasl.jaas.config`).
+//! Parses `sasl.jaas.config`.
+
+/// A JAAS login module and its options.
 #[derive(PartialEq, Eq)]
-pub(super) struct Login {
+pub(super) struct JaasConfig {
     /// The module's class, without its package.
     pub(super) module: String,
-    /// Its options, in order.
+    /// The options, in source order.
     pub(super) options: Vec<(String, String)>,
 }
 
-/// Shows no option: they are secrets.
-impl std::fmt::Debug for Login {
+/// Omits the options, because they contain secrets.
+impl std::fmt::Debug for JaasConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.module)
     }
 }
 
-/// Why the text is no login. Never quotes it.
+/// The error for an invalid JAAS configuration. It never quotes the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it is not of the form: Module required name=\"value\" ...;")]
-pub(super) struct Malformed;
+#[error("invalid JAAS configuration (expected format: Module required name=\"value\" ...;)")]
+pub(super) struct MalformedJaasConfig;
 
-impl Login {
-    /// Reads the one line of `sasl.jaas.config` (Kafka's `JaasConfig`, a `StreamTokenizer`):
-    /// a class, a flag, and options, at whose end is a semicolon.
-    pub(super) fn parse(text: &str) -> Result<Self, Malformed> {
+impl JaasConfig {
+    /// Parses a `sasl.jaas.config` value: a class, a control flag and options, terminated by a
+    /// semicolon (Kafka's `JaasConfig`, which uses a `StreamTokenizer`).
+    pub(super) fn parse(text: &str) -> Result<Self, MalformedJaasConfig> {
         let mut tokens = tokens(text)?.into_iter();
-        let class = tokens.next().ok_or(Malformed)?;
-        let flag = tokens.next().ok_or(Malformed)?;
+        let class = tokens.next().ok_or(MalformedJaasConfig)?;
+        let flag = tokens.next().ok_or(MalformedJaasConfig)?;
         let flags = ["required", "requisite", "sufficient", "optional"];
         if !flags.contains(&flag.to_ascii_lowercase().as_str()) {
-            return Err(Malformed);
+            return Err(MalformedJaasConfig);
         }
         let mut options = Vec::new();
         loop {
-            let name = tokens.next().ok_or(Malformed)?;
+            let name = tokens.next().ok_or(MalformedJaasConfig)?;
             if name == ";" {
                 break;
             }
             let (equals, value) = (tokens.next(), tokens.next());
             match (equals.as_deref(), value) {
                 (Some("="), Some(value)) if value != ";" => options.push((name, value)),
-                _ => return Err(Malformed),
+                _ => return Err(MalformedJaasConfig),
             }
         }
         let module = class.rsplit('.').next().unwrap_or_default().to_owned();
         match tokens.next() {
             None => Ok(Self { module, options }),
-            Some(_) => Err(Malformed),
+            Some(_) => Err(MalformedJaasConfig),
         }
     }
 
     pub(super) fn option(&self, name: &str) -> Option<&str> {
-        let found = self.options.iter().find(|(known, _)| known == name);
-        found.map(|(_, value)| value.as_str())
+        let entry = self
+            .options
+            .iter()
+            .find(|(option_name, _)| option_name == name);
+        entry.map(|(_, value)| value.as_str())
     }
 }
 
-/// Words, quoted texts, `=` and `;`.
-fn tokens(text: &str) -> Result<Vec<String>, Malformed> {
+/// Splits the text into words, quoted strings, `=` and `;`.
+fn tokens(text: &str) -> Result<Vec<String>, MalformedJaasConfig> {
     let mut tokens = Vec::new();
     let mut chars = text.chars().peekable();
     while let Some(&c) = chars.peek() {
@@ -69,9 +74,9 @@ fn tokens(text: &str) -> Result<Vec<String>, Malformed> {
             chars.next();
             let mut quoted = String::new();
             loop {
-                match chars.next().ok_or(Malformed)? {
+                match chars.next().ok_or(MalformedJaasConfig)? {
                     end if end == c => break,
-                    '\\' => quoted.push(match chars.next().ok_or(Malformed)? {
+                    '\\' => quoted.push(match chars.next().ok_or(MalformedJaasConfig)? {
                         'n' => '\n',
                         't' => '\t',
                         'r' => '\r',
@@ -97,8 +102,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logins_are_read_as_java_reads_them() {
-        let login = Login::parse(
+    fn parsing_matches_java() {
+        let login = JaasConfig::parse(
             r#"org.apache.kafka.common.security.plain.PlainLoginModule required
                username="$ConnectionString" password='Endpoint=sb://x/;Key=a"b\\c=' ;"#,
         )
@@ -113,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_login_is_refused() {
+    fn malformed_config_is_rejected() {
         for text in [
             "",
             "PlainLoginModule",
@@ -123,7 +128,7 @@ mod tests {
             "PlainLoginModule required username=\"a;",
             "PlainLoginModule required username=a; More required;",
         ] {
-            assert_eq!(Login::parse(text), Err(Malformed), "{text}");
+            assert_eq!(JaasConfig::parse(text), Err(MalformedJaasConfig), "{text}");
         }
     }
 }

@@ -1,86 +1,95 @@
-//! What the Java client calls its settings, as librdkafka calls them.
+//! Translates Java client settings to librdkafka properties.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::stores::{self, Store, StoreError};
-use super::{Reader, Setting, logins, oauth, values};
-use crate::sink::{self, Fit};
+use super::{ClientSetting, ConfigReader, auth, oauth, values};
+use crate::sink::{self, SettingValidity};
 
-/// The settings by their names.
-pub(super) type Settings<'a> = BTreeMap<&'a str, Setting<'a>>;
+/// The client settings by name.
+pub(super) type ClientSettingMap<'a> = BTreeMap<&'a str, ClientSetting<'a>>;
 
-/// The client library's properties for all settings; `None` where one is reported.
+/// Returns the librdkafka properties for all settings, or `None` if a problem was reported.
 pub(super) fn properties(
-    reader: &mut Reader<'_>,
-    mut settings: Settings<'_>,
+    reader: &mut ConfigReader<'_>,
+    mut settings: ClientSettingMap<'_>,
 ) -> Option<Vec<(String, String)>> {
     let codec = ["compression.type", "compression.codec"]
         .iter()
         .find_map(|name| settings.get(name))
         .map_or("none", |setting| setting.text);
-    let classes = logins::classes(reader, &mut settings);
-    let login = logins::jaas(reader, &mut settings);
+    let classes = auth::callback_handlers(reader, &mut settings);
+    let login = auth::jaas(reader, &mut settings);
     let trust = trust(reader, &mut settings);
     let key = key(reader, &mut settings);
-    let own: Vec<_> = settings
+    let native_properties: Vec<_> = settings
         .into_iter()
-        .map(|(name, setting)| native(reader, name, &setting, codec))
+        .map(|(name, setting)| to_native_property(reader, name, &setting, codec))
         .collect();
     let mut properties = Vec::new();
-    for more in [login, classes, trust, key] {
-        properties.extend(more?);
+    for extra in [login, classes, trust, key] {
+        properties.extend(extra?);
     }
-    // What is said under librdkafka's names wins.
-    for property in own {
+    // Settings specified under their librdkafka names take precedence.
+    for property in native_properties {
         properties.extend(property?);
     }
-    let more = values::reconciled(&properties);
-    properties.extend(more);
+    let extra = values::reconcile(&properties);
+    properties.extend(extra);
     Some(properties)
 }
 
-/// A setting as librdkafka has it; the outer `None` is a problem, the inner one a setting that
-/// changes nothing.
-fn native(
-    reader: &mut Reader<'_>,
+/// Converts one setting to a librdkafka property. Returns `None` on error and `Some(None)` if the
+/// setting has no effect.
+fn to_native_property(
+    reader: &mut ConfigReader<'_>,
     name: &str,
-    setting: &Setting<'_>,
+    setting: &ClientSetting<'_>,
     codec: &str,
 ) -> Option<Option<(String, String)>> {
-    let Some((name, text)) = values::translated(name, setting.text, codec) else {
+    let Some((name, text)) = values::translate(name, setting.text, codec) else {
         return Some(None);
     };
-    // These never reach it: `oauth.rs` makes a token's place of them.
+    // These never reach librdkafka: `oauth.rs` turns them into a token provider.
     if oauth::is_setting(name) {
         return Some(Some((name.to_owned(), text)));
     }
-    let text = match sink::fit(name, &text) {
-        Fit::Good => text,
-        Fit::Nearest(number) => {
-            let shown = reader.shown(setting.key);
-            let what = format!("{shown} is beyond what the Kafka client takes, so {number} counts");
+    let text = match sink::validate_setting(name, &text) {
+        SettingValidity::Good => text,
+        SettingValidity::Nearest(number) => {
+            let displayed_value = reader.display_value(setting.key);
+            let message = format!(
+                "{displayed_value} is outside the Kafka client's supported range, so {number} will be used"
+            );
             reader.warning(
                 setting.key,
-                what,
-                format!("write {number}, or leave it out"),
+                message,
+                format!("set it to {number}, or remove it"),
             );
             number.to_string()
         }
-        Fit::Bad => {
-            let what = format!(
-                "the Kafka client does not take {}",
-                reader.shown(setting.key)
+        SettingValidity::Bad => {
+            let message = format!(
+                "the Kafka client does not accept {}",
+                reader.display_value(setting.key)
             );
-            reader.problem(setting.key, what, "correct it, or leave it out");
+            reader.problem(
+                setting.key,
+                message,
+                "correct the value, or remove this option",
+            );
             return None;
         }
     };
     Some(Some((name.to_owned(), text)))
 }
 
-/// Whom the client trusts: a trust store, or certificates as text.
-fn trust(reader: &mut Reader<'_>, settings: &mut Settings<'_>) -> Option<Vec<(String, String)>> {
+/// Resolves the trusted certificates from a trust store or inline PEM.
+fn trust(
+    reader: &mut ConfigReader<'_>,
+    settings: &mut ClientSettingMap<'_>,
+) -> Option<Vec<(String, String)>> {
     let text = settings.remove("ssl.truststore.certificates");
     let store = store(reader, settings, "ssl.truststore")?;
     let certificates = match (store, text) {
@@ -91,40 +100,45 @@ fn trust(reader: &mut Reader<'_>, settings: &mut Settings<'_>) -> Option<Vec<(St
     Some(vec![("ssl.ca.pem".to_owned(), certificates)])
 }
 
-/// Who the client is: a key store, or key and certificates as text.
-fn key(reader: &mut Reader<'_>, settings: &mut Settings<'_>) -> Option<Vec<(String, String)>> {
-    let mut found = Vec::new();
+/// Resolves the client key and certificates from a key store or inline PEM.
+fn key(
+    reader: &mut ConfigReader<'_>,
+    settings: &mut ClientSettingMap<'_>,
+) -> Option<Vec<(String, String)>> {
+    let mut properties = Vec::new();
     for (java, name) in [
         ("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
         ("ssl.keystore.key", "ssl.key.pem"),
     ] {
         if let Some(setting) = settings.remove(java) {
-            found.push((name.to_owned(), setting.text.to_owned()));
+            properties.push((name.to_owned(), setting.text.to_owned()));
         }
     }
-    let location = settings.get("ssl.keystore.location").map(|it| it.key);
+    let location = settings
+        .get("ssl.keystore.location")
+        .map(|setting| setting.key);
     if let (Some(store), Some(location)) = (store(reader, settings, "ssl.keystore")?, location) {
         let Some(key) = store.key else {
             reader.problem(
                 location,
-                "it holds no private key",
-                "name the client's key store",
+                "the key store contains no private key",
+                "specify the client's key store",
             );
             return None;
         };
-        found.push(("ssl.certificate.pem".to_owned(), store.certificates));
-        found.push(("ssl.key.pem".to_owned(), key));
+        properties.push(("ssl.certificate.pem".to_owned(), store.certificates));
+        properties.push(("ssl.key.pem".to_owned(), key));
     }
-    Some(found)
+    Some(properties)
 }
 
-/// A store and what it is opened with; the inner `None` where there is none.
+/// Opens a store with its password. Returns `Some(None)` if no store is configured.
 fn store(
-    reader: &mut Reader<'_>,
-    settings: &mut Settings<'_>,
-    family: &str,
+    reader: &mut ConfigReader<'_>,
+    settings: &mut ClientSettingMap<'_>,
+    prefix: &str,
 ) -> Option<Option<Store>> {
-    let mut take = |name: &str| settings.remove(format!("{family}.{name}").as_str());
+    let mut take = |name: &str| settings.remove(format!("{prefix}.{name}").as_str());
     let (location, password) = (take("location"), take("password"));
     let Some(location) = location else {
         return Some(None);
@@ -133,18 +147,18 @@ fn store(
     match stores::read(Path::new(location.text), password) {
         Ok(store) => Some(Some(store)),
         Err(error) => {
-            let remedy = match error {
+            let fix = match error {
                 StoreError::Jks => format!(
-                    "convert it: keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12",
+                    "convert it with: keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12",
                     match reader.is_hidden(location.key) {
                         true => "FILE",
                         false => location.text,
                     }
                 ),
-                StoreError::Closed => format!("correct {family}.password"),
-                _ => "name a PEM or a PKCS#12 file that outboxd can read".to_owned(),
+                StoreError::Undecryptable => format!("correct {prefix}.password"),
+                _ => "specify a PEM or PKCS#12 file that outboxd can read".to_owned(),
             };
-            reader.problem(location.key, error.to_string(), remedy);
+            reader.problem(location.key, error.to_string(), fix);
             None
         }
     }

@@ -1,13 +1,14 @@
-//! OAUTHBEARER: the settings that librdkafka and the Java client have for obtaining tokens, which
-//! outboxd obtains itself.
+//! Resolves the OAUTHBEARER settings of librdkafka and the Java client to a token provider.
+//!
+//! outboxd fetches the tokens itself.
 
 use std::path::PathBuf;
 
-use super::super::Reader;
-use super::written_as;
+use super::super::ConfigReader;
+use super::configured_key;
 use crate::token::{ClientCredentials, Provider};
 
-const FAMILY: &str = "sasl.oauthbearer.";
+const PREFIX: &str = "sasl.oauthbearer.";
 const UNSECURED: &str = "enable.sasl.oauthbearer.unsecure.jwt";
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 const CLIENT: &str = "sasl.oauthbearer.client.id";
@@ -16,46 +17,46 @@ const SCOPE: &str = "sasl.oauthbearer.scope";
 const CONFIG: &str = "sasl.oauthbearer.config";
 const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
 const ENCODED: &str = "sasl.oauthbearer.header.urlencode";
-/// Kafka's own classes that obtain tokens as outboxd does.
+/// Kafka's token retriever classes that outboxd implements natively.
 const RETRIEVERS: [&str; 3] = [
     "DefaultJwtRetriever",
     "ClientCredentialsJwtRetriever",
     "FileJwtRetriever",
 ];
 
-/// Whether a setting says where tokens come from, and not how the client connects.
+/// Returns whether a setting configures the token source rather than the connection.
 pub(super) fn is_setting(name: &str) -> bool {
-    name.starts_with(FAMILY) || name == UNSECURED
+    name.starts_with(PREFIX) || name == UNSECURED
 }
 
-/// Takes these settings out of the client's, and makes of them where tokens come from, unless
-/// `own` says it already (`outboxd.kafka.login`). The outer `None` is a problem.
+/// Removes the token settings from `properties` and builds a provider from them, unless
+/// `outboxd.kafka.login` has already selected one. Returns `None` on error.
 pub(super) fn provider(
-    reader: &mut Reader<'_>,
+    reader: &mut ConfigReader<'_>,
     properties: &mut Vec<(String, String)>,
-    own: Option<Provider>,
+    explicit_provider: Option<Provider>,
 ) -> Option<Option<Provider>> {
-    let taken: Vec<(String, String)> = properties
+    let token_settings: Vec<(String, String)> = properties
         .extract_if(.., |(name, _)| is_setting(name))
         .collect();
-    let value = |wanted: &str| {
-        let found = taken.iter().rev().find(|(name, _)| name == wanted);
-        found.map(|(_, value)| value.as_str())
+    let value = |key: &str| {
+        let entry = token_settings.iter().rev().find(|(name, _)| name == key);
+        entry.map(|(_, value)| value.as_str())
     };
-    let is_used = properties.iter().rev().any(|(name, value)| {
+    let uses_oauthbearer = properties.iter().rev().any(|(name, value)| {
         ["sasl.mechanism", "sasl.mechanisms"].contains(&name.as_str())
             && value.eq_ignore_ascii_case("OAUTHBEARER")
     });
-    if own.is_some() {
+    if explicit_provider.is_some() {
         if !properties
             .iter()
             .any(|(name, _)| name == "security.protocol")
         {
             properties.push(("security.protocol".to_owned(), "sasl_ssl".to_owned()));
         }
-        return Some(own);
+        return Some(explicit_provider);
     }
-    if !is_used {
+    if !uses_oauthbearer {
         return Some(None);
     }
     if value(UNSECURED) == Some("true") {
@@ -68,37 +69,42 @@ pub(super) fn provider(
     }
     let retriever = value(RETRIEVER).and_then(|class| class.rsplit('.').next());
     if retriever.is_some_and(|class| !RETRIEVERS.contains(&class)) {
-        let key = written_as(reader, RETRIEVER);
-        let what = "it is a Java class, which does not run here";
+        let key = configured_key(reader, RETRIEVER);
+        let message = "this option names a Java class, which outboxd cannot run";
         reader.problem(
             &key,
-            what,
-            "write outboxd.kafka.login=command with a program that prints a token, or file",
+            message,
+            "set outboxd.kafka.login to file, or to command with a program that prints a token",
         );
         return None;
     }
-    if let Some(file) = value(ENDPOINT).and_then(|place| place.strip_prefix("file://")) {
+    if let Some(file) = value(ENDPOINT).and_then(|url| url.strip_prefix("file://")) {
         return Some(Some(Provider::File(PathBuf::from(file))));
     }
-    let either =
-        |old: &str| value(&old.replace(".client.", ".client.credentials.client.")).or(value(old));
-    let (Some(endpoint), Some(client_id), Some(secret)) =
-        (value(ENDPOINT), either(CLIENT), either(SECRET))
-    else {
-        let what = "it is OAUTHBEARER, and nothing says where tokens come from";
-        let remedy = "write outboxd.kafka.login=azure, aws, command or file; or sasl.oauthbearer.token.endpoint.url, .client.id and .client.secret";
-        reader.problem(&written_as(reader, "sasl.mechanism"), what, remedy);
+    let value_or_legacy = |legacy_name: &str| {
+        value(&legacy_name.replace(".client.", ".client.credentials.client."))
+            .or(value(legacy_name))
+    };
+    let (Some(endpoint), Some(client_id), Some(secret)) = (
+        value(ENDPOINT),
+        value_or_legacy(CLIENT),
+        value_or_legacy(SECRET),
+    ) else {
+        let message = "the mechanism is OAUTHBEARER, but no token source is configured";
+        let fix = "set either outboxd.kafka.login=azure, aws, command or file, or \
+            sasl.oauthbearer.token.endpoint.url, .client.id and .client.secret";
+        reader.problem(&configured_key(reader, "sasl.mechanism"), message, fix);
         return None;
     };
-    let is_encoded = value(ENCODED).is_some_and(|it| it.eq_ignore_ascii_case("true"));
-    let sent = |text: &str| match is_encoded {
+    let is_encoded = value(ENCODED).is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+    let encode = |text: &str| match is_encoded {
         true => form_urlencoded::byte_serialize(text.as_bytes()).collect(),
         false => text.to_owned(),
     };
     Some(Some(Provider::ClientCredentials(ClientCredentials {
         endpoint: endpoint.to_owned(),
-        client_id: sent(client_id),
-        client_secret: sent(secret).into(),
+        client_id: encode(client_id),
+        client_secret: encode(secret).into(),
         scope: value(SCOPE).map(str::to_owned),
     })))
 }

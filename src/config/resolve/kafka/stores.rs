@@ -1,34 +1,36 @@
+//! Reads Java key stores and trust stores in PEM or PKCS#12 format.
+
 use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 
-/// What a key or trust store of Java holds, as PEM text.
+/// The contents of a key store or trust store, in PEM format.
 #[derive(Default)]
 pub(super) struct Store {
     pub(super) certificates: String,
-    /// With the certificates that belong to it standing first.
+    /// The private key. Its certificate chain comes first in `certificates`.
     pub(super) key: Option<String>,
 }
 
-/// Why a store cannot be used. Never shows a password.
+/// An error reading a store. It never includes a password.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
-    #[error("the file cannot be read ({0})")]
+    #[error("could not read the file: {0}")]
     Unreadable(std::io::ErrorKind),
-    /// Java's own format, which nothing else reads.
-    #[error("it is a JKS file, which only Java reads")]
+    /// The store uses Java's proprietary format.
+    #[error("the file is in JKS format, which only Java can read")]
     Jks,
-    #[error("it is neither PEM nor PKCS#12")]
+    #[error("the file is neither PEM nor PKCS#12")]
     Unknown,
-    #[error("it cannot be opened with this password, or is damaged")]
-    Closed,
-    #[error("it holds no certificate")]
+    #[error("could not open the store: the password is incorrect or the file is corrupt")]
+    Undecryptable,
+    #[error("the store contains no certificates")]
     Empty,
 }
 
-/// Reads a store; which kind it is, its content says.
+/// Reads a store, detecting its format from the contents.
 pub(super) fn read(file: &Path, password: &str) -> Result<Store, StoreError> {
     let content = std::fs::read(file).map_err(|error| StoreError::Unreadable(error.kind()))?;
     let store = match content.as_slice() {
@@ -43,17 +45,17 @@ pub(super) fn read(file: &Path, password: &str) -> Result<Store, StoreError> {
     }
 }
 
-/// A PEM file can have all of it, in any order.
+/// Parses a PEM file, which may contain a key and certificates in any order.
 fn pem(text: &str) -> Result<Store, StoreError> {
     if !text.contains("-----BEGIN ") {
         return Err(StoreError::Unknown);
     }
     let mut store = Store::default();
     for part in text.split_inclusive("-----END ") {
-        let Some(begin) = part.find("-----BEGIN ") else {
+        let Some(start) = part.find("-----BEGIN ") else {
             continue;
         };
-        let block = part.get(begin..).unwrap_or_default();
+        let block = part.get(start..).unwrap_or_default();
         let label = block
             .strip_prefix("-----BEGIN ")
             .and_then(|rest| rest.split_once("-----"))
@@ -70,26 +72,26 @@ fn pem(text: &str) -> Result<Store, StoreError> {
 
 fn pkcs12(content: &[u8], password: &str) -> Result<Store, StoreError> {
     let store = KeyStore::from_pkcs12(content, password, Pkcs12ImportPolicy::Relaxed)
-        .map_err(|_| StoreError::Closed)?;
-    let mut found = Store::default();
+        .map_err(|_| StoreError::Undecryptable)?;
+    let mut contents = Store::default();
     for (_, entry) in store.entries() {
         match entry {
             KeyStoreEntry::Certificate(certificate) => {
                 let block = block("CERTIFICATE", certificate.as_der());
-                found.certificates.push_str(&block);
+                contents.certificates.push_str(&block);
             }
             KeyStoreEntry::PrivateKeyChain(chain) => {
                 let blocks = chain.certs().iter();
                 let blocks = blocks.map(|certificate| block("CERTIFICATE", certificate.as_der()));
-                found
+                contents
                     .certificates
                     .insert_str(0, &blocks.collect::<String>());
-                found.key = Some(block("PRIVATE KEY", chain.key().as_der()));
+                contents.key = Some(block("PRIVATE KEY", chain.key().as_der()));
             }
             KeyStoreEntry::Secret(_) => {}
         }
     }
-    Ok(found)
+    Ok(contents)
 }
 
 fn block(label: &str, der: &[u8]) -> String {
@@ -108,29 +110,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_content_says_what_kind_it_is() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("store");
-        let said = |content: &[u8]| {
+    fn format_is_detected_from_contents() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("store");
+        let error_text = |content: &[u8]| {
             std::fs::write(&file, content).unwrap();
             read(&file, "changeit").err().map(|error| error.to_string())
         };
-        let has = |content: &[u8], words: &str| {
-            let said = said(content).unwrap_or_default();
-            assert!(said.contains(words), "{said}");
+        let assert_error = |content: &[u8], expected: &str| {
+            let error_text = error_text(content).unwrap_or_default();
+            assert!(error_text.contains(expected), "{error_text}");
         };
-        has(b"\xfe\xed\xfe\xed...", "JKS");
-        has(b"\x30\x03abc", "password");
-        has(b"text", "neither PEM nor PKCS#12");
-        has(
+        assert_error(b"\xfe\xed\xfe\xed...", "JKS");
+        assert_error(b"\x30\x03abc", "password");
+        assert_error(b"text", "neither PEM nor PKCS#12");
+        assert_error(
             b"-----BEGIN EC PRIVATE KEY-----\nAA==\n-----END EC PRIVATE KEY-----\n",
             "no certificate",
         );
-        assert!(read(&folder.path().join("none"), "").is_err());
+        assert!(read(&dir.path().join("none"), "").is_err());
     }
 
     #[test]
-    fn a_pem_file_can_have_key_and_certificates() {
+    fn pem_file_may_contain_key_and_certificates() {
         let text = "x\n-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n\
                     -----BEGIN PRIVATE KEY-----\nBB==\n-----END PRIVATE KEY-----\n\
                     -----BEGIN CERTIFICATE-----\nCC==\n-----END CERTIFICATE-----\n";

@@ -1,53 +1,58 @@
+//! Tests that settings accepted by the Java producer also work with librdkafka.
+
 use std::sync::Arc;
 
 use super::*;
 use crate::config::environment::Environment;
-use crate::config::gather;
-use crate::config::report::Report;
-use crate::config::tests::known::Theirs;
+use crate::config::load_raw;
+use crate::config::report::ConfigReport;
+use crate::config::tests::upstream::UpstreamOption;
 use crate::sink::{Reports, Sink, SinkOptions};
 
-/// A producer with these settings, or why there is none.
+/// Creates a producer with the given settings, or returns the error text.
 fn producer(settings: &[(&str, &str)]) -> Result<Sink, String> {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("c.properties");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("c.properties");
     let line = |(name, text): &(&str, &str)| format!("producer.override.{name}={text}\n");
     std::fs::write(&file, settings.iter().map(line).collect::<String>()).unwrap();
-    let mut report = Report::default();
-    let raw = gather(&file, None, &[], &Environment::default(), &mut report).unwrap();
-    let found = options(&mut Reader::new(&raw, &mut report), None);
-    let found = found.ok_or_else(|| format!("{:?}", report.problems()))?;
-    let sink = Sink::open(&SinkOptions::Kafka(found), Arc::new(Reports::default()));
+    let mut report = ConfigReport::default();
+    let raw = load_raw(&file, None, &[], &Environment::default(), &mut report).unwrap();
+    let kafka_options = options(&mut ConfigReader::new(&raw, &mut report), None);
+    let kafka_options = kafka_options.ok_or_else(|| format!("{:?}", report.problems()))?;
+    let sink = Sink::open(
+        &SinkOptions::Kafka(kafka_options),
+        Arc::new(Reports::default()),
+    );
     sink.map_err(|error| error.to_string())
 }
 
 #[test]
-fn every_value_that_javas_producer_takes_makes_a_producer() {
-    // Where brokers would be; nobody answers there.
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let brokers = silent.local_addr().unwrap().to_string();
-    let mut refused = Vec::new();
-    for theirs in Theirs::of(&["producer"]) {
-        for text in theirs.texts() {
-            let mut settings = vec![("bootstrap.servers", brokers.as_str()), (&theirs.key, text)];
+fn every_java_producer_value_is_accepted() {
+    // A mock broker that never responds.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let brokers = listener.local_addr().unwrap().to_string();
+    let mut rejected = Vec::new();
+    for option in UpstreamOption::for_components(&["producer"]) {
+        for text in option.all_values() {
+            let mut settings = vec![("bootstrap.servers", brokers.as_str()), (&option.key, text)];
             if text.starts_with("SASL") {
-                // Without a login Java refuses it, too.
+                // Java also rejects SASL without credentials.
                 settings.push(("sasl.mechanism", "PLAIN"));
                 settings.push(("sasl.username", "u"));
                 settings.push(("sasl.password", "p"));
             }
-            if let Err(why) = producer(&settings) {
-                refused.push(format!("{}={text}: {why}", theirs.key));
+            if let Err(error) = producer(&settings) {
+                rejected.push(format!("{}={text}: {error}", option.key));
             }
         }
     }
-    assert_eq!(refused, [""; 0]);
+    assert_eq!(rejected, [""; 0]);
 }
 
 #[test]
-fn ciphers_that_java_names_make_a_producer() {
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let brokers = silent.local_addr().unwrap().to_string();
+fn java_cipher_names_are_accepted() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let brokers = listener.local_addr().unwrap().to_string();
     let ciphers = "TLS_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384";
     let settings = [
         ("bootstrap.servers", brokers.as_str()),

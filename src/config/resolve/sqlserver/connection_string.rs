@@ -1,10 +1,10 @@
-//! Connection strings for SQL Server as people paste them: those of ADO.NET and JDBC URLs.
+//! Parses SQL Server connection strings in ADO.NET and JDBC URL format.
 
 use std::collections::BTreeMap;
 
-/// What a connection string or a JDBC property can say, whatever the word for it.
+/// A connection property, independent of the keyword used for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Setting {
+pub(super) enum ConnectionProperty {
     Server,
     Port,
     Instance,
@@ -24,49 +24,55 @@ pub(super) enum Setting {
     IdentityClientId,
 }
 
-/// The words of ADO.NET (`SqlConnectionStringBuilder`) and of the JDBC driver, in small letters and without
-/// blanks, which no two of them differ by.
-const WORDS: &[(&str, Setting)] = &[
-    ("datasource", Setting::Server),
-    ("server", Setting::Server),
-    ("servername", Setting::Server),
-    ("addr", Setting::Server),
-    ("address", Setting::Server),
-    ("networkaddress", Setting::Server),
-    ("port", Setting::Port),
-    ("portnumber", Setting::Port),
-    ("instancename", Setting::Instance),
-    ("initialcatalog", Setting::Database),
-    ("database", Setting::Database),
-    ("databasename", Setting::Database),
-    ("userid", Setting::User),
-    ("uid", Setting::User),
-    ("user", Setting::User),
-    ("username", Setting::User),
-    ("password", Setting::Password),
-    ("pwd", Setting::Password),
-    ("encrypt", Setting::Encrypt),
-    ("trustservercertificate", Setting::TrustServerCertificate),
-    ("hostnameincertificate", Setting::HostNameInCertificate),
-    ("servercertificate", Setting::ServerCertificate),
-    ("truststore", Setting::ServerCertificate),
-    ("applicationintent", Setting::ApplicationIntent),
-    ("connecttimeout", Setting::ConnectTimeout),
-    ("connectiontimeout", Setting::ConnectTimeout),
-    ("timeout", Setting::ConnectTimeout),
-    ("logintimeout", Setting::ConnectTimeout),
-    ("commandtimeout", Setting::CommandTimeout),
-    ("querytimeout", Setting::CommandTimeout),
-    ("applicationname", Setting::ApplicationName),
-    ("app", Setting::ApplicationName),
-    ("integratedsecurity", Setting::IntegratedSecurity),
-    ("trusted_connection", Setting::IntegratedSecurity),
-    ("authentication", Setting::Authentication),
-    ("msiclientid", Setting::IdentityClientId),
+/// The ADO.NET (`SqlConnectionStringBuilder`) and JDBC keywords, in lowercase and without spaces.
+/// No two keywords differ only in case or spacing.
+const KEYWORDS: &[(&str, ConnectionProperty)] = &[
+    ("datasource", ConnectionProperty::Server),
+    ("server", ConnectionProperty::Server),
+    ("servername", ConnectionProperty::Server),
+    ("addr", ConnectionProperty::Server),
+    ("address", ConnectionProperty::Server),
+    ("networkaddress", ConnectionProperty::Server),
+    ("port", ConnectionProperty::Port),
+    ("portnumber", ConnectionProperty::Port),
+    ("instancename", ConnectionProperty::Instance),
+    ("initialcatalog", ConnectionProperty::Database),
+    ("database", ConnectionProperty::Database),
+    ("databasename", ConnectionProperty::Database),
+    ("userid", ConnectionProperty::User),
+    ("uid", ConnectionProperty::User),
+    ("user", ConnectionProperty::User),
+    ("username", ConnectionProperty::User),
+    ("password", ConnectionProperty::Password),
+    ("pwd", ConnectionProperty::Password),
+    ("encrypt", ConnectionProperty::Encrypt),
+    (
+        "trustservercertificate",
+        ConnectionProperty::TrustServerCertificate,
+    ),
+    (
+        "hostnameincertificate",
+        ConnectionProperty::HostNameInCertificate,
+    ),
+    ("servercertificate", ConnectionProperty::ServerCertificate),
+    ("truststore", ConnectionProperty::ServerCertificate),
+    ("applicationintent", ConnectionProperty::ApplicationIntent),
+    ("connecttimeout", ConnectionProperty::ConnectTimeout),
+    ("connectiontimeout", ConnectionProperty::ConnectTimeout),
+    ("timeout", ConnectionProperty::ConnectTimeout),
+    ("logintimeout", ConnectionProperty::ConnectTimeout),
+    ("commandtimeout", ConnectionProperty::CommandTimeout),
+    ("querytimeout", ConnectionProperty::CommandTimeout),
+    ("applicationname", ConnectionProperty::ApplicationName),
+    ("app", ConnectionProperty::ApplicationName),
+    ("integratedsecurity", ConnectionProperty::IntegratedSecurity),
+    ("trusted_connection", ConnectionProperty::IntegratedSecurity),
+    ("authentication", ConnectionProperty::Authentication),
+    ("msiclientid", ConnectionProperty::IdentityClientId),
 ];
 
-/// Words that change nothing for one connection that is recreated when it is lost.
-const WITHOUT_EFFECT: &[&str] = &[
+/// Keywords that do not apply to outboxd, which uses a single connection and reconnects on failure.
+const IGNORED_KEYWORDS: &[&str] = &[
     "workstationid",
     "wsid",
     "packetsize",
@@ -100,124 +106,128 @@ const WITHOUT_EFFECT: &[&str] = &[
     "truststoretype",
 ];
 
-impl Setting {
-    /// What a word means; in any case, with or without blanks.
-    pub(super) fn of(word: &str) -> Option<Self> {
-        let word = plain(word);
-        let found = WORDS.iter().find(|(known, _)| *known == word);
-        found.map(|(_, setting)| *setting)
+impl ConnectionProperty {
+    /// Looks up a keyword, ignoring case and whitespace.
+    pub(super) fn from_keyword(keyword: &str) -> Option<Self> {
+        let keyword = normalise(keyword);
+        let entry = KEYWORDS.iter().find(|(name, _)| *name == keyword);
+        entry.map(|(_, setting)| *setting)
     }
 }
 
-/// Whether a word is known and changes nothing.
-fn has_no_effect(word: &str) -> bool {
-    WITHOUT_EFFECT.contains(&plain(word).as_str())
+/// Returns whether a keyword is recognised but ignored.
+fn has_no_effect(keyword: &str) -> bool {
+    IGNORED_KEYWORDS.contains(&normalise(keyword).as_str())
 }
 
-fn plain(word: &str) -> String {
-    let letters = word.chars().filter(|it| !it.is_whitespace());
-    letters.flat_map(char::to_lowercase).collect()
+fn normalise(keyword: &str) -> String {
+    let chars = keyword.chars().filter(|c| !c.is_whitespace());
+    chars.flat_map(char::to_lowercase).collect()
 }
 
-/// What a connection string says.
+/// A parsed connection string.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(super) struct ConnectionString {
-    /// The last one wins, as for Microsoft's drivers.
-    pub(super) settings: BTreeMap<Setting, String>,
-    /// Words that nobody knows.
-    pub(super) unknown: Vec<String>,
+pub(super) struct SqlServerConnectionString {
+    /// The settings. The last duplicate wins, as in Microsoft's drivers.
+    pub(super) settings: BTreeMap<ConnectionProperty, String>,
+    /// Unrecognised keywords.
+    pub(super) unknown_keywords: Vec<String>,
 }
 
-/// Why a text is no connection string. No message has a part of the text: it can be the password.
+/// A connection string syntax error. Messages never quote the input, which may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ConnectionStringError {
-    #[error("part {0} has no = between key and value")]
+    #[error("part {0} of the connection string has no = between key and value")]
     NoValue(usize),
-    #[error("the quotation mark or brace that begins the value of part {0} has no end")]
-    Open(usize),
-    #[error("something other than ; follows the quoted value of part {0}")]
-    BehindQuotes(usize),
+    #[error("unterminated quote or brace in part {0} of the connection string")]
+    Unterminated(usize),
+    #[error("unexpected text after the quoted value in part {0} of the connection string")]
+    TextAfterQuotes(usize),
 }
 
-impl ConnectionString {
+impl SqlServerConnectionString {
     pub(super) fn parse(text: &str) -> Result<Self, ConnectionStringError> {
         const JDBC: &str = "jdbc:sqlserver://";
         let text = text.trim();
-        let mut found = Self::default();
+        let mut parsed = Self::default();
         let mut rest = text;
         if text
             .get(..JDBC.len())
-            .is_some_and(|it| it.eq_ignore_ascii_case(JDBC))
+            .is_some_and(|prefix| prefix.eq_ignore_ascii_case(JDBC))
         {
-            let behind = text.get(JDBC.len()..).unwrap_or_default();
-            let (address, properties) = behind.split_once(';').unwrap_or((behind, ""));
-            found.address(address.trim_end_matches('/'), ':');
+            let tail = text.get(JDBC.len()..).unwrap_or_default();
+            let (address, properties) = tail.split_once(';').unwrap_or((tail, ""));
+            parsed.set_address(address.trim_end_matches('/'), ':');
             rest = properties;
         }
         let mut number = 0;
         while !rest.trim_matches([';', ' ', '\t', '\r', '\n']).is_empty() {
             number += 1;
-            rest = found.part(rest, number)?;
+            rest = parsed.parse_part(rest, number)?;
         }
-        Ok(found)
+        Ok(parsed)
     }
 
-    /// Reads one `key=value`, and gives what follows it.
-    fn part<'t>(&mut self, text: &'t str, number: usize) -> Result<&'t str, ConnectionStringError> {
-        let text = text.trim_start_matches(|it: char| it == ';' || it.is_whitespace());
-        let (key, behind) = text
+    /// Parses one `key=value` pair and returns the remaining text.
+    fn parse_part<'t>(
+        &mut self,
+        text: &'t str,
+        number: usize,
+    ) -> Result<&'t str, ConnectionStringError> {
+        let text = text.trim_start_matches(|c: char| c == ';' || c.is_whitespace());
+        let (key, tail) = text
             .split_once('=')
             .filter(|(key, _)| !key.contains(';'))
             .ok_or(ConnectionStringError::NoValue(number))?;
-        let behind = behind.trim_start();
-        let quote = behind.chars().next().and_then(|first| match first {
+        let tail = tail.trim_start();
+        let quote = tail.chars().next().and_then(|first| match first {
             '"' | '\'' => Some(first),
             '{' => Some('}'),
             _ => None,
         });
         let (value, rest) = match quote {
             Some(end) => {
-                let inner = behind.get(1..).unwrap_or_default();
+                let inner = tail.get(1..).unwrap_or_default();
                 let (value, rest) =
-                    quoted(inner, end).ok_or(ConnectionStringError::Open(number))?;
+                    split_quoted(inner, end).ok_or(ConnectionStringError::Unterminated(number))?;
                 let rest = rest.trim_start();
                 if !(rest.is_empty() || rest.starts_with(';')) {
-                    return Err(ConnectionStringError::BehindQuotes(number));
+                    return Err(ConnectionStringError::TextAfterQuotes(number));
                 }
                 (value, rest)
             }
             None => {
-                let (value, rest) = behind.split_once(';').unwrap_or((behind, ""));
+                let (value, rest) = tail.split_once(';').unwrap_or((tail, ""));
                 (value.trim_end().to_owned(), rest)
             }
         };
-        self.says(key.trim(), value);
+        self.set(key.trim(), value);
         Ok(rest)
     }
 
-    fn says(&mut self, key: &str, value: String) {
-        match Setting::of(key) {
-            Some(Setting::Server) => self.address(&value, ','),
+    fn set(&mut self, key: &str, value: String) {
+        match ConnectionProperty::from_keyword(key) {
+            Some(ConnectionProperty::Server) => self.set_address(&value, ','),
             Some(setting) => {
                 self.settings.insert(setting, value);
             }
             None if has_no_effect(key) => {}
-            None => self.unknown.push(key.to_owned()),
+            None => self.unknown_keywords.push(key.to_owned()),
         }
     }
 
-    /// `tcp:host\instance,port`, or with a colon before the port in a URL.
-    pub(super) fn address(&mut self, address: &str, before_port: char) {
+    /// Parses `tcp:host\instance,port`. In a URL, the port separator is a colon.
+    pub(super) fn set_address(&mut self, address: &str, port_separator: char) {
         let address = address.trim();
         let protocol = address
             .get(..4)
-            .filter(|it| it.eq_ignore_ascii_case("tcp:"));
+            .filter(|prefix| prefix.eq_ignore_ascii_case("tcp:"));
         let address = match protocol {
             Some(protocol) => address.get(protocol.len()..).unwrap_or_default(),
             None => address,
         };
-        // An IPv6 address has colons of its own.
-        let (host, port) = match address.rsplit_once(before_port) {
+        // An IPv6 address also contains colons.
+        let (host, port) = match address.rsplit_once(port_separator) {
             Some((host, port)) if !port.contains(']') => (host, Some(port)),
             _ => (address, None),
         };
@@ -230,9 +240,9 @@ impl ConnectionString {
             host => host.trim_start_matches('[').trim_end_matches(']'),
         };
         let parts = [
-            (Setting::Server, Some(host)),
-            (Setting::Instance, instance),
-            (Setting::Port, port),
+            (ConnectionProperty::Server, Some(host)),
+            (ConnectionProperty::Instance, instance),
+            (ConnectionProperty::Port, port),
         ];
         for (setting, part) in parts {
             if let Some(part) = part.map(str::trim).filter(|part| !part.is_empty()) {
@@ -242,8 +252,8 @@ impl ConnectionString {
     }
 }
 
-/// The value up to the mark that ends it, which is written twice where it is a part of it; and the rest.
-fn quoted(text: &str, end: char) -> Option<(String, &str)> {
+/// Returns the value up to the closing quote, and the remaining text. A doubled quote is literal.
+fn split_quoted(text: &str, end: char) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut characters = text.char_indices().peekable();
     while let Some((at, character)) = characters.next() {
@@ -266,13 +276,13 @@ fn quoted(text: &str, end: char) -> Option<(String, &str)> {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Vec<(Setting, String)> {
-        let read = ConnectionString::parse(text).unwrap();
-        assert_eq!(read.unknown, [""; 0], "{text}");
-        read.settings.into_iter().collect()
+    fn read(text: &str) -> Vec<(ConnectionProperty, String)> {
+        let parsed = SqlServerConnectionString::parse(text).unwrap();
+        assert_eq!(parsed.unknown_keywords, [""; 0], "{text}");
+        parsed.settings.into_iter().collect()
     }
 
-    fn is(pairs: &[(Setting, &str)]) -> Vec<(Setting, String)> {
+    fn expected(pairs: &[(ConnectionProperty, &str)]) -> Vec<(ConnectionProperty, String)> {
         let pairs = pairs.iter();
         pairs
             .map(|(setting, value)| (*setting, (*value).to_owned()))
@@ -280,30 +290,30 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_azure_and_visual_studio_show() {
+    fn parses_azure_and_visual_studio_connection_strings() {
         let azure = "Server=tcp:shop.database.windows.net,1433;Initial Catalog=ShopDb;Persist Security Info=False;User ID=relay;Password={pa;ss};MultipleActiveResultSets=False;Encrypt=True;TrustServerCertificate=False;Connection Timeout=30;";
         assert_eq!(
             read(azure),
-            is(&[
-                (Setting::Server, "shop.database.windows.net"),
-                (Setting::Port, "1433"),
-                (Setting::Database, "ShopDb"),
-                (Setting::User, "relay"),
-                (Setting::Password, "pa;ss"),
-                (Setting::Encrypt, "True"),
-                (Setting::TrustServerCertificate, "False"),
-                (Setting::ConnectTimeout, "30"),
+            expected(&[
+                (ConnectionProperty::Server, "shop.database.windows.net"),
+                (ConnectionProperty::Port, "1433"),
+                (ConnectionProperty::Database, "ShopDb"),
+                (ConnectionProperty::User, "relay"),
+                (ConnectionProperty::Password, "pa;ss"),
+                (ConnectionProperty::Encrypt, "True"),
+                (ConnectionProperty::TrustServerCertificate, "False"),
+                (ConnectionProperty::ConnectTimeout, "30"),
             ])
         );
         let local = r#"DATA SOURCE=.\SQLEXPRESS; database = "Shop ""1""" ;uid=a;pwd='it''s=1'"#;
         assert_eq!(
             read(local),
-            is(&[
-                (Setting::Server, "localhost"),
-                (Setting::Instance, "SQLEXPRESS"),
-                (Setting::Database, "Shop \"1\""),
-                (Setting::User, "a"),
-                (Setting::Password, "it's=1"),
+            expected(&[
+                (ConnectionProperty::Server, "localhost"),
+                (ConnectionProperty::Instance, "SQLEXPRESS"),
+                (ConnectionProperty::Database, "Shop \"1\""),
+                (ConnectionProperty::User, "a"),
+                (ConnectionProperty::Password, "it's=1"),
             ])
         );
     }
@@ -313,35 +323,38 @@ mod tests {
         let url = "jdbc:sqlserver://db\\shop:1444;databaseName=ShopDb;encrypt=strict;password={a}}b};loginTimeout=7";
         assert_eq!(
             read(url),
-            is(&[
-                (Setting::Server, "db"),
-                (Setting::Port, "1444"),
-                (Setting::Instance, "shop"),
-                (Setting::Database, "ShopDb"),
-                (Setting::Password, "a}b"),
-                (Setting::Encrypt, "strict"),
-                (Setting::ConnectTimeout, "7"),
+            expected(&[
+                (ConnectionProperty::Server, "db"),
+                (ConnectionProperty::Port, "1444"),
+                (ConnectionProperty::Instance, "shop"),
+                (ConnectionProperty::Database, "ShopDb"),
+                (ConnectionProperty::Password, "a}b"),
+                (ConnectionProperty::Encrypt, "strict"),
+                (ConnectionProperty::ConnectTimeout, "7"),
             ])
         );
         assert_eq!(
             read("jdbc:sqlserver://[::1]:1433"),
-            is(&[(Setting::Server, "::1"), (Setting::Port, "1433")])
+            expected(&[
+                (ConnectionProperty::Server, "::1"),
+                (ConnectionProperty::Port, "1433")
+            ])
         );
     }
 
     #[test]
-    fn names_what_it_does_not_know_and_never_a_value() {
-        let read = ConnectionString::parse("Server=db;Pasword=hunter2").unwrap();
-        assert_eq!(read.unknown, ["Pasword"]);
-        for (text, why) in [
+    fn reports_unknown_keywords_and_errors_without_values() {
+        let parsed = SqlServerConnectionString::parse("Server=db;Pasword=hunter2").unwrap();
+        assert_eq!(parsed.unknown_keywords, ["Pasword"]);
+        for (text, error) in [
             ("Server=db;hunter2", ConnectionStringError::NoValue(2)),
             (
                 "Server=db;Password=\"hunter2",
-                ConnectionStringError::Open(2),
+                ConnectionStringError::Unterminated(2),
             ),
-            ("Password='a'b", ConnectionStringError::BehindQuotes(1)),
+            ("Password='a'b", ConnectionStringError::TextAfterQuotes(1)),
         ] {
-            assert_eq!(ConnectionString::parse(text), Err(why), "{text}");
+            assert_eq!(SqlServerConnectionString::parse(text), Err(error), "{text}");
         }
     }
 }

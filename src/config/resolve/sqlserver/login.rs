@@ -1,27 +1,27 @@
-//! What the server lets us in by.
+//! Resolves the SQL Server authentication method.
 
-use super::connection_string::Setting;
-use super::said::Said;
-use super::{Reader, tokens};
+use super::connection_string::ConnectionProperty;
+use super::properties::ConnectionProperties;
+use super::{ConfigReader, tokens};
 use crate::source::sqlserver::SqlServerLogin;
 use crate::token::{AzureIdentity, Provider, Tokens};
 
 const LOGIN: &str = "outboxd.database.login";
-/// What Entra's tokens are for, whatever the server.
+/// The Microsoft Entra token scope, which is the same for every server.
 const SCOPE: &str = "https://database.windows.net/.default";
 
-pub(super) fn way_in(reader: &mut Reader<'_>) -> Option<WayIn> {
-    let said = Said::read(reader)?;
-    login(reader, &said)
+pub(super) fn resolve_auth(reader: &mut ConfigReader<'_>) -> Option<SqlServerAuth> {
+    let properties = ConnectionProperties::read(reader)?;
+    login(reader, &properties)
 }
 
-pub(super) enum WayIn {
+pub(super) enum SqlServerAuth {
     Password { user: String, password: String },
     Tokens(Provider),
 }
 
-impl WayIn {
-    pub(super) fn login(self, tokens: impl FnOnce(Provider) -> Tokens) -> SqlServerLogin {
+impl SqlServerAuth {
+    pub(super) fn into_login(self, tokens: impl FnOnce(Provider) -> Tokens) -> SqlServerLogin {
         match self {
             Self::Password { user, password } => SqlServerLogin::Password {
                 user,
@@ -32,30 +32,38 @@ impl WayIn {
     }
 }
 
-/// By `driver.authentication` or `outboxd.database.login`, and else by a password.
-pub(super) fn login(reader: &mut Reader<'_>, said: &Said) -> Option<WayIn> {
+/// Selects the method from `driver.authentication` or `outboxd.database.login`. The default is
+/// password authentication.
+pub(super) fn login(
+    reader: &mut ConfigReader<'_>,
+    properties: &ConnectionProperties,
+) -> Option<SqlServerAuth> {
     #[derive(Clone, Copy, PartialEq)]
-    enum Way {
+    enum AuthKind {
         Password,
-        Identity,
-        Application,
-        Person,
+        ManagedIdentity,
+        ServicePrincipal,
+        User,
     }
-    let integrated = said.boolean(reader, Setting::IntegratedSecurity, &["sspi"])?;
-    if integrated && let Some(text) = said.get(Setting::IntegratedSecurity) {
-        let what = "a login by Windows or Kerberos is not possible";
-        let remedy = format!(
-            "create a login with a password and write database.user and database.password; on Azure write {LOGIN}=azure"
+    let uses_integrated_security =
+        properties.boolean(reader, ConnectionProperty::IntegratedSecurity, &["sspi"])?;
+    if uses_integrated_security
+        && let Some(text) = properties.get(ConnectionProperty::IntegratedSecurity)
+    {
+        let message = "Windows and Kerberos authentication are not supported";
+        let fix = format!(
+            "create a login with a password and set database.user and database.password; on Azure, set \
+             {LOGIN}=azure"
         );
-        reader.problem(&text.key.clone(), what, remedy);
+        reader.problem(&text.key.clone(), message, fix);
         return None;
     }
-    let way = said.choice(
+    let kind = properties.choice(
         reader,
-        Setting::Authentication,
-        Way::Password,
+        ConnectionProperty::Authentication,
+        AuthKind::Password,
         &[
-            (&["sqlpassword", "notspecified"], Way::Password),
+            (&["sqlpassword", "notspecified"], AuthKind::Password),
             (
                 &[
                     "activedirectorymanagedidentity",
@@ -63,9 +71,12 @@ pub(super) fn login(reader: &mut Reader<'_>, said: &Said) -> Option<WayIn> {
                     "activedirectorydefault",
                     "activedirectoryworkloadidentity",
                 ],
-                Way::Identity,
+                AuthKind::ManagedIdentity,
             ),
-            (&["activedirectoryserviceprincipal"], Way::Application),
+            (
+                &["activedirectoryserviceprincipal"],
+                AuthKind::ServicePrincipal,
+            ),
             (
                 &[
                     "activedirectorypassword",
@@ -73,69 +84,78 @@ pub(super) fn login(reader: &mut Reader<'_>, said: &Said) -> Option<WayIn> {
                     "activedirectoryinteractive",
                     "activedirectorydevicecodeflow",
                 ],
-                Way::Person,
+                AuthKind::User,
             ),
         ],
     )?;
-    let by_token = tokens::Login {
+    let token_request = tokens::TokenTarget {
         key: LOGIN,
         azure_scope: Some(SCOPE.to_owned()),
         aws: None,
         aws_region: None,
     };
-    if let Some(provider) = tokens::provider(reader, &by_token)? {
-        return Some(WayIn::Tokens(provider));
+    if let Some(provider) = tokens::provider(reader, &token_request)? {
+        return Some(SqlServerAuth::Tokens(provider));
     }
-    let user = said.text(Setting::User).map(str::to_owned);
-    let refuse = |reader: &mut Reader<'_>, what: &str, remedy: &str| {
-        let key = said.get(Setting::Authentication).map(|it| it.key.clone());
-        reader.problem(key.as_deref().unwrap_or(LOGIN), what, remedy);
+    let user = properties.text(ConnectionProperty::User).map(str::to_owned);
+    let reject = |reader: &mut ConfigReader<'_>, message: &str, fix: &str| {
+        let key = properties
+            .get(ConnectionProperty::Authentication)
+            .map(|value| value.key.clone());
+        reader.problem(key.as_deref().unwrap_or(LOGIN), message, fix);
     };
-    match way {
-        Way::Password => {
-            let password = said.get(Setting::Password).map(|it| it.text.clone());
-            for (key, what, is_there) in [
-                ("database.user", "write the login", user.is_some()),
+    match kind {
+        AuthKind::Password => {
+            let password = properties
+                .get(ConnectionProperty::Password)
+                .map(|value| value.text.clone());
+            for (key, message, is_set) in [
+                ("database.user", "specify the login name", user.is_some()),
                 (
                     "database.password",
-                    "write its password",
+                    "specify the login's password",
                     password.is_some(),
                 ),
             ] {
-                if !is_there && reader.may_be_absent(key) {
-                    reader.problem(key, "it is required", format!("{what}, or {LOGIN}=azure"));
+                if !is_set && reader.has_no_error(key) {
+                    reader.problem(
+                        key,
+                        "this option is required",
+                        format!("{message}, or set {LOGIN}=azure"),
+                    );
                 }
             }
-            Some(WayIn::Password {
+            Some(SqlServerAuth::Password {
                 user: user?,
                 password: password?,
             })
         }
-        Way::Identity => {
-            let mut azure = tokens::azure(reader, &by_token)?;
-            let named = said
-                .text(Setting::IdentityClientId)
+        AuthKind::ManagedIdentity => {
+            let mut azure = tokens::azure(reader, &token_request)?;
+            let configured_id = properties
+                .text(ConnectionProperty::IdentityClientId)
                 .map(str::to_owned)
                 .or(user);
             if let AzureIdentity::AppService { client_id, .. }
             | AzureIdentity::Machine { client_id, .. } = &mut azure.identity
                 && client_id.is_none()
             {
-                *client_id = named;
+                *client_id = configured_id;
             }
-            Some(WayIn::Tokens(Provider::Azure(azure)))
+            Some(SqlServerAuth::Tokens(Provider::Azure(azure)))
         }
-        Way::Application => {
-            let what = "an application's tenant has to be known, which the JDBC driver asks the server for";
-            let remedy = "write outboxd.database.login=azure, outboxd.azure.tenant.id, outboxd.azure.client.id and outboxd.azure.client.secret instead";
-            refuse(reader, what, remedy);
+        AuthKind::ServicePrincipal => {
+            let message = "a service principal requires a tenant ID, which only the JDBC driver obtains \
+                from the server";
+            let fix = "set outboxd.database.login=azure, outboxd.azure.tenant.id, \
+                outboxd.azure.client.id and outboxd.azure.client.secret instead";
+            reject(reader, message, fix);
             None
         }
-        Way::Person => {
-            let what =
-                "a person's login at Entra is not possible for a process that runs unattended";
-            let remedy = "write ActiveDirectoryManagedIdentity, or a login with a password";
-            refuse(reader, what, remedy);
+        AuthKind::User => {
+            let message = "an unattended process cannot authenticate to Microsoft Entra as a user";
+            let fix = "use ActiveDirectoryManagedIdentity, or a login with a password";
+            reject(reader, message, fix);
             None
         }
     }

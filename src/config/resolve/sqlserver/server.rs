@@ -1,11 +1,11 @@
-//! Where the server is, and how it is reached.
+//! Resolves the SQL Server address and connection options.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::connection_string::Setting;
-use super::said::{NAMES, Said, Text};
-use super::{CONNECTION, Reader};
+use super::connection_string::ConnectionProperty;
+use super::properties::{ConnectionProperties, DATABASE_NAMES, PropertyValue};
+use super::{CONNECTION, ConfigReader};
 use crate::model::TableSelection;
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions,
@@ -13,8 +13,8 @@ use crate::source::sqlserver::{
 
 const QUERY_TIMEOUT: &str = "database.query.timeout.ms";
 
-/// How a server is reached.
-pub(super) struct Server {
+/// The server address and connection options.
+pub(super) struct SqlServerEndpoint {
     host: String,
     port: Option<u16>,
     instance: Option<String>,
@@ -28,8 +28,12 @@ pub(super) struct Server {
     application_name: String,
 }
 
-impl Server {
-    pub(super) fn with(self, login: SqlServerLogin, tables: TableSelection) -> SqlServerOptions {
+impl SqlServerEndpoint {
+    pub(super) fn into_options(
+        self,
+        login: SqlServerLogin,
+        tables: TableSelection,
+    ) -> SqlServerOptions {
         SqlServerOptions {
             host: self.host,
             port: self.port,
@@ -49,17 +53,20 @@ impl Server {
     }
 }
 
-pub(super) fn server(reader: &mut Reader<'_>, said: &Said) -> Option<Server> {
-    let host = said.text(Setting::Server);
-    if host.is_none() && reader.may_be_absent("database.hostname") {
-        let remedy = format!("write the database server's host name, or {CONNECTION}");
-        reader.problem("database.hostname", "it is required", remedy);
+pub(super) fn server(
+    reader: &mut ConfigReader<'_>,
+    properties: &ConnectionProperties,
+) -> Option<SqlServerEndpoint> {
+    let host = properties.text(ConnectionProperty::Server);
+    if host.is_none() && reader.has_no_error("database.hostname") {
+        let fix = format!("specify the database server's host name, or set {CONNECTION}");
+        reader.problem("database.hostname", "this option is required", fix);
     }
-    let port = port(reader, said);
-    let database = database(reader, said);
-    let encryption = said.choice(
+    let port = port(reader, properties);
+    let database = database(reader, properties);
+    let encryption = properties.choice(
         reader,
-        Setting::Encrypt,
+        ConnectionProperty::Encrypt,
         Encryption::Mandatory,
         &[
             (&["true", "yes", "mandatory"], Encryption::Mandatory),
@@ -67,62 +74,65 @@ pub(super) fn server(reader: &mut Reader<'_>, said: &Said) -> Option<Server> {
             (&["strict"], Encryption::Strict),
         ],
     );
-    let trust = trust(reader, said);
-    let intent = said.choice(
+    let trust = trust(reader, properties);
+    let intent = properties.choice(
         reader,
-        Setting::ApplicationIntent,
+        ConnectionProperty::ApplicationIntent,
         ApplicationIntent::ReadWrite,
         &[
             (&["readwrite"], ApplicationIntent::ReadWrite),
             (&["readonly"], ApplicationIntent::ReadOnly),
         ],
     );
-    if let (Some(ApplicationIntent::ReadOnly), Some(said)) =
-        (intent, said.get(Setting::ApplicationIntent))
-    {
-        let what = "ReadOnly can lead to a secondary replica, where outboxd cannot note what it has delivered";
-        reader.warning(&said.key, what, "leave the application intent out");
+    if let (Some(ApplicationIntent::ReadOnly), Some(properties)) = (
+        intent,
+        properties.get(ConnectionProperty::ApplicationIntent),
+    ) {
+        let message = "ReadOnly can route the connection to a secondary replica, where outboxd cannot \
+            record what it has delivered";
+        reader.warning(&properties.key, message, "remove the application intent");
     }
-    let connect_timeout = said.seconds(reader, Setting::ConnectTimeout, 30);
-    let command_timeout = match reader.written(QUERY_TIMEOUT) {
+    let connect_timeout = properties.seconds(reader, ConnectionProperty::ConnectTimeout, 30);
+    let command_timeout = match reader.configured_value(QUERY_TIMEOUT) {
         Some(_) => reader.milliseconds(QUERY_TIMEOUT, 0),
-        None => said.seconds(reader, Setting::CommandTimeout, 30),
+        None => properties.seconds(reader, ConnectionProperty::CommandTimeout, 30),
     };
-    let text = |setting| said.text(setting).map(str::to_owned);
-    Some(Server {
+    let text = |setting| properties.text(setting).map(str::to_owned);
+    Some(SqlServerEndpoint {
         host: host?.to_owned(),
         port: port?,
-        instance: text(Setting::Instance),
+        instance: text(ConnectionProperty::Instance),
         database: database?,
         encryption: encryption?,
         trust: trust?,
-        host_name_in_certificate: text(Setting::HostNameInCertificate),
+        host_name_in_certificate: text(ConnectionProperty::HostNameInCertificate),
         intent: intent?,
         connect_timeout: connect_timeout?,
         command_timeout: command_timeout?,
-        application_name: text(Setting::ApplicationName).unwrap_or_else(|| "outboxd".to_owned()),
+        application_name: text(ConnectionProperty::ApplicationName)
+            .unwrap_or_else(|| "outboxd".to_owned()),
     })
 }
 
-/// The outer `None` is a problem.
-fn port(reader: &mut Reader<'_>, said: &Said) -> Option<Option<u16>> {
-    let Some(port) = said.get(Setting::Port) else {
+/// Resolves the port. Returns `None` on error and `Some(None)` if it is not set.
+fn port(reader: &mut ConfigReader<'_>, properties: &ConnectionProperties) -> Option<Option<u16>> {
+    let Some(port) = properties.get(ConnectionProperty::Port) else {
         return Some(None);
     };
     let number = port.text.trim().parse().ok().filter(|port: &u16| *port > 0);
     if number.is_none() {
-        port.refuse(reader, "the port", "write a whole number from 1 to 65535");
+        port.reject(reader, "the port", "specify an integer from 1 to 65535");
     }
     number.map(Some)
 }
 
-fn database(reader: &mut Reader<'_>, said: &Said) -> Option<String> {
-    let mut names: Vec<String> = match said.get(Setting::Database) {
-        // Elsewhere a comma is a part of the name.
-        Some(Text { key, text }) if key == NAMES => {
+fn database(reader: &mut ConfigReader<'_>, properties: &ConnectionProperties) -> Option<String> {
+    let mut names: Vec<String> = match properties.get(ConnectionProperty::Database) {
+        // Under any other key, a comma is part of the name.
+        Some(PropertyValue { key, text }) if key == DATABASE_NAMES => {
             let names = text.split(',').map(str::trim);
             names
-                .filter(|it| !it.is_empty())
+                .filter(|name| !name.is_empty())
                 .map(str::to_owned)
                 .collect()
         }
@@ -130,35 +140,35 @@ fn database(reader: &mut Reader<'_>, said: &Said) -> Option<String> {
         None => Vec::new(),
     };
     if names.len() > 1 {
-        let what = format!(
-            "it names {} databases, and a connector reads one",
+        let message = format!(
+            "{} databases are listed, but a connector can read only one",
             names.len()
         );
-        let remedy = "write a connector for each; one process runs all of them";
-        reader.problem(NAMES, what, remedy);
+        let fix = "configure one connector per database; a single process can run them all";
+        reader.problem(DATABASE_NAMES, message, fix);
         return None;
     }
-    if names.is_empty() && reader.may_be_absent(NAMES) {
-        let remedy = "write the database that holds the outbox";
-        reader.problem(NAMES, "it is required", remedy);
+    if names.is_empty() && reader.has_no_error(DATABASE_NAMES) {
+        let fix = "specify the database that contains the outbox";
+        reader.problem(DATABASE_NAMES, "this option is required", fix);
     }
     names.pop()
 }
 
-fn trust(reader: &mut Reader<'_>, said: &Said) -> Option<ServerTrust> {
-    if said.boolean(reader, Setting::TrustServerCertificate, &[])? {
+fn trust(reader: &mut ConfigReader<'_>, properties: &ConnectionProperties) -> Option<ServerTrust> {
+    if properties.boolean(reader, ConnectionProperty::TrustServerCertificate, &[])? {
         return Some(ServerTrust::Any);
     }
-    let Some(file) = said.get(Setting::ServerCertificate) else {
+    let Some(file) = properties.get(ConnectionProperty::ServerCertificate) else {
         return Some(ServerTrust::System);
     };
     let path = Path::new(&file.text);
-    let extension = path.extension().map(|it| it.to_ascii_lowercase());
-    let is_of_java = extension.is_none_or(|it| it == "jks" || it == "p12" || it == "pfx");
-    if is_of_java {
-        let remedy =
-            "write a PEM file; keytool -exportcert -rfc -keystore STORE -alias NAME prints one";
-        file.refuse(reader, "the key store", remedy);
+    let extension = path.extension().map(|ext| ext.to_ascii_lowercase());
+    let is_java_key_store =
+        extension.is_none_or(|ext| ext == "jks" || ext == "p12" || ext == "pfx");
+    if is_java_key_store {
+        let fix = "specify a PEM file, which you can export with: keytool -exportcert -rfc -keystore STORE -alias NAME";
+        file.reject(reader, "the certificate file format", fix);
         return None;
     }
     Some(ServerTrust::File(PathBuf::from(path)))

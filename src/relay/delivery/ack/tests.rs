@@ -1,4 +1,4 @@
-//! Examples by promise, then every interleaving against a naive model.
+//! Example-based tests for each guarantee, and a property test against a naive reference model.
 
 use super::*;
 use proptest::prelude::*;
@@ -20,7 +20,7 @@ fn confirmed(window: &AckWindow) -> u64 {
 }
 
 #[test]
-fn a_later_acknowledgement_confirms_nothing_past_a_gap() {
+fn position_is_not_confirmed_past_a_gap() {
     let mut window = AckWindow::new(LIMITS);
     let slow = transaction(&mut window, 1, 10);
     let fast = transaction(&mut window, 2, 20);
@@ -40,7 +40,7 @@ fn a_later_acknowledgement_confirms_nothing_past_a_gap() {
 }
 
 #[test]
-fn nothing_of_an_open_transaction_is_confirmed() {
+fn open_transaction_is_not_confirmed() {
     let mut window = AckWindow::new(LIMITS);
     window.begin().unwrap();
     let sequence = window.enqueue(1).unwrap();
@@ -53,30 +53,30 @@ fn nothing_of_an_open_transaction_is_confirmed() {
 }
 
 #[test]
-fn foreign_transactions_behind_an_event_cost_no_memory() {
+fn empty_transactions_after_an_event_use_no_memory() {
     let mut window = AckWindow::new(LIMITS);
-    let waiting = transaction(&mut window, 1, 10);
+    let pending = transaction(&mut window, 1, 10);
     (11..10_000).for_each(|end| drop(transaction(&mut window, 0, end)));
     assert_eq!((confirmed(&window), window.commits.len()), (0, 1));
-    window.acknowledge(waiting[0]).unwrap();
+    window.acknowledge(pending[0]).unwrap();
     assert_eq!(confirmed(&window), 9_999);
 }
 
 #[test]
-fn a_keepalive_is_taken_only_when_nothing_is_in_flight() {
+fn keepalive_is_ignored_while_events_are_in_flight() {
     let mut window = AckWindow::new(LIMITS);
     window.idle_position(Lsn::new(5));
     assert_eq!(confirmed(&window), 5);
-    let waiting = transaction(&mut window, 1, 10);
+    let pending = transaction(&mut window, 1, 10);
     window.idle_position(Lsn::new(90));
     assert_eq!(confirmed(&window), 5);
-    window.acknowledge(waiting[0]).unwrap();
+    window.acknowledge(pending[0]).unwrap();
     window.idle_position(Lsn::new(7));
     assert_eq!(confirmed(&window), 10);
 }
 
 #[test]
-fn a_failure_holds_the_position() {
+fn failure_stops_the_position_from_advancing() {
     let mut window = AckWindow::new(LIMITS);
     let before = transaction(&mut window, 1, 10);
     let failing = transaction(&mut window, 1, 20);
@@ -91,7 +91,7 @@ fn a_failure_holds_the_position() {
 }
 
 #[test]
-fn an_event_that_was_withdrawn_holds_nothing_up() {
+fn withdrawn_event_does_not_block_confirmation() {
     let mut window = AckWindow::new(LIMITS);
     window.begin().unwrap();
     let first = window.enqueue(1).unwrap();
@@ -104,7 +104,7 @@ fn an_event_that_was_withdrawn_holds_nothing_up() {
 }
 
 #[test]
-fn a_report_that_makes_no_sense_stops_everything() {
+fn invalid_acknowledgement_stops_all_confirmation() {
     for report in [0, 2, 3] {
         let mut window = AckWindow::new(LIMITS);
         let sequences = transaction(&mut window, 3, 10);
@@ -121,22 +121,22 @@ fn a_report_that_makes_no_sense_stops_everything() {
 }
 
 #[test]
-fn a_transaction_sent_again_after_a_cut_waits_for_what_was_enqueued_before_it() {
+fn resent_transaction_waits_for_events_enqueued_before_disconnect() {
     let mut window = AckWindow::new(LIMITS);
     let first = transaction(&mut window, 1, 10);
     window.begin().unwrap();
-    let cut = window.enqueue(1).unwrap();
+    let interrupted = window.enqueue(1).unwrap();
     window.abandon_open_transaction();
     drop(transaction(&mut window, 0, 10));
     drop(transaction(&mut window, 0, 20));
     window.acknowledge(first[0]).unwrap();
     assert_eq!(confirmed(&window), 10);
-    window.acknowledge(cut).unwrap();
+    window.acknowledge(interrupted).unwrap();
     assert_eq!(confirmed(&window), 20);
 }
 
 #[test]
-fn another_log_starts_from_no_position() {
+fn wal_divergence_resets_confirmed_position() {
     let mut window = AckWindow::new(LIMITS);
     window.idle_position(Lsn::new(100));
     let old = transaction(&mut window, 1, 110);
@@ -150,7 +150,7 @@ fn another_log_starts_from_no_position() {
 }
 
 #[test]
-fn room_ends_at_either_limit_but_one_large_event_goes_alone() {
+fn limits_apply_except_to_a_single_oversized_event() {
     let mut window = AckWindow::<Lsn>::new(LIMITS);
     assert!(window.has_room(1_000));
     window.begin().unwrap();
@@ -162,7 +162,7 @@ fn room_ends_at_either_limit_but_one_large_event_goes_alone() {
 }
 
 #[test]
-fn what_is_no_sequence_of_transactions_is_refused() {
+fn protocol_violations_are_rejected() {
     let mut window = AckWindow::new(LIMITS);
     assert_eq!(
         window.enqueue(1),
@@ -176,48 +176,48 @@ fn what_is_no_sequence_of_transactions_is_refused() {
     assert_eq!(window.begin(), Err(ProtocolViolation::NestedBegin));
 }
 
-/// What can happen; indexes pick among the numbers given out so far, distances count from
-/// where the log ends.
+/// An operation on the window. Indexes select among the sequence numbers assigned so far, and
+/// distances are relative to the end of the WAL.
 #[derive(Debug, Clone)]
-enum Step {
+enum WindowOp {
     Begin,
     Enqueue(usize),
-    Commit { ahead: u64, back: u64 },
+    Commit { advance_by: u64, rewind_by: u64 },
     Acknowledge(prop::sample::Index),
     AcknowledgeOldest,
     Fail(prop::sample::Index),
     AcknowledgeUnknown(u64),
-    Keepalive { ahead: u64 },
+    Keepalive { advance_by: u64 },
     Abandon,
     ForgetPositions,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = WindowOp> {
     prop_oneof![
-        12 => Just(Step::Begin),
-        12 => (0..50usize).prop_map(Step::Enqueue),
-        12 => (1..10u64).prop_map(|ahead| Step::Commit { ahead, back: 0 }),
-        // After a cut, a server sends transactions again.
-        3 => (0..50u64).prop_map(|back| Step::Commit { ahead: 0, back }),
-        15 => any::<prop::sample::Index>().prop_map(Step::Acknowledge),
-        15 => Just(Step::AcknowledgeOldest),
-        5 => (0..10u64).prop_map(|ahead| Step::Keepalive { ahead }),
-        1 => any::<prop::sample::Index>().prop_map(Step::Fail),
-        1 => (0..3u64).prop_map(Step::AcknowledgeUnknown),
-        2 => Just(Step::Abandon),
-        1 => Just(Step::ForgetPositions),
+        12 => Just(WindowOp::Begin),
+        12 => (0..50usize).prop_map(WindowOp::Enqueue),
+        12 => (1..10u64).prop_map(|advance_by| WindowOp::Commit { advance_by, rewind_by: 0 }),
+        // After a reconnect, the server resends transactions.
+        3 => (0..50u64).prop_map(|rewind_by| WindowOp::Commit { advance_by: 0, rewind_by }),
+        15 => any::<prop::sample::Index>().prop_map(WindowOp::Acknowledge),
+        15 => Just(WindowOp::AcknowledgeOldest),
+        5 => (0..10u64).prop_map(|advance_by| WindowOp::Keepalive { advance_by }),
+        1 => any::<prop::sample::Index>().prop_map(WindowOp::Fail),
+        1 => (0..3u64).prop_map(WindowOp::AcknowledgeUnknown),
+        2 => Just(WindowOp::Abandon),
+        1 => Just(WindowOp::ForgetPositions),
     ]
 }
 
-/// The same, remembered whole and thought through from the beginning each time.
+/// A reference model that keeps the full history and recomputes its result at every step.
 #[derive(Default)]
 struct Model {
     /// Size and state of each event, by number.
     events: Vec<(usize, bool)>,
-    /// Each end of a transaction, and how many events were numbered before it.
+    /// The end position of each transaction and the number of events enqueued before it.
     commits: Vec<(u64, usize)>,
     failed_from: Option<usize>,
-    open: bool,
+    is_open: bool,
     confirmed: u64,
 }
 
@@ -234,7 +234,7 @@ impl Model {
 
     fn is_idle(&self) -> bool {
         let acknowledged = self.events.iter().all(|(_, acknowledged)| *acknowledged);
-        !self.open && acknowledged && self.failed_from.is_none()
+        !self.is_open && acknowledged && self.failed_from.is_none()
     }
 
     fn fail(&mut self, number: usize) {
@@ -257,74 +257,74 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn confirms_exactly_what_a_naive_model_does(steps in prop::collection::vec(step(), 0..80)) {
+    fn confirmed_position_matches_reference_model(steps in prop::collection::vec(step(), 0..80)) {
         let mut window = AckWindow::new(LIMITS);
         let mut model = Model::default();
         let mut log_end = 0;
         for step in steps {
-            let given = model.events.len();
+            let enqueued_count = model.events.len();
             match step {
-                Step::Begin => {
-                    prop_assert_eq!(window.begin().is_ok(), !model.open);
-                    model.open = true;
+                WindowOp::Begin => {
+                    prop_assert_eq!(window.begin().is_ok(), !model.is_open);
+                    model.is_open = true;
                 }
-                Step::Enqueue(size) if window.has_room(size) => {
+                WindowOp::Enqueue(size) if window.has_room(size) => {
                     let number = window.enqueue(size).ok();
-                    prop_assert_eq!(number, model.open.then_some(Sequence(given as u64)));
-                    if model.open {
+                    prop_assert_eq!(number, model.is_open.then_some(Sequence(enqueued_count as u64)));
+                    if model.is_open {
                         model.events.push((size, false));
                     }
                 }
-                Step::Enqueue(_) => {}
-                Step::Commit { ahead, back } => {
-                    log_end += ahead;
-                    let end = log_end.saturating_sub(back);
-                    prop_assert_eq!(window.commit(Lsn::new(end)).is_ok(), model.open);
-                    if std::mem::take(&mut model.open) {
-                        model.commits.push((end, given));
+                WindowOp::Enqueue(_) => {}
+                WindowOp::Commit { advance_by, rewind_by } => {
+                    log_end += advance_by;
+                    let end = log_end.saturating_sub(rewind_by);
+                    prop_assert_eq!(window.commit(Lsn::new(end)).is_ok(), model.is_open);
+                    if std::mem::take(&mut model.is_open) {
+                        model.commits.push((end, enqueued_count));
                     }
                 }
-                Step::Acknowledge(index) if given > 0 => {
-                    // Those acknowledged already are mostly passed over.
-                    let number = index.index(given);
+                WindowOp::Acknowledge(index) if enqueued_count > 0 => {
+                    // Skip events that are already acknowledged.
+                    let number = index.index(enqueued_count);
                     if matches!(model.events[number], (_, false)) {
                         prop_assert!(window.acknowledge(Sequence(number as u64)).is_ok());
                         model.acknowledge(number);
                     }
                 }
-                Step::Acknowledge(_) => {}
-                Step::AcknowledgeOldest => {
-                    let waiting = |event: &(usize, bool)| !event.1;
-                    if let Some(number) = model.events.iter().position(waiting) {
+                WindowOp::Acknowledge(_) => {}
+                WindowOp::AcknowledgeOldest => {
+                    let pending = |event: &(usize, bool)| !event.1;
+                    if let Some(number) = model.events.iter().position(pending) {
                         prop_assert!(window.acknowledge(Sequence(number as u64)).is_ok());
                         model.acknowledge(number);
                     }
                 }
-                Step::AcknowledgeUnknown(back) => {
-                    let number = (given + 1).saturating_sub(back as usize);
-                    let accepted = window.acknowledge(Sequence(number as u64)).is_ok();
-                    prop_assert_eq!(accepted, model.acknowledge(number));
+                WindowOp::AcknowledgeUnknown(rewind_by) => {
+                    let number = (enqueued_count + 1).saturating_sub(rewind_by as usize);
+                    let is_accepted = window.acknowledge(Sequence(number as u64)).is_ok();
+                    prop_assert_eq!(is_accepted, model.acknowledge(number));
                 }
-                Step::Fail(index) => {
-                    let number = index.index(given + 1);
+                WindowOp::Fail(index) => {
+                    let number = index.index(enqueued_count + 1);
                     window.fail(Sequence(number as u64));
                     model.fail(number);
                 }
-                Step::Keepalive { ahead } => {
-                    log_end += ahead;
+                WindowOp::Keepalive { advance_by } => {
+                    log_end += advance_by;
                     window.idle_position(Lsn::new(log_end));
                     if model.is_idle() {
                         model.confirmed = model.confirmed.max(log_end);
                     }
                 }
-                Step::Abandon => {
+                WindowOp::Abandon => {
                     window.abandon_open_transaction();
-                    model.open = false;
+                    model.is_open = false;
                 }
-                Step::ForgetPositions => {
+                WindowOp::ForgetPositions => {
                     window.forget_positions();
                     model.commits.clear();
-                    model.open = false;
+                    model.is_open = false;
                     model.confirmed = 0;
                     log_end /= 2;
                 }
@@ -333,7 +333,7 @@ proptest! {
             model.confirm();
             prop_assert!(before <= model.confirmed);
             prop_assert_eq!(confirmed(&window), model.confirmed);
-            prop_assert_eq!(window.in_transaction(), model.open);
+            prop_assert_eq!(window.in_transaction(), model.is_open);
 
             let unacknowledged = model.events.iter().filter(|(_, acknowledged)| !acknowledged);
             prop_assert!(window.in_flight() >= unacknowledged.count());

@@ -1,5 +1,7 @@
-//! Statements that change of a publication what they are printed for, and nothing else: others may
-//! read it too.
+//! Suggested `ALTER PUBLICATION` statements.
+//!
+//! Each statement makes only the change that its finding requires, because other subscribers may
+//! use the publication.
 
 use postgres_protocol::escape::escape_identifier;
 
@@ -8,51 +10,51 @@ use crate::source::postgres::{
     PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions, StreamFacts, quoted,
 };
 
-/// Whether nothing but our outboxes is in the publication, so that nobody else minds a change of
-/// all of it.
-pub(super) fn is_ours_alone(publication: &PublicationFacts, stream: &StreamFacts) -> bool {
-    let is_ours = |published: &PublishedTable| {
+/// Returns whether the publication contains only this connector's outboxes, so that a
+/// publication-wide change affects no other table.
+pub(super) fn has_only_outboxes(publication: &PublicationFacts, stream: &StreamFacts) -> bool {
+    let is_outbox = |table: &PublishedTable| {
         stream.tables.iter().any(|outbox| {
             let mut partitions = outbox.partitions.iter();
-            outbox.table.name == published.name || partitions.any(|p| p.name == published.name)
+            outbox.table.name == table.name || partitions.any(|p| p.name == table.name)
         })
     };
-    !publication.all_tables && publication.tables.iter().all(is_ours)
+    !publication.all_tables && publication.tables.iter().all(is_outbox)
 }
 
-/// Whether a publication that is missing is made at the first start.
-pub(super) fn is_made_by_run(stream: &StreamFacts, source: &SourceOptions) -> bool {
-    let may_make = match source.autocreate {
+/// Returns whether a missing publication is created on the first start.
+pub(super) fn is_created_on_startup(stream: &StreamFacts, source: &SourceOptions) -> bool {
+    let can_create = match source.autocreate {
         PublicationAutocreate::Disabled => false,
         PublicationAutocreate::NoTables => stream.tables.is_empty(),
         PublicationAutocreate::Filtered
         | PublicationAutocreate::Unsaid
         | PublicationAutocreate::AllTables => true,
     };
-    may_make && stream.slot.is_none()
+    can_create && stream.slot.is_none()
 }
 
-/// Sets an option of the whole publication.
-pub(super) fn set(source: &SourceOptions, option: &str) -> String {
+/// Returns the SQL that sets a publication-wide option.
+pub(super) fn set_option(source: &SourceOptions, option: &str) -> String {
     let name = escape_identifier(source.publication.as_str());
     format!("ALTER PUBLICATION {name} SET ({option});")
 }
 
-/// Publishes inserts besides what it publishes.
+/// Returns the SQL that adds inserts to the published operations.
 pub(super) fn publish_inserts(source: &SourceOptions, publication: &PublicationFacts) -> String {
-    let kinds = [
+    let operations = [
         (true, "insert"),
         (publication.updates, "update"),
         (publication.deletes, "delete"),
         (publication.truncates, "truncate"),
     ];
-    let kinds = kinds.iter().filter(|(is_published, _)| *is_published);
-    let kinds: Vec<&str> = kinds.map(|(_, kind)| *kind).collect();
-    set(source, &format!("publish = '{}'", kinds.join(", ")))
+    let operations = operations.iter().filter(|(is_published, _)| *is_published);
+    let operations: Vec<&str> = operations.map(|(_, operation)| *operation).collect();
+    set_option(source, &format!("publish = '{}'", operations.join(", ")))
 }
 
-/// Publishes one table in another way than now. `SET TABLE` would take all others out; and between
-/// two transactions its events would not be sent.
+/// Returns the SQL that changes how one table is published. `SET TABLE` would remove all other
+/// tables, and with two transactions any events written in between would not be sent.
 pub(super) fn republish(
     source: &SourceOptions,
     table: &TableName,

@@ -1,95 +1,100 @@
-use super::alteration::{is_made_by_run, publish_inserts};
-use super::finding::{Finding, advice, sql, sql_for_more};
+//! Findings about the publication.
+
+use super::alteration::{is_created_on_startup, publish_inserts};
 use super::published;
 use crate::config::Config;
-use crate::relay::remedy;
+use crate::model::{Finding, advice, sql};
+use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
+use crate::relay::recovery_command;
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, PublicationFacts, SourceOptions, StreamFacts,
     publication_addition, publication_creation,
 };
 
-fn missed(config: &Config) -> String {
-    let command = remedy::for_missing_events(config, None);
-    format!("then see which events were missed: {command}")
+fn missed_events_advice(config: &Config) -> String {
+    let command = recovery_command::missing_events_command(config, None);
+    format!("then check which events were missed: {command}")
 }
 
-/// The publication: whether every outbox is in it with its inserts (rule R8).
+/// Checks that the publication publishes the inserts of every outbox (rule R8).
 pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
     let source = &config.source;
-    let how_published = |outbox| published::findings(outbox, stream, config);
+    let check_published = |outbox| published::findings(outbox, stream, config);
     let Some(publication) = &stream.publication else {
-        // Without any table, that is the finding.
+        // The table check reports the case where there is no outbox table.
         if stream.tables.is_empty() && !source.has_messages_only() {
             return Vec::new();
         }
-        let mut findings = vec![missing(stream, config)];
-        findings.extend(stream.tables.iter().flat_map(how_published));
+        let mut findings = vec![missing_publication_finding(stream, config)];
+        findings.extend(stream.tables.iter().flat_map(check_published));
         return findings;
     };
     let name = &source.publication;
     let mut findings = Vec::new();
     if !publication.inserts {
         findings.push(Finding::error(
-            format!("Publication {name} does not publish inserts, which are the events."),
-            sql_for_more(
+            format!("Publication {name} does not publish inserts, so no events will be sent."),
+            sql_with_recovery_hint(
                 publish_inserts(source, publication),
                 stream,
-                &missed(config),
+                &missed_events_advice(config),
             ),
         ));
     }
     for outbox in &stream.tables {
         if publication.published_as(outbox).is_none() {
-            findings.extend(without_table(outbox, publication, stream, config));
+            findings.extend(check_unpublished_table(outbox, publication, stream, config));
         }
-        findings.extend(how_published(outbox));
+        findings.extend(check_published(outbox));
     }
-    // One with the slot's mark was there when the slot was made.
+    // If the publication's comment records the slot, the publication predates the slot.
     if publication.older_than_slot == Some(false) && !publication.marks(&source.slot) {
-        findings.push(younger(source));
+        findings.push(newer_than_slot_finding(source));
     }
     if findings.is_empty() {
         findings.push(Finding::ok(format!(
-            "Publication {name} publishes the inserts of every outbox table."
+            "Publication {name} publishes inserts for every outbox table."
         )));
     }
     findings
 }
 
-fn missing(stream: &StreamFacts, config: &Config) -> Finding {
+fn missing_publication_finding(stream: &StreamFacts, config: &Config) -> Finding {
     let source = &config.source;
     let name = &source.publication;
     if stream.slot.is_some() {
         let slot = &source.slot;
         return Finding::error(
             format!(
-                "Publication {name} does not exist, although replication slot {slot} does. The slot reads the publication as it was at each moment of the log: one made now is younger than the slot's position, and what was written in between is not sent."
+                "Publication {name} does not exist, although replication slot {slot} does. The slot sees the \
+                 publication as it was at each WAL position, so a publication created now will be newer than the \
+                 slot's position, and events written in between will not be sent."
             ),
-            sql_for_more(
+            sql_with_recovery_hint(
                 publication_creation(source, &stream.tables),
                 stream,
-                &missed(config),
+                &missed_events_advice(config),
             ),
         );
     }
-    if is_made_by_run(stream, source) {
+    if is_created_on_startup(stream, source) {
         return Finding::ok(format!(
-            "Publication {name} does not exist; `run` makes it at its first start."
+            "Publication {name} does not exist; `run` will create it on the first start."
         ));
     }
-    let why = match source.autocreate {
+    let reason = match source.autocreate {
         PublicationAutocreate::NoTables => {
-            "publication.autocreate.mode=no_tables would make it without the outbox: nothing would ever be sent"
+            "publication.autocreate.mode=no_tables would create it without the outbox, so no events would be sent"
         }
         _ => "publication.autocreate.mode=disabled",
     };
     Finding::error(
-        format!("Publication {name} does not exist, and {why}."),
+        format!("Publication {name} does not exist, and {reason}."),
         sql(publication_creation(source, &stream.tables)),
     )
 }
 
-fn without_table(
+fn check_unpublished_table(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     stream: &StreamFacts,
@@ -100,8 +105,8 @@ fn without_table(
     if publication.all_tables {
         return outbox.table.logged.then(|| {
             Finding::error(
-                format!("Publication {name} is FOR ALL TABLES and leaves table {table} out: its events are not sent."),
-                advice("let it leave the table out no longer, or make a publication of its own and name that in publication.name"),
+                format!("Publication {name} is FOR ALL TABLES but excludes table {table}, so the table's events will not be sent."),
+                advice("remove the exclusion, or create a dedicated publication and specify it in publication.name"),
             )
         });
     }
@@ -109,53 +114,56 @@ fn without_table(
     if let Some(root) = root.filter(|_| publication.via_root) {
         return Some(Finding::error(
             format!(
-                "Publication {name} publishes the rows of {table} as those of {root}, whose partition it is and which table.include.list does not match: its events are not sent."
+                "Publication {name} publishes the rows of partition {table} under its root table {root}, which \
+                 table.include.list does not match, so the partition's events will not be sent."
             ),
-            advice(format!("let table.include.list name {root}")),
+            advice(format!("add {root} to table.include.list")),
         ));
     }
-    // Before there is a slot nothing is lost by adding the table.
+    // Adding the table loses no events as long as the slot does not exist.
     if source.autocreate == PublicationAutocreate::Filtered && stream.slot.is_none() {
         return Some(Finding::warning(
             format!(
-                "Publication {name} is without table {table}; `run` adds it at its first start."
+                "Publication {name} does not include table {table}; `run` will add the table on the first start."
             ),
-            advice(
-                "set publication.autocreate.mode=disabled, should the publication stay as it is",
-            ),
+            advice("set publication.autocreate.mode=disabled to leave the publication unchanged"),
         ));
     }
     Some(Finding::error(
         format!(
-            "Publication {name} is without table {table}: its events are not sent, also not later, when the table is added."
+            "Publication {name} does not include table {table}, so the table's events will not be sent. Adding \
+             the table will not recover earlier events."
         ),
-        sql_for_more(
+        sql_with_recovery_hint(
             publication_addition(source, &[outbox]),
             stream,
-            &missed(config),
+            &missed_events_advice(config),
         ),
     ))
 }
 
-fn younger(source: &SourceOptions) -> Finding {
+fn newer_than_slot_finding(source: &SourceOptions) -> Finding {
     let (name, slot) = (&source.publication, &source.slot);
     Finding::warning(
         format!(
-            "Publication {name} was perhaps made or changed after the position of replication slot {slot}; the catalog does not say when. It shows when such a row is read: up to PostgreSQL 17 the stream ends with 'publication \"{name}\" does not exist', from 18 on the row is left out."
+            "Publication {name} may have been created or altered after the position of replication slot {slot}; \
+              the catalog does not record when. Any problem will appear only when an affected row is read: in \
+              PostgreSQL 17 and earlier the stream fails with 'publication \"{name}\" does not exist', and in 18 and \
+              later the row is omitted."
         ),
         advice(
-            "nothing now: outboxd names the position and the events when it comes to such a row",
+            "no action is needed now; outboxd will report the position and the affected events if it reaches such a row",
         ),
     )
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Severity;
-    use super::super::samples::{self, only};
+    use super::super::samples::{self, assert_single_finding};
     use super::*;
+    use crate::model::Severity;
 
-    fn after(change: impl FnOnce(&mut StreamFacts, &mut SourceOptions)) -> Vec<Finding> {
+    fn findings_with(change: impl FnOnce(&mut StreamFacts, &mut SourceOptions)) -> Vec<Finding> {
         let mut facts = samples::facts();
         let mut config = samples::config();
         change(&mut facts.stream, &mut config.source);
@@ -163,22 +171,22 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_one_is_made_only_where_it_may_and_where_that_loses_nothing() {
-        only(
-            &after(|stream, _| {
+    fn missing_publication_is_created_only_if_allowed_and_safe() {
+        assert_single_finding(
+            &findings_with(|stream, _| {
                 stream.publication = None;
                 stream.slot = None;
             }),
             Severity::Ok,
             &["first start"],
         );
-        only(
-            &after(|stream, _| stream.publication = None),
+        assert_single_finding(
+            &findings_with(|stream, _| stream.publication = None),
             Severity::Error,
-            &["younger than the slot", "CREATE PUBLICATION"],
+            &["newer than the slot", "CREATE PUBLICATION"],
         );
-        only(
-            &after(|stream, source| {
+        assert_single_finding(
+            &findings_with(|stream, source| {
                 stream.publication = None;
                 stream.slot = None;
                 source.autocreate = PublicationAutocreate::Disabled;
@@ -191,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_published_is_named() {
+    fn unpublished_operations_and_tables_are_reported() {
         let change = |change: fn(&mut PublicationFacts)| {
-            after(|stream, _| change(stream.publication.as_mut().unwrap()))
+            findings_with(|stream, _| change(stream.publication.as_mut().unwrap()))
         };
-        only(&change(|_| ()), Severity::Ok, &["inserts of every"]);
-        only(
+        assert_single_finding(&change(|_| ()), Severity::Ok, &["inserts for every"]);
+        assert_single_finding(
             &change(|publication| {
                 publication.inserts = false;
                 publication.truncates = true;
@@ -207,25 +215,25 @@ mod tests {
                 "SET (publish = 'insert, update, truncate')",
             ],
         );
-        only(
+        assert_single_finding(
             &change(|publication| publication.tables.clear()),
             Severity::Error,
             &[r#"ADD TABLE "public"."outbox""#],
         );
-        only(
+        assert_single_finding(
             &change(|publication| {
                 publication.older_than_slot = Some(false);
                 publication.comment = None;
             }),
             Severity::Warning,
-            &["from 18 on the row is left out"],
+            &["in 18 and later the row is omitted"],
         );
     }
 
     #[test]
-    fn a_partition_that_comes_under_its_root_s_name_is_not_added_in_vain() {
-        only(
-            &after(|stream, _| {
+    fn partition_published_via_root_suggests_listing_root() {
+        assert_single_finding(
+            &findings_with(|stream, _| {
                 let publication = stream.publication.as_mut().unwrap();
                 publication.via_root = true;
                 let name = &mut publication.tables[0].name;
@@ -234,8 +242,8 @@ mod tests {
             }),
             Severity::Error,
             &[
-                "the rows of public.outbox as those of public.all_events",
-                "let table.include.list name public.all_events",
+                "the rows of partition public.outbox under its root table public.all_events",
+                "add public.all_events to table.include.list",
             ],
         );
     }

@@ -1,41 +1,49 @@
+//! Findings about how an outbox table is published.
+
 mod columns;
 mod identity;
 
-use super::alteration::{is_ours_alone, republish, set};
-use super::finding::{Finding, advice, sql};
+use super::alteration::{has_only_outboxes, republish, set_option};
 use crate::config::Config;
+use crate::model::{Finding, advice, sql};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
-use columns::{complete, endangered, withheld_columns};
-use identity::{identity_is_cut, no_identity};
+use columns::{affected_statements, check_unpublished_columns, extend_column_list};
+use identity::{check_identity_columns, check_missing_identity};
 
-/// How an outbox is published: under which name, with which columns and rows, and whether the
-/// application's own statements can live with it.
+/// Checks an outbox's published name, column list and row filter, and whether the publication
+/// causes the application's own statements to fail.
 pub(super) fn findings(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
     config: &Config,
 ) -> Vec<Finding> {
-    let mut findings = withheld_columns(outbox, stream, config);
+    let mut findings = check_unpublished_columns(outbox, stream, config);
     let Some(publication) = &stream.publication else {
         return findings;
     };
     let tables = publication.published_as(outbox).unwrap_or_default();
-    findings.extend(partitions(outbox, publication, stream, config));
+    findings.extend(check_partitions(outbox, publication, stream, config));
     match outbox.table.usable_identity {
-        false => findings.extend(no_identity(outbox, publication, stream, config)),
+        false => findings.extend(check_missing_identity(outbox, publication, stream, config)),
         true => {
-            let cut = |table: &&PublishedTable| identity_is_cut(table, outbox, publication, config);
-            findings.extend(tables.iter().find_map(cut));
+            let check_identity = |table: &&PublishedTable| {
+                check_identity_columns(table, outbox, publication, config)
+            };
+            findings.extend(tables.iter().find_map(check_identity));
         }
     }
-    let filtered = |table: &&PublishedTable| row_filter(table, outbox, publication, config);
-    findings.extend(tables.iter().find_map(filtered));
+    let check_filter =
+        |table: &&PublishedTable| check_row_filter(table, outbox, publication, config);
+    findings.extend(tables.iter().find_map(check_filter));
     findings
 }
 
-/// Rows of partitions come under the partitions' names, unless published via the root, as a
-/// publication made by us is.
-fn partitions(
+/// Checks for partitions that the include list does not match.
+///
+/// Rows arrive under their partition's name unless they are published via the root, as in
+/// publications that outboxd creates. A partition can be traced to its parent table only while it
+/// is attached.
+fn check_partitions(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     stream: &StreamFacts,
@@ -45,53 +53,58 @@ fn partitions(
         return None;
     }
     let tables = &config.source.tables;
-    let mut partitions = outbox.partitions.iter().map(|partition| &partition.name);
-    let foreign = partitions.find(|name| matches!(tables.includes(name), Ok(false)))?;
+    let mut partition_names = outbox.partitions.iter().map(|partition| &partition.name);
+    let unmatched_name = partition_names.find(|name| matches!(tables.includes(name), Ok(false)))?;
     let name = &config.source.publication;
-    // What the slot has still to read was published under the partitions' names.
-    let mend = match stream.slot.is_none() && is_ours_alone(publication, stream) {
-        true => sql(set(&config.source, "publish_via_partition_root = true")),
-        false => advice("let table.include.list match the partitions, too"),
+    let fix = match has_only_outboxes(publication, stream) {
+        true => sql(set_option(
+            &config.source,
+            "publish_via_partition_root = true",
+        )),
+        false => advice("add the partitions to table.include.list"),
     };
-    Some(Finding::error(
+    Some(Finding::warning(
         format!(
-            "Table {} is partitioned, and publication {name} publishes its rows under the partitions' names, such as {foreign}, which table.include.list does not match: its events would not be sent.",
+            "Table {} is partitioned, and publication {name} publishes its rows under the partitions' names, \
+             such as {unmatched_name}, which table.include.list does not match. The events will be sent, but a partition \
+             that is detached or dropped before its events are read may not be recognised.",
             outbox.table.name
         ),
-        mend,
+        fix,
     ))
 }
 
-fn row_filter(
+fn check_row_filter(
     table: &PublishedTable,
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     config: &Config,
 ) -> Option<Finding> {
     let filter = table.row_filter.as_ref()?;
-    let outside = outbox.identity.as_ref().and_then(|identity| {
+    let non_identity_column = outbox.identity.as_ref().and_then(|identity| {
         let mut columns = table.filter_columns.iter();
         columns.find(|column| !identity.contains(column))
     });
-    let harm = match (endangered(publication), outside) {
+    let side_effect = match (affected_statements(publication), non_identity_column) {
         (Some(statements), Some(column)) => format!(
-            " And the application's own {statements} on it fails, since column '{column}' of the filter is not in its replica identity."
+            " The application's own {statements} statements on the table will also fail because filter column \
+             '{column}' is not in its replica identity."
         ),
         _ => String::new(),
     };
     let columns = table.columns.as_deref().filter(|_| table.has_column_list);
     Some(Finding::warning(
         format!(
-            "Publication {} publishes of table {} only rows WHERE {filter}; other events are not sent.{harm}",
+            "Publication {} publishes only the rows of table {} WHERE {filter}; other events will not be sent.{side_effect}",
             config.source.publication, table.name
         ),
         sql(match columns {
             Some(_) => {
-                let unfiltered = PublishedTable {
+                let unfiltered_table = PublishedTable {
                     row_filter: None,
                     ..table.clone()
                 };
-                complete(&unfiltered, outbox, publication, config)
+                extend_column_list(&unfiltered_table, outbox, publication, config)
             }
             None => republish(&config.source, &table.name, None, None),
         }),
@@ -100,43 +113,42 @@ fn row_filter(
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Severity;
-    use super::super::samples::{self, only};
+    use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::TableName;
+    use crate::model::{Severity, TableName};
     use crate::source::postgres::{Generated, Partition, Storage};
 
-    fn after(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {
+    fn findings_with(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {
         let mut stream = samples::facts().stream;
         change(&mut stream);
         findings(&stream.tables[0], &stream, &samples::config())
     }
 
-    fn named(name: &str) -> TableName {
+    fn table_name(name: &str) -> TableName {
         TableName {
             schema: "public".to_owned(),
             name: name.to_owned(),
         }
     }
 
-    /// Somebody else reads another table from the same publication.
-    fn shared(stream: &mut StreamFacts) {
+    /// Adds another subscriber's table to the publication.
+    fn share_publication(stream: &mut StreamFacts) {
         let tables = &mut stream.publication.as_mut().unwrap().tables;
         tables.push(PublishedTable {
-            name: named("other"),
+            name: table_name("other"),
             ..tables[0].clone()
         });
     }
 
     #[test]
-    fn a_column_that_is_withheld_is_published_with_what_is_published_already() {
-        assert_eq!(after(|_| ()), []);
-        let withheld = |generated: Option<Generated>, is_shared: bool| {
-            after(|stream| {
+    fn fix_for_unpublished_column_keeps_published_columns() {
+        assert_eq!(findings_with(|_| ()), []);
+        let findings_for_unpublished = |generated: Option<Generated>, is_shared: bool| {
+            findings_with(|stream| {
                 stream.tables[0].columns[4].published = false;
                 stream.tables[0].columns[4].generated = generated.clone();
                 if is_shared {
-                    shared(stream);
+                    share_publication(stream);
                 }
                 let table = &mut stream.publication.as_mut().unwrap().tables[0];
                 table.has_column_list = generated.is_none();
@@ -149,42 +161,48 @@ mod tests {
                 table.row_filter = table.row_filter.take().filter(|_| generated.is_none());
             })
         };
-        let found = withheld(None, true);
-        assert_eq!(found.len(), 2, "{found:#?}");
-        let all = r#"ADD TABLE ONLY "public"."outbox" ("id", "aggregate_type", "aggregate_id", "type", "payload")"#;
-        for words in [
-            "'payload' of table public.outbox, which table.field.event.payload names, is not in the column list",
-            &format!("{all} WHERE ((n > 1));"),
+        let findings = findings_for_unpublished(None, true);
+        assert_eq!(findings.len(), 2, "{findings:#?}");
+        let add_table_sql = r#"ADD TABLE ONLY "public"."outbox" ("id", "aggregate_type", "aggregate_id", "type", "payload")"#;
+        for expected in [
+            "'payload' of table public.outbox, specified by table.field.event.payload, is not in the column list",
+            &format!("{add_table_sql} WHERE ((n > 1));"),
         ] {
-            assert!(found[0].to_string().contains(words), "{}", found[0]);
+            assert!(
+                findings[0].to_string().contains(expected),
+                "{}",
+                findings[0]
+            );
         }
         assert!(
-            found[1].to_string().contains(&format!("{all};")),
+            findings[1]
+                .to_string()
+                .contains(&format!("{add_table_sql};")),
             "{}",
-            found[1]
+            findings[1]
         );
 
-        only(
-            &withheld(Some(Generated::Publishable), false),
+        assert_single_finding(
+            &findings_for_unpublished(Some(Generated::Publishable), false),
             Severity::Error,
             &[
                 "is a generated column",
                 "SET (publish_generated_columns = stored);",
             ],
         );
-        only(
-            &withheld(Some(Generated::Publishable), true),
+        assert_single_finding(
+            &findings_for_unpublished(Some(Generated::Publishable), true),
             Severity::Error,
-            &["is a generated column", all],
+            &["is a generated column", add_table_sql],
         );
-        only(
-            &withheld(Some(Generated::Unpublishable), false),
+        assert_single_finding(
+            &findings_for_unpublished(Some(Generated::Unpublishable), false),
             Severity::Error,
-            &["from version 18 on only"],
+            &["only in version 18 and later"],
         );
         let stored = r#"payload text GENERATED ALWAYS AS ('x'::text) STORED"#.to_owned();
-        only(
-            &withheld(Some(Generated::Virtual { stored }), false),
+        assert_single_finding(
+            &findings_for_unpublished(Some(Generated::Virtual { stored }), false),
             Severity::Error,
             &[
                 "is a virtual generated column",
@@ -195,48 +213,46 @@ mod tests {
     }
 
     #[test]
-    fn partitions_have_to_be_matched_or_published_as_their_root() {
-        let partitioned = |change: fn(&mut StreamFacts)| {
-            after(|stream| {
-                stream.slot = None;
+    fn warns_on_unmatched_partition_unless_published_via_root() {
+        let findings_for_partitioned = |change: fn(&mut StreamFacts)| {
+            findings_with(|stream| {
                 let outbox = &mut stream.tables[0];
                 outbox.table.partitioned = true;
                 outbox.partitions = vec![Partition {
-                    name: named("outbox_2026"),
+                    name: table_name("outbox_2026"),
                     storage: Storage::Logged,
                 }];
                 change(stream);
             })
         };
-        let under_their_names = "under the partitions' names, such as public.outbox_2026";
-        only(
-            &partitioned(|_| ()),
-            Severity::Error,
-            &[under_their_names, "publish_via_partition_root = true"],
+        let partition_message = "under the partitions' names, such as public.outbox_2026";
+        assert_single_finding(
+            &findings_for_partitioned(|_| ()),
+            Severity::Warning,
+            &[partition_message, "publish_via_partition_root = true"],
         );
-        for change in [shared as fn(&mut StreamFacts), |stream| {
-            stream.slot = samples::facts().stream.slot
-        }] {
-            only(
-                &partitioned(change),
-                Severity::Error,
-                &[
-                    under_their_names,
-                    "let table.include.list match the partitions",
-                ],
-            );
-        }
-        assert_eq!(partitioned(|stream| stream.publication = None), []);
+        assert_single_finding(
+            &findings_for_partitioned(share_publication),
+            Severity::Warning,
+            &[
+                partition_message,
+                "add the partitions to table.include.list",
+            ],
+        );
+        assert_eq!(
+            findings_for_partitioned(|stream| stream.publication = None),
+            []
+        );
         let via_root = |stream: &mut StreamFacts| {
             stream.publication.as_mut().unwrap().via_root = true;
         };
-        assert_eq!(partitioned(via_root), []);
+        assert_eq!(findings_for_partitioned(via_root), []);
     }
 
     #[test]
-    fn what_makes_the_application_s_own_statements_fail_is_told() {
+    fn publication_that_breaks_application_statements_is_reported() {
         let without_identity = |change: fn(&mut StreamFacts)| {
-            after(|stream| {
+            findings_with(|stream| {
                 stream.tables[0].table.usable_identity = false;
                 stream.tables[0].primary_key = false;
                 stream.tables[0].identity = Some(Vec::new());
@@ -244,39 +260,39 @@ mod tests {
                 change(stream);
             })
         };
-        for (change, remedy) in [
+        for (change, fix) in [
             (
                 (|_| ()) as fn(&mut StreamFacts),
                 "SET (publish = 'insert');",
             ),
-            (shared, "REPLICA IDENTITY FULL;"),
+            (share_publication, "REPLICA IDENTITY FULL;"),
             (
                 |stream| stream.tables[0].primary_key = true,
                 "REPLICA IDENTITY DEFAULT;",
             ),
         ] {
-            only(
+            assert_single_finding(
                 &without_identity(change),
                 Severity::Warning,
-                &["UPDATE and DELETE on it fails", remedy],
+                &["UPDATE and DELETE statements on the table will fail", fix],
             );
         }
 
-        only(
-            &after(|stream| {
+        assert_single_finding(
+            &findings_with(|stream| {
                 let table = &mut stream.publication.as_mut().unwrap().tables[0];
                 table.row_filter = Some("(type = 'a')".to_owned());
                 table.filter_columns = vec!["type".to_owned()];
             }),
             Severity::Warning,
             &[
-                "only rows WHERE (type = 'a')",
-                "column 'type' of the filter",
-                "own UPDATE on it fails",
+                "only the rows of table public.outbox WHERE (type = 'a')",
+                "filter column 'type'",
+                "own UPDATE statements on the table will also fail",
             ],
         );
-        only(
-            &after(|stream| {
+        assert_single_finding(
+            &findings_with(|stream| {
                 stream.tables[0].identity = Some(vec!["id".to_owned(), "n".to_owned()]);
                 stream.publication.as_mut().unwrap().tables[0].has_column_list = true;
             }),

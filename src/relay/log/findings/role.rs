@@ -1,42 +1,49 @@
+//! Findings about the privileges of the database role.
+
 use postgres_protocol::escape::escape_identifier;
 
-use super::finding::{Finding, advice, sql};
+use crate::model::{Finding, advice, sql};
 use crate::source::postgres::{
     Facts, OutboxFacts, PublicationAutocreate, RoleFacts, RowSecurity, SnapshotMode, SourceOptions,
     publication_addition,
 };
 
-/// The rights the role lacks, each with the statement that gives it.
+/// Reports each privilege that the role lacks, with the statement that grants it.
 pub(super) fn findings(facts: &Facts, source: &SourceOptions) -> Vec<Finding> {
     let Some(role) = &facts.role else {
         return vec![Finding::error(
             format!("Role {} does not exist.", source.user),
-            advice("make it: `outboxd setup` prints the SQL"),
+            advice("create the role; `outboxd setup` prints the SQL"),
         )];
     };
     let mut findings = Vec::new();
-    findings.extend(replication(role, facts.server.on_rds));
+    findings.extend(check_replication(role, facts.server.on_rds));
     for outbox in &facts.stream.tables {
-        findings.extend(reading(role, outbox, facts.stream.slot.is_none(), source));
+        findings.extend(check_read_access(
+            role,
+            outbox,
+            facts.stream.slot.is_none(),
+            source,
+        ));
     }
-    findings.extend(publishing(role, facts, source));
+    findings.extend(check_publication_privileges(role, facts, source));
     if findings.is_empty() {
         findings.push(Finding::ok(format!(
-            "Role {} has the rights it needs.",
+            "Role {} has the required privileges.",
             role.name
         )));
     }
     findings
 }
 
-fn replication(role: &RoleFacts, on_rds: bool) -> Option<Finding> {
+fn check_replication(role: &RoleFacts, on_rds: bool) -> Option<Finding> {
     if role.superuser || role.replication {
         return None;
     }
     let name = escape_identifier(&role.name);
     Some(Finding::error(
         format!(
-            "Role {} may not read the log: it lacks REPLICATION.",
+            "Role {} lacks the REPLICATION attribute, which is required to read the WAL.",
             role.name
         ),
         sql(if on_rds {
@@ -47,79 +54,85 @@ fn replication(role: &RoleFacts, on_rds: bool) -> Option<Finding> {
     ))
 }
 
-/// The stream needs no right on the table; counting what was there before the slot does.
-fn reading(
+/// Checks read access. Streaming needs no table privileges, but reading existing rows does.
+fn check_read_access(
     role: &RoleFacts,
     outbox: &OutboxFacts,
-    slot_is_missing: bool,
+    is_slot_missing: bool,
     source: &SourceOptions,
 ) -> Vec<Finding> {
-    let refuses = slot_is_missing && source.snapshot != SnapshotMode::NoData;
-    let cannot_read = |why: String, grant: String| {
-        let what = format!(
-            "Role {} {why}; {}.",
+    let is_required = is_slot_missing && source.snapshot != SnapshotMode::NoData;
+    let access_finding = |reason: String, grant: String| {
+        let message = format!(
+            "Role {} {reason}; {}.",
             role.name,
-            if refuses {
-                "the rows written before the slot cannot be read"
+            if is_required {
+                "rows that predate the slot cannot be read"
             } else {
-                "a first start needs it, to tell which rows were there before the slot, and `outboxd replay`"
+                "read access is required for `outboxd replay` and for finding rows that predate the slot on the first start"
             }
         );
-        match refuses {
-            true => Finding::error(what, sql(grant)),
-            false => Finding::warning(what, sql(grant)),
+        match is_required {
+            true => Finding::error(message, sql(grant)),
+            false => Finding::warning(message, sql(grant)),
         }
     };
-    let to = escape_identifier(&role.name);
+    let grantee = escape_identifier(&role.name);
     let mut findings = Vec::new();
     if !outbox.may_use_schema {
         let schema = &outbox.table.name.schema;
-        findings.push(cannot_read(
+        findings.push(access_finding(
             format!("lacks USAGE on schema {schema}"),
             format!(
-                "GRANT USAGE ON SCHEMA {} TO {to};",
+                "GRANT USAGE ON SCHEMA {} TO {grantee};",
                 escape_identifier(schema)
             ),
         ));
     }
     if !outbox.may_select {
-        findings.push(cannot_read(
+        findings.push(access_finding(
             format!("lacks SELECT on table {}", outbox.table.name),
-            format!("GRANT SELECT ON {} TO {to};", outbox.table.quoted()),
+            format!("GRANT SELECT ON {} TO {grantee};", outbox.table.quoted()),
         ));
     }
     if let RowSecurity::Hides(hidden) = &outbox.row_security {
-        findings.push(cannot_read(
+        findings.push(access_finding(
             format!(
-                "may not see every row of table {}: {hidden}",
+                "cannot see every row of table {}: {hidden}",
                 outbox.table.name
             ),
-            hidden.remedy(&outbox.table),
+            hidden.fix_sql(&outbox.table),
         ));
     }
     findings
 }
 
-/// What making or altering the publication takes (PostgreSQL documentation, "CREATE
-/// PUBLICATION", "ALTER PUBLICATION").
-fn publishing(role: &RoleFacts, facts: &Facts, source: &SourceOptions) -> Vec<Finding> {
+/// Checks the privileges needed to create or alter the publication (PostgreSQL documentation,
+/// "CREATE PUBLICATION", "ALTER PUBLICATION").
+fn check_publication_privileges(
+    role: &RoleFacts,
+    facts: &Facts,
+    source: &SourceOptions,
+) -> Vec<Finding> {
     let stream = &facts.stream;
     if role.superuser {
         return Vec::new();
     }
     let name = &source.publication;
     let mut findings = Vec::new();
-    let (doing, tables) = match &stream.publication {
+    let (action, tables) = match &stream.publication {
         None => match source.autocreate {
-            // That it is missing is the finding.
+            // The publication check reports the missing publication.
             PublicationAutocreate::Disabled => return Vec::new(),
             PublicationAutocreate::AllTables => {
                 return vec![Finding::error(
                     format!(
-                        "Publication {name} is missing, and only a superuser may make one FOR ALL TABLES (publication.autocreate.mode=all_tables)."
+                        "Publication {name} does not exist, and only a superuser can create a publication FOR ALL TABLES \
+                         (publication.autocreate.mode=all_tables)."
                     ),
                     advice(
-                        "set publication.autocreate.mode=filtered, or have the publication made beforehand: `outboxd setup` prints it",
+                        "set publication.autocreate.mode=filtered, or create the publication in advance; \
+                         `outboxd setup` prints the SQL",
                     ),
                 )];
             }
@@ -129,7 +142,9 @@ fn publishing(role: &RoleFacts, facts: &Facts, source: &SourceOptions) -> Vec<Fi
                 if !role.may_create {
                     findings.push(Finding::error(
                         format!(
-                            "Role {} lacks CREATE on database {}, which making publication {name} needs. A publication made beforehand needs neither this nor the table's ownership: `outboxd setup` prints it.",
+                            "Role {} lacks CREATE on database {}, which is required to create publication {name}. \
+                             If the publication is created in advance, the role needs neither this privilege nor \
+                             ownership of the table; `outboxd setup` prints the SQL.",
                             role.name, facts.server.database
                         ),
                         sql(format!(
@@ -139,40 +154,40 @@ fn publishing(role: &RoleFacts, facts: &Facts, source: &SourceOptions) -> Vec<Fi
                         )),
                     ));
                 }
-                ("making", stream.tables.iter().collect())
+                ("create", stream.tables.iter().collect())
             }
         },
         Some(publication) => {
-            let lacking = publication.lacks(&stream.tables);
-            // Beside a slot it is not altered at all.
+            let missing_tables = publication.lacks(&stream.tables);
+            // The publication is never altered once the slot exists.
             if source.autocreate != PublicationAutocreate::Filtered
                 || stream.slot.is_some()
                 || publication.all_tables
-                || lacking.is_empty()
+                || missing_tables.is_empty()
             {
                 return Vec::new();
             }
             if !publication.may_alter {
                 return vec![Finding::error(
                     format!(
-                        "Publication {name} lacks tables that table.include.list names, and role {} may not alter it.",
+                        "Publication {name} is missing tables that match table.include.list, and role {} cannot alter the publication.",
                         role.name
                     ),
-                    sql(publication_addition(source, &lacking)),
+                    sql(publication_addition(source, &missing_tables)),
                 )];
             }
-            ("altering", lacking)
+            ("alter", missing_tables)
         }
     };
     if matches!(
         source.autocreate,
         PublicationAutocreate::Filtered | PublicationAutocreate::Unsaid
     ) {
-        let foreign = tables.into_iter().filter(|outbox| !outbox.owned);
-        findings.extend(foreign.map(|outbox| {
+        let unowned_tables = tables.into_iter().filter(|outbox| !outbox.owned);
+        findings.extend(unowned_tables.map(|outbox| {
             Finding::error(
                 format!(
-                    "Role {} does not own table {}, which {doing} publication {name} needs.",
+                    "Role {} must be the owner of table {} to {action} publication {name}.",
                     role.name, outbox.table.name
                 ),
                 sql(format!(
@@ -188,21 +203,21 @@ fn publishing(role: &RoleFacts, facts: &Facts, source: &SourceOptions) -> Vec<Fi
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::{Mend, Severity};
     use super::super::samples;
     use super::*;
+    use crate::model::{Fix, Severity};
 
     fn statements(facts: &Facts, source: &SourceOptions) -> Vec<String> {
         findings(facts, source)
             .into_iter()
             .filter_map(|finding| match finding.mend {
-                Some(Mend::Sql(sql)) => Some(sql),
+                Some(Fix::Sql(sql)) => Some(sql),
                 _ => None,
             })
             .collect()
     }
 
-    fn helpless() -> Facts {
+    fn unprivileged_facts() -> Facts {
         let mut facts = samples::facts();
         let role = facts.role.as_mut().unwrap();
         role.replication = false;
@@ -216,8 +231,8 @@ mod tests {
     }
 
     #[test]
-    fn every_missing_right_comes_with_its_grant() {
-        let mut facts = helpless();
+    fn suggested_sql_grants_missing_privileges() {
+        let mut facts = unprivileged_facts();
         facts.stream.publication = None;
         let config = samples::config();
         assert_eq!(
@@ -240,13 +255,13 @@ mod tests {
     }
 
     #[test]
-    fn only_tables_that_are_to_be_published_have_to_be_owned() {
+    fn only_unpublished_tables_require_ownership() {
         let mut facts = samples::facts();
         facts.stream.slot = None;
         facts.stream.publication.as_mut().unwrap().may_alter = true;
-        let mut further = facts.stream.tables[0].clone();
-        further.table.name.name = "further".to_owned();
-        facts.stream.tables.push(further);
+        let mut extra_table = facts.stream.tables[0].clone();
+        extra_table.table.name.name = "further".to_owned();
+        facts.stream.tables.push(extra_table);
         assert_eq!(
             statements(&facts, &samples::config().source),
             [r#"ALTER TABLE "public"."further" OWNER TO "relay";"#]
@@ -254,17 +269,19 @@ mod tests {
     }
 
     #[test]
-    fn a_publication_made_beforehand_needs_no_right_of_ours() {
+    fn existing_publication_requires_no_extra_privileges() {
         let facts = samples::facts();
-        let found = findings(&facts, &samples::config().source);
+        let results = findings(&facts, &samples::config().source);
         assert!(
-            found.iter().all(|finding| finding.severity == Severity::Ok),
-            "{found:#?}"
+            results
+                .iter()
+                .all(|finding| finding.severity == Severity::Ok),
+            "{results:#?}"
         );
     }
 
     #[test]
-    fn a_table_that_lacks_in_a_publication_that_is_not_ours_is_an_error() {
+    fn table_missing_from_unowned_publication_is_an_error() {
         let mut facts = samples::facts();
         facts.stream.publication.as_mut().unwrap().tables.clear();
         facts.stream.slot = None;

@@ -1,16 +1,15 @@
-//! Facts in good order, for tests to spoil.
+//! Valid fixtures that tests modify to trigger findings.
 
 use std::path::Path;
 
-use super::finding::{Finding, Severity};
 use crate::config::{self, Config};
-use crate::model::{Column, Lsn, RelationId, SlotName, TableName, TypeOid};
+use crate::model::{Column, Finding, Lsn, RelationId, Severity, SlotName, TableName, TypeOid};
 use crate::source::postgres::{
     CapturedTable, Facts, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, RoleFacts,
     RowSecurity, ServerFacts, SlotFacts, StreamFacts, TableFacts, slot_mark,
 };
 
-/// The exercise's connector, with its own role, slot and publication.
+/// Returns the example connector's configuration, with a dedicated role, slot and publication.
 pub(super) fn config() -> Config {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
     let overrides = [
@@ -22,13 +21,13 @@ pub(super) fn config() -> Config {
     ]
     .map(str::to_owned);
     config::load(&file, None, &overrides, &config::Environment::default())
-        .expect("a good configuration")
+        .expect("a valid configuration")
         .config
         .into_postgres()
         .expect("a connector for PostgreSQL")
 }
 
-/// A least-privileged role, a publication made beforehand, an idle slot.
+/// Returns facts with a least-privileged role, an existing publication and an idle slot.
 pub(super) fn facts() -> Facts {
     let settings = [
         ("wal_level", "logical"),
@@ -39,7 +38,8 @@ pub(super) fn facts() -> Facts {
         ("idle_replication_slot_timeout", "0"),
         ("synchronous_standby_names", ""),
     ];
-    let own = |(name, value): (&str, &str)| (name.to_owned(), (value.to_owned(), value.to_owned()));
+    let to_setting =
+        |(name, value): (&str, &str)| (name.to_owned(), (value.to_owned(), value.to_owned()));
     Facts {
         server: ServerFacts {
             version: 180_006,
@@ -49,7 +49,7 @@ pub(super) fn facts() -> Facts {
             slots: 1,
             physical_slots: 0,
             walsenders: 0,
-            settings: settings.into_iter().map(own).collect(),
+            settings: settings.into_iter().map(to_setting).collect(),
         },
         role: Some(RoleFacts {
             name: "relay".to_owned(),
@@ -141,14 +141,17 @@ fn outbox() -> OutboxFacts {
     }
 }
 
-/// Asserts that there is one finding, of this severity, with these words.
+/// Asserts that there is exactly one finding, with this severity and these substrings.
 #[track_caller]
-pub(super) fn only(findings: &[Finding], severity: Severity, words: &[&str]) {
+pub(super) fn assert_single_finding(findings: &[Finding], severity: Severity, fragments: &[&str]) {
     let [finding] = findings else {
         panic!("{findings:#?}");
     };
     assert_eq!(finding.severity, severity, "{finding}");
-    for word in words {
-        assert!(finding.to_string().contains(word), "{word}: {finding}");
+    for fragment in fragments {
+        assert!(
+            finding.to_string().contains(fragment),
+            "{fragment}: {finding}"
+        );
     }
 }

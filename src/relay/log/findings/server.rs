@@ -1,113 +1,113 @@
-use super::finding::{Finding, advice, sql};
+//! Findings about PostgreSQL server settings and limits.
+
+use crate::model::{Finding, advice, sql};
+use crate::source::postgres::findings::check_version;
 use crate::source::postgres::{APPLICATION_NAME, ServerFacts, SlotFacts, Standbys};
 
-/// The oldest major version that is tested.
-const OLDEST: u32 = 14;
-
-/// The server's settings and limits. `slot` is ours, if there is one.
+/// Checks the server's settings and limits. `slot` is the connector's slot, if it exists.
 pub(super) fn findings(server: &ServerFacts, slot: Option<&SlotFacts>) -> Vec<Finding> {
-    let mut findings = vec![of_version(server), wal_level(server)];
-    findings.extend(plugins(server));
-    findings.extend(recovery(server));
-    findings.push(slots(server, slot.is_some()));
-    findings.push(walsenders(server, slot.is_some_and(|slot| slot.active)));
-    findings.extend(wal_sender_timeout(server));
-    findings.extend(retention(server));
-    findings.extend(idle_timeout(server));
+    let mut findings = vec![check_version(server), check_wal_level(server)];
+    findings.extend(check_output_plugins(server));
+    findings.extend(check_recovery(server));
+    findings.push(check_slot_limit(server, slot.is_some()));
+    findings.push(check_walsender_limit(
+        server,
+        slot.is_some_and(|slot| slot.active),
+    ));
+    findings.extend(check_wal_sender_timeout(server));
+    findings.extend(check_wal_retention(server));
+    findings.extend(check_idle_timeout(server));
     findings.extend(
         server
-            .shown("synchronous_standby_names")
-            .and_then(of_synchronous),
+            .setting("synchronous_standby_names")
+            .and_then(check_synchronous_standby_names),
     );
-    findings.extend(failover(server, slot));
+    findings.extend(check_failover(server, slot));
     findings
 }
 
-/// Whether outboxd is made for the server's version.
-pub fn of_version(server: &ServerFacts) -> Finding {
-    let major = server.major_version();
-    if major >= OLDEST {
-        Finding::ok(format!("PostgreSQL {major}, database {}.", server.database))
-    } else {
-        Finding::warning(
-            format!("The server is PostgreSQL {major}, and outboxd is made for 14 and later."),
-            advice("upgrade the server"),
-        )
-    }
-}
-
-fn recovery(server: &ServerFacts) -> Option<Finding> {
+fn check_recovery(server: &ServerFacts) -> Option<Finding> {
     server.in_recovery.then(|| {
         Finding::wait(
-            "The server is a standby (in recovery), and the slot lives on the primary.",
-            advice("let database.hostname lead to the primary"),
+            "The server is a standby (in recovery), but the slot must be on the primary.",
+            advice("point database.hostname to the primary"),
         )
     })
 }
 
-fn wal_level(server: &ServerFacts) -> Finding {
-    match server.shown("wal_level") {
+fn check_wal_level(server: &ServerFacts) -> Finding {
+    match server.setting("wal_level") {
         Some("logical") => Finding::ok("wal_level is logical."),
-        // From 19 on (PostgreSQL documentation, "effective_wal_level").
-        Some("replica") if server.shown("effective_wal_level").is_some() => Finding::ok(
-            "wal_level is replica; this server writes what logical replication needs as soon as there is a logical slot.",
+        // PostgreSQL 19 and later (PostgreSQL documentation, "effective_wal_level").
+        Some("replica") if server.setting("effective_wal_level").is_some() => Finding::ok(
+            "wal_level is replica; this server enables logical decoding automatically once a logical slot exists.",
         ),
         other => Finding::error(
             format!(
-                "wal_level is {}, and logical replication needs logical.",
+                "wal_level is {}, but logical replication requires wal_level=logical.",
                 other.unwrap_or("unknown")
             ),
             sql(
-                "ALTER SYSTEM SET wal_level = 'logical';  -- then restart the server; a managed service has a parameter for it",
+                "ALTER SYSTEM SET wal_level = 'logical';  -- then restart the server; on a managed service, set the equivalent parameter",
             ),
         ),
     }
 }
 
-/// There since the minor releases of August 2026, and shown only to who may read all settings.
-fn plugins(server: &ServerFacts) -> Option<Finding> {
+/// Checks `output_plugin_libraries`. The setting was added in the August 2026 minor releases and is
+/// visible only to roles that can read all settings.
+fn check_output_plugins(server: &ServerFacts) -> Option<Finding> {
     const NAME: &str = "output_plugin_libraries";
     const PLUGIN: &str = "pgoutput";
-    let setting = server.shown(NAME)?;
+    let setting = server.setting(NAME)?;
     let names = setting.split(',').map(|name| name.trim_matches([' ', '"']));
-    let others: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
-    (!others.contains(&PLUGIN)).then(|| {
-        let all = [&[PLUGIN], others.as_slice()].concat().join("\", \"");
+    let allowed_plugins: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    (!allowed_plugins.contains(&PLUGIN)).then(|| {
+        let plugin_list = [&[PLUGIN], allowed_plugins.as_slice()]
+            .concat()
+            .join("\", \"");
         Finding::error(
-            format!("{NAME} is \"{setting}\", so the server does not let {PLUGIN} read its log."),
+            format!(
+                "{NAME} is \"{setting}\", so the server does not allow {PLUGIN} to decode its WAL."
+            ),
             sql(format!(
-                "ALTER SYSTEM SET {NAME} = \"{all}\";\nSELECT pg_reload_conf();"
+                "ALTER SYSTEM SET {NAME} = \"{plugin_list}\";\nSELECT pg_reload_conf();"
             )),
         )
     })
 }
 
-fn slots(server: &ServerFacts, ours_exists: bool) -> Finding {
+fn check_slot_limit(server: &ServerFacts, has_own_slot: bool) -> Finding {
     let limit = server.number("max_replication_slots").unwrap_or_default();
-    let used = server.slots;
-    if ours_exists || used < limit {
-        return Finding::ok(format!("{used} of {limit} replication slots are in use."));
+    let used_count = server.slots;
+    if has_own_slot || used_count < limit {
+        return Finding::ok(format!(
+            "{used_count} of {limit} replication slots are in use."
+        ));
     }
     Finding::wait(
         format!(
-            "All {limit} replication slots are in use (max_replication_slots={limit}), so none can be made; see SELECT slot_name, active FROM pg_replication_slots."
+            "All {limit} replication slots are in use (max_replication_slots={limit}), so a new slot cannot be created; \
+             see SELECT slot_name, active FROM pg_replication_slots."
         ),
         sql(format!(
-            "SELECT pg_drop_replication_slot('a slot that nobody needs');\n-- or, with a restart of the server:\nALTER SYSTEM SET max_replication_slots = {};",
+            "SELECT pg_drop_replication_slot('name of an unused slot');\n\
+             -- or, with a server restart:\n\
+             ALTER SYSTEM SET max_replication_slots = {};",
             limit + 5
         )),
     )
 }
 
-fn walsenders(server: &ServerFacts, ours_runs: bool) -> Finding {
+fn check_walsender_limit(server: &ServerFacts, has_own_walsender: bool) -> Finding {
     let limit = server.number("max_wal_senders").unwrap_or_default();
-    let used = server.walsenders;
-    if ours_runs || used < limit {
-        return Finding::ok(format!("{used} of {limit} walsenders are in use."));
+    let used_count = server.walsenders;
+    if has_own_walsender || used_count < limit {
+        return Finding::ok(format!("{used_count} of {limit} walsenders are in use."));
     }
     Finding::wait(
         format!(
-            "All {limit} walsenders are in use (max_wal_senders={limit}), so the log cannot be read; see SELECT pid, application_name FROM pg_stat_replication."
+            "All {limit} walsenders are in use (max_wal_senders={limit}), so the WAL cannot be read; see SELECT pid, application_name FROM pg_stat_replication."
         ),
         sql(format!(
             "ALTER SYSTEM SET max_wal_senders = {};  -- then restart the server",
@@ -116,38 +116,42 @@ fn walsenders(server: &ServerFacts, ours_runs: bool) -> Finding {
     )
 }
 
-fn wal_sender_timeout(server: &ServerFacts) -> Option<Finding> {
+fn check_wal_sender_timeout(server: &ServerFacts) -> Option<Finding> {
     (server.number("wal_sender_timeout") == Some(0)).then(|| {
         Finding::warning(
-            "wal_sender_timeout is 0: the server never notices that a reader is gone. outboxd sets 60 s for its own session; other readers stay as they are.",
+            "wal_sender_timeout is 0, so the server will never detect a dead replication client. outboxd uses \
+             60 s for its own session; other clients are unaffected.",
             sql("ALTER SYSTEM SET wal_sender_timeout = '60s';\nSELECT pg_reload_conf();"),
         )
     })
 }
 
-fn retention(server: &ServerFacts) -> Option<Finding> {
-    let limit = server.shown("max_slot_wal_keep_size")?;
+fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
+    let limit = server.setting("max_slot_wal_keep_size")?;
     Some(if limit == "-1" {
         Finding::warning(
-            "max_slot_wal_keep_size is -1: while outboxd does not run, the server keeps log for its slot without bound, and the disk can fill.",
+            "max_slot_wal_keep_size is -1, so the server will retain unlimited WAL for the slot while outboxd is \
+             not running, and the disk may fill up.",
             sql(
-                "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';  -- what the disk can spare; beyond it the slot is lost\nSELECT pg_reload_conf();",
+                "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';  -- adjust to the free disk space; beyond this limit \
+                 the slot is invalidated\nSELECT pg_reload_conf();",
             ),
         )
     } else {
         Finding::ok(format!(
-            "The server keeps at most {limit} of log for a slot (max_slot_wal_keep_size); beyond it the slot is lost."
+            "The server retains at most {limit} of WAL for a slot (max_slot_wal_keep_size); beyond that limit, the slot \
+             is invalidated."
         ))
     })
 }
 
-fn idle_timeout(server: &ServerFacts) -> Option<Finding> {
+fn check_idle_timeout(server: &ServerFacts) -> Option<Finding> {
     const NAME: &str = "idle_replication_slot_timeout";
     (server.number(NAME)? > 0).then(|| {
         Finding::warning(
             format!(
-                "{NAME} is {}: when outboxd is away for longer, the server gives up its slot, and events are lost.",
-                server.shown(NAME).unwrap_or_default()
+                "{NAME} is {}: if outboxd is down for longer than that, the server will invalidate the slot and events will be lost.",
+                server.setting(NAME).unwrap_or_default()
             ),
             sql(format!(
                 "ALTER SYSTEM SET {NAME} = 0;\nSELECT pg_reload_conf();"
@@ -156,84 +160,101 @@ fn idle_timeout(server: &ServerFacts) -> Option<Finding> {
     })
 }
 
-/// From 17 on standbys can keep a copy of a slot; a physical slot says that there are standbys.
-fn failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
+/// Checks that standbys synchronise the slot (PostgreSQL 17 and later). A physical slot indicates
+/// that standbys exist.
+fn check_failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
     (server.physical_slots > 0 && slot?.failover == Some(false)).then(|| {
         Finding::warning(
-            "The server seems to have standbys, and they do not keep a copy of outboxd's slot (failover is off): after a failover the slot is missing.",
-            advice("stop outboxd, and over a replication connection (psql \"dbname=… replication=database\") run ALTER_REPLICATION_SLOT slot (FAILOVER true); on the standby, sync_replication_slots = on"),
+            "The server appears to have standbys, but outboxd's slot is not synchronised to them (failover is \
+             off), so the slot will be missing after a failover.",
+            advice(
+                "stop outboxd and run ALTER_REPLICATION_SLOT slot (FAILOVER true) over a replication connection \
+                 (psql \"dbname=… replication=database\"); on the standby, set sync_replication_slots = on",
+            ),
         )
     })
 }
 
-/// A walsender counts as a synchronous standby by its application name, whatever it does
-/// (PostgreSQL documentation, "synchronous_standby_names"). `setting` is that of the server.
-pub fn of_synchronous(setting: &str) -> Option<Finding> {
-    let name = standby_names(setting)
+/// Reports a `synchronous_standby_names` value that matches outboxd's sessions.
+///
+/// Any walsender counts as a synchronous standby if its application name matches (PostgreSQL
+/// documentation, "synchronous_standby_names").
+pub fn check_synchronous_standby_names(setting: &str) -> Option<Finding> {
+    let name = parse_standby_names(setting)
         .into_iter()
         .find(|name| name == "*" || name.eq_ignore_ascii_case(APPLICATION_NAME))?;
     Some(Finding::error(
         format!(
-            "synchronous_standby_names is \"{setting}\", where \"{name}\" matches outboxd's own sessions (application_name {APPLICATION_NAME}): commits of the whole database would wait for the broker, and count as safe without being on any standby."
+            "synchronous_standby_names is \"{setting}\", where \"{name}\" matches outboxd's own sessions \
+             (application_name {APPLICATION_NAME}), so every commit in the database would wait for the broker and \
+             would be considered replicated without having reached any standby."
         ),
         sql(
-            "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (names_of_the_standbys)';  -- each by its name, no *\nSELECT pg_reload_conf();",
+            "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (names_of_the_standbys)';  -- list each standby by name; do not use *\nSELECT pg_reload_conf();",
         ),
     ))
 }
 
-/// The server sends nothing of a slot with a copy on standbys that those of
-/// `synchronized_standby_slots` have not received (17 and later). `still` are those that are connected
-/// and have received nothing for a while, although there is more.
-pub fn of_standbys(standbys: &Standbys, still: &[String]) -> Option<Finding> {
+/// Reports standbys that block the stream.
+///
+/// For a failover slot, the server sends only WAL that the standbys in `synchronized_standby_slots`
+/// have received (PostgreSQL 17 and later). `stalled` lists the standbys that are connected but have
+/// received nothing for a while, although more WAL is available.
+pub fn check_standbys(standbys: &Standbys, stalled: &[String]) -> Option<Finding> {
     let Standbys {
-        preceding, away, ..
+        preceding,
+        away: inactive,
+        ..
     } = standbys;
-    let mut why = Vec::new();
-    if !away.is_empty() {
-        why.push(format!(
-            "nobody reads the replication slots {} of them",
-            away.join(", ")
+    let mut reasons = Vec::new();
+    if !inactive.is_empty() {
+        reasons.push(format!(
+            "replication slots {} are inactive",
+            inactive.join(", ")
         ));
     }
-    if !still.is_empty() {
-        why.push(format!(
-            "the standbys that read the replication slots {} are connected and receive nothing",
-            still.join(", ")
+    if !stalled.is_empty() {
+        reasons.push(format!(
+            "the standbys on replication slots {} are connected but not receiving WAL",
+            stalled.join(", ")
         ));
     }
-    if why.is_empty() {
+    if reasons.is_empty() {
         return None;
     }
-    let present: Vec<&str> = preceding
+    let healthy_slots: Vec<&str> = preceding
         .iter()
-        .filter(|name| !away.contains(name) && !still.contains(name))
+        .filter(|name| !inactive.contains(name) && !stalled.contains(name))
         .map(String::as_str)
         .collect();
     Some(Finding::wait(
         format!(
-            "No event is delivered: PostgreSQL sends none before the standbys of synchronized_standby_slots have it, and {}.",
-            why.join(", and ")
+            "No events are being delivered: PostgreSQL sends an event only after the standbys in \
+             synchronized_standby_slots have received it, and {}.",
+            reasons.join(", and ")
         ),
         sql(format!(
-            "-- let the standbys that read these slots go on, or go on without them; after a failover to one of them events can then be missing there:\nALTER SYSTEM SET synchronized_standby_slots = '{}';\nSELECT pg_reload_conf();",
-            present.join(", ")
+            "-- restore the standbys that use these slots, or continue without them (events may then be missing \
+             after a failover to one of those standbys):\n\
+             ALTER SYSTEM SET synchronized_standby_slots = '{}';\n\
+             SELECT pg_reload_conf();",
+            healthy_slots.join(", ")
         )),
     ))
 }
 
-/// The names in `[FIRST | ANY] number (name, …)` or `name, …`; quoted ones without quotes.
-fn standby_names(setting: &str) -> Vec<String> {
+/// Parses the names in `[FIRST | ANY] number (name, …)` or `name, …`, removing any quotes.
+fn parse_standby_names(setting: &str) -> Vec<String> {
     let mut names = vec![String::new()];
-    let mut quoted = false;
+    let mut in_quotes = false;
     for c in setting.chars() {
         match c {
-            '"' => quoted = !quoted,
-            // What came before is the method and the number.
-            '(' if !quoted => names = vec![String::new()],
-            ',' if !quoted => names.push(String::new()),
-            ')' if !quoted => {}
-            c if c.is_whitespace() && !quoted => {}
+            '"' => in_quotes = !in_quotes,
+            // Discard the preceding method and number.
+            '(' if !in_quotes => names = vec![String::new()],
+            ',' if !in_quotes => names.push(String::new()),
+            ')' if !in_quotes => {}
+            c if c.is_whitespace() && !in_quotes => {}
             c => {
                 if let Some(name) = names.last_mut() {
                     name.push(c);
@@ -247,11 +268,11 @@ fn standby_names(setting: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Severity;
     use super::super::samples;
     use super::*;
+    use crate::model::Severity;
 
-    fn with(name: &str, value: &str) -> Vec<Finding> {
+    fn findings_with(name: &str, value: &str) -> Vec<Finding> {
         let mut facts = samples::facts();
         facts
             .server
@@ -261,100 +282,105 @@ mod tests {
     }
 
     #[track_caller]
-    fn says(findings: &[Finding], severity: Severity, words: &str) {
+    fn assert_has_finding(findings: &[Finding], severity: Severity, expected: &str) {
         assert!(
             findings
                 .iter()
-                .any(|finding| finding.severity == severity && finding.to_string().contains(words)),
-            "{severity:?} {words} is not in {findings:#?}"
+                .any(|finding| finding.severity == severity
+                    && finding.to_string().contains(expected)),
+            "{severity:?} {expected} is not in {findings:#?}"
         );
     }
 
     #[test]
-    fn every_setting_that_is_wrong_is_named_with_its_value() {
+    fn each_invalid_setting_is_reported_with_its_value() {
         use Severity::{Error, Warning};
-        says(&with("wal_level", "replica"), Error, "wal_level is replica");
-        says(
-            &with("output_plugin_libraries", "test_decoding, \"a b\""),
+        assert_has_finding(
+            &findings_with("wal_level", "replica"),
+            Error,
+            "wal_level is replica",
+        );
+        assert_has_finding(
+            &findings_with("output_plugin_libraries", "test_decoding, \"a b\""),
             Error,
             r#"output_plugin_libraries = "pgoutput", "test_decoding", "a b";"#,
         );
-        says(&with("wal_sender_timeout", "0"), Warning, "60 s");
-        says(
-            &with("max_slot_wal_keep_size", "-1"),
+        assert_has_finding(&findings_with("wal_sender_timeout", "0"), Warning, "60 s");
+        assert_has_finding(
+            &findings_with("max_slot_wal_keep_size", "-1"),
             Warning,
-            "the disk can fill",
+            "the disk may fill up",
         );
-        says(
-            &with("idle_replication_slot_timeout", "86400"),
+        assert_has_finding(
+            &findings_with("idle_replication_slot_timeout", "86400"),
             Warning,
             "idle_replication_slot_timeout is 86400",
         );
-        says(
-            &with("synchronous_standby_names", "ANY 1 (s1, OutboxD)"),
+        assert_has_finding(
+            &findings_with("synchronous_standby_names", "ANY 1 (s1, OutboxD)"),
             Error,
-            "commits of the whole database",
+            "every commit in the database",
         );
     }
 
     #[test]
-    fn a_server_that_raises_wal_level_by_itself_needs_no_logical() {
+    fn replica_wal_level_is_accepted_with_effective_wal_level() {
         let mut facts = samples::facts();
         let mut set = |name: &str, value: &str| {
-            let both = (value.to_owned(), value.to_owned());
-            facts.server.settings.insert(name.to_owned(), both);
-            wal_level(&facts.server)
+            let setting = (value.to_owned(), value.to_owned());
+            facts.server.settings.insert(name.to_owned(), setting);
+            check_wal_level(&facts.server)
         };
         assert_eq!(set("wal_level", "replica").severity, Severity::Error);
-        let found = set("effective_wal_level", "replica");
-        assert_eq!(found.severity, Severity::Ok, "{found}");
+        let finding = set("effective_wal_level", "replica");
+        assert_eq!(finding.severity, Severity::Ok, "{finding}");
         assert_eq!(set("wal_level", "minimal").severity, Severity::Error);
     }
 
     #[test]
-    fn standbys_that_hold_the_stream_back_are_named() {
+    fn standbys_blocking_the_stream_are_reported() {
         let names = |names: &[&str]| names.iter().map(ToString::to_string).collect();
         let mut standbys = Standbys {
             preceding: names(&["a", "b"]),
             ..Standbys::default()
         };
-        assert_eq!(of_standbys(&standbys, &[]), None);
+        assert_eq!(check_standbys(&standbys, &[]), None);
         standbys.away = names(&["b"]);
-        let found = of_standbys(&standbys, &[]);
-        says(found.as_slice(), Severity::Wait, "slots b of them");
-        says(
-            found.as_slice(),
+        let finding = check_standbys(&standbys, &[]);
+        assert_has_finding(finding.as_slice(), Severity::Wait, "slots b are inactive");
+        assert_has_finding(
+            finding.as_slice(),
             Severity::Wait,
             "synchronized_standby_slots = 'a';",
         );
-        let found = of_standbys(&standbys, &names(&["a"]));
-        says(found.as_slice(), Severity::Wait, "slots a are connected");
-        says(found.as_slice(), Severity::Wait, "slots = '';");
+        let finding = check_standbys(&standbys, &names(&["a"]));
+        assert_has_finding(finding.as_slice(), Severity::Wait, "slots a are connected");
+        assert_has_finding(finding.as_slice(), Severity::Wait, "slots = '';");
     }
 
     #[test]
-    fn limits_matter_only_when_something_of_ours_is_still_to_be_made() {
+    fn limits_apply_only_to_new_slot_or_walsender() {
         let mut facts = samples::facts();
         facts.server.slots = 10;
         facts.server.walsenders = 10;
         let slot = facts.stream.slot.as_mut().unwrap();
-        says(
+        assert_has_finding(
             &findings(&facts.server, Some(slot)),
             Severity::Ok,
             "10 of 10 replication slots",
         );
-        says(
+        assert_has_finding(
             &findings(&facts.server, None),
             Severity::Wait,
             "max_replication_slots=10",
         );
-        says(
+        assert_has_finding(
             &findings(&facts.server, Some(slot)),
             Severity::Wait,
             "max_wal_senders=10",
         );
         slot.active = true;
-        says(
+        assert_has_finding(
             &findings(&facts.server, Some(slot)),
             Severity::Ok,
             "10 of 10 walsenders",
@@ -362,20 +388,20 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_that_standbys_do_not_keep_is_warned_of() {
+    fn slot_without_failover_warns_if_standbys_exist() {
         let mut facts = samples::facts();
         facts.server.physical_slots = 1;
         let slot = facts.stream.slot.as_mut().unwrap();
-        assert!(failover(&facts.server, Some(slot)).is_none());
+        assert!(check_failover(&facts.server, Some(slot)).is_none());
         slot.failover = Some(false);
-        let found = failover(&facts.server, Some(slot));
-        says(found.as_slice(), Severity::Warning, "FAILOVER true");
+        let finding = check_failover(&facts.server, Some(slot));
+        assert_has_finding(finding.as_slice(), Severity::Warning, "FAILOVER true");
         slot.failover = Some(true);
-        assert!(failover(&facts.server, Some(slot)).is_none());
+        assert!(check_failover(&facts.server, Some(slot)).is_none());
     }
 
     #[test]
-    fn standby_names_are_read_in_every_form() {
+    fn standby_names_are_parsed_in_every_form() {
         for (setting, names) in [
             ("", &[][..]),
             ("*", &["*"]),
@@ -384,7 +410,7 @@ mod tests {
             ("FIRST 1 (a)", &["a"]),
             ("ANY 2 (\"x (y), z\", outboxd)", &["x (y), z", "outboxd"]),
         ] {
-            assert_eq!(standby_names(setting), names, "{setting}");
+            assert_eq!(parse_standby_names(setting), names, "{setting}");
         }
     }
 }

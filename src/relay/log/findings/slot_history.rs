@@ -1,10 +1,12 @@
-use super::finding::{Finding, advice};
-use crate::config::Config;
-use crate::relay::remedy;
-use crate::source::postgres::{LeftAt, SlotHistory, StreamFacts};
+//! Detects a slot that was advanced or recreated while outboxd was not running.
 
-/// A slot that is not the one, or not where, outboxd left it: what was not delivered before does not come.
-pub fn of_slot_history(
+use crate::config::Config;
+use crate::model::{Finding, advice};
+use crate::relay::recovery_command;
+use crate::source::postgres::{RecordedPosition, SlotHistory, StreamFacts};
+
+/// Reports a slot that was advanced or recreated, which loses any undelivered events.
+pub fn check_slot_history(
     history: SlotHistory,
     stream: &StreamFacts,
     config: &Config,
@@ -12,24 +14,28 @@ pub fn of_slot_history(
     let source = &config.source;
     let (name, publication) = (&source.slot, &source.publication);
     let slot = stream.slot.as_ref()?;
-    let stands_at = slot.confirmed_flush_lsn?;
+    let confirmed = slot.confirmed_flush_lsn?;
     match history {
         SlotHistory::Unbroken => None,
-        SlotHistory::LeftAt(LeftAt { position, .. }) => (stands_at > position).then(|| {
+        SlotHistory::LeftAt(RecordedPosition { position, .. }) => (confirmed > position).then(|| {
             Finding::warning(
                 format!(
-                    "Replication slot {name} was left at {position} and stands at {stands_at}, and nobody has read it meanwhile: it was moved forward, or recreated. Events between these positions do not come any more."
+                    "Replication slot {name} was left at {position} and is now at {confirmed}, but no client has read \
+                     from it in between, so it was advanced or recreated. Events between these positions will not be \
+                     streamed."
                 ),
-                advice("`run` looks for them in the outbox tables, and prints what sends them"),
+                advice("`run` will search the outbox tables for these events and print a command to send them"),
             )
         }),
         SlotHistory::Younger => Some(Finding::warning(
             format!(
-                "Replication slot {name} seems to have been recreated at {stands_at}, after it was in use (the comment on publication {publication} says so). Events that were written before and not delivered do not come any more, and nothing says where the earlier slot was left."
+                "Replication slot {name} appears to have been recreated at {confirmed} after it was in use (according \
+                 to the comment on publication {publication}). Undelivered events from before that position will not \
+                 be streamed, and the previous slot's position is unknown."
             ),
             advice(format!(
-                "unless pg_upgrade made it, see which are missing: {}",
-                remedy::for_missing_events(config, None)
+                "unless the slot was created by pg_upgrade, check which events are missing: {}",
+                recovery_command::missing_events_command(config, None)
             )),
         )),
     }
@@ -37,26 +43,28 @@ pub fn of_slot_history(
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Severity;
-    use super::super::samples::{self, only};
+    use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::Lsn;
+    use crate::model::{Lsn, Severity};
     use crate::source::postgres::pgoutput::Xid;
 
     #[test]
-    fn a_slot_that_is_further_on_than_it_was_left_is_said_to_be() {
+    fn advanced_or_recreated_slot_is_reported() {
         let (facts, config) = (samples::facts(), samples::config());
-        let of = |history| Vec::from_iter(of_slot_history(history, &facts.stream, &config));
+        let check = |history| Vec::from_iter(check_slot_history(history, &facts.stream, &config));
         let left_at = |position| {
-            SlotHistory::LeftAt(LeftAt {
+            SlotHistory::LeftAt(RecordedPosition {
                 position: Lsn::new(position),
                 oldest_running: Xid(7),
             })
         };
-        let words = ["left at 0/800 and stands at 0/1000", "`run` looks for them"];
-        only(&of(left_at(0x800)), Severity::Warning, &words);
-        assert!(of(left_at(0x1000)).is_empty() && of(SlotHistory::Unbroken).is_empty());
-        let words = ["recreated at 0/1000", "claims-outbox.json --all"];
-        only(&of(SlotHistory::Younger), Severity::Warning, &words);
+        let expected = [
+            "left at 0/800 and is now at 0/1000",
+            "`run` will search the outbox tables for these events",
+        ];
+        assert_single_finding(&check(left_at(0x800)), Severity::Warning, &expected);
+        assert!(check(left_at(0x1000)).is_empty() && check(SlotHistory::Unbroken).is_empty());
+        let expected = ["recreated at 0/1000", "claims-outbox.json --all"];
+        assert_single_finding(&check(SlotHistory::Younger), Severity::Warning, &expected);
     }
 }

@@ -4,8 +4,8 @@ use tokio::time::timeout;
 
 use super::{Gaps, Mark, Notes};
 use crate::source::postgres::{
-    Database, LeftAt, SlotFacts, SlotHistory, SlotRecord, SourceError, SourceOptions, StreamFacts,
-    record_slot,
+    Database, RecordedPosition, SlotFacts, SlotHistory, SlotRecord, SourceError, SourceOptions,
+    StreamFacts, record_slot,
 };
 
 /// How often it is written where the slot is. A process that is killed leaves this alone behind, and
@@ -95,7 +95,7 @@ impl Gaps {
 fn record(source: &SourceOptions, stream: &StreamFacts) -> Option<SlotRecord> {
     let publication = stream.publication.as_ref()?;
     publication
-        .record_of(&source.slot)
+        .slot_record(&source.slot)
         .filter(|_| may_write(stream))
 }
 
@@ -105,7 +105,7 @@ fn may_write(stream: &StreamFacts) -> bool {
 }
 
 impl Notes {
-    pub(super) fn recalled(&mut self, left_at: Option<LeftAt>) {
+    pub(super) fn recalled(&mut self, left_at: Option<RecordedPosition>) {
         self.recalled = left_at.map(|left_at| left_at.position);
         if let Some(left_at) = left_at {
             self.passed = Some(Mark {
@@ -127,7 +127,7 @@ impl Notes {
         is_due
     }
 
-    fn seen_at(&self, slot: &SlotFacts) -> Option<LeftAt> {
+    fn seen_at(&self, slot: &SlotFacts) -> Option<RecordedPosition> {
         let confirmed = slot.confirmed_flush_lsn?;
         if self.recalled.is_some_and(|left_at| left_at < confirmed) {
             return None;
@@ -135,25 +135,25 @@ impl Notes {
         let known = self.passed.filter(|passed| passed.log_end <= confirmed);
         Some(match known {
             Some(passed) => passed.into(),
-            None => LeftAt {
+            None => RecordedPosition {
                 position: confirmed,
                 oldest_running: slot.catalog_xmin?,
             },
         })
     }
 
-    fn leaves_at(&self) -> Option<LeftAt> {
+    fn leaves_at(&self) -> Option<RecordedPosition> {
         let left_at = self.left_at.filter(|_| self.suspicion.is_none())?;
         let recent = self.ahead.filter(|ahead| ahead.log_end <= left_at);
         let known = recent.or(self.passed)?;
-        Some(LeftAt {
+        Some(RecordedPosition {
             position: left_at,
             ..known.into()
         })
     }
 }
 
-impl From<Mark> for LeftAt {
+impl From<Mark> for RecordedPosition {
     fn from(mark: Mark) -> Self {
         Self {
             position: mark.log_end,

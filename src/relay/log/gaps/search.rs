@@ -7,10 +7,9 @@ use tokio::time::sleep;
 use super::came::{Missing, Written};
 use super::{Gaps, Suspicion, leaves_out_rows, publishes_all};
 use crate::config::Config;
-use crate::model::{ErrorClass, Lsn, TableName};
+use crate::model::{ErrorChain, ErrorClass, Lsn, TableName};
 use crate::ops;
-use crate::relay::error::ErrorChain;
-use crate::relay::remedy;
+use crate::relay::recovery_command;
 use crate::source::postgres::{Database, SourceError};
 
 /// Looks into the outbox tables when events can be missing, and says which are: those that are
@@ -161,12 +160,12 @@ impl Search {
             }
         };
         tracing::error!("{said}");
-        self.status.error(ErrorClass::Fatal, &said);
+        self.status.record_error(ErrorClass::Fatal, &said);
     }
 
     /// What sends the missing events that this transaction or a later one wrote.
     fn command(&self, since: u32) -> String {
-        remedy::for_missing_events(&self.config, Some(since))
+        recovery_command::missing_events_command(&self.config, Some(since))
     }
 }
 

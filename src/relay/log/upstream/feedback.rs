@@ -1,131 +1,134 @@
+//! Scheduling of standby status updates.
+
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::model::{ConfirmedLsn, Lsn};
 
-/// How often a server is told and asked something, and for how long it may be silent: all by the
-/// session's own `wal_sender_timeout`, after which the server, too, gives up who says nothing (rule R10).
+/// The status update intervals and the response timeout. All are derived from the session's
+/// `wal_sender_timeout`, after which the server disconnects a silent client (rule R10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Patience {
-    /// The longest pause between two reports.
-    report: Duration,
-    /// A server that said nothing for this long is asked whether it is there.
-    ask: Duration,
-    /// One that has not answered for this long makes the connector not ready.
-    suspect: Duration,
+pub(crate) struct FeedbackTimeouts {
+    /// The maximum interval between status updates.
+    report_interval: Duration,
+    /// The idle time after which a reply is requested.
+    request_reply_after: Duration,
+    /// The idle time after which the connector is reported as not ready.
+    overdue_after: Duration,
 }
 
-impl Patience {
-    /// Often enough to ask a quiet server in time.
-    const LONGEST_REPORT: Duration = Duration::from_secs(5);
-    const LONGEST_ASK: Duration = Duration::from_secs(4);
-    const LONGEST_SUSPECT: Duration = Duration::from_secs(9);
+impl FeedbackTimeouts {
+    /// Kept short so that a reply can be requested from an idle server in time.
+    const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+    const MAX_REQUEST_REPLY_AFTER: Duration = Duration::from_secs(4);
+    const MAX_OVERDUE_AFTER: Duration = Duration::from_secs(9);
 
-    /// `wanted` is the pause between reports that is asked for (`status.update.interval.ms`).
-    pub(crate) fn of(wanted: Duration, wal_sender_timeout: Duration) -> Self {
+    /// Derives the timeouts from `status.update.interval.ms` and `wal_sender_timeout`.
+    pub(crate) fn new(configured_interval: Duration, wal_sender_timeout: Duration) -> Self {
         let quarter = wal_sender_timeout / 4;
         Self {
-            report: wanted
+            report_interval: configured_interval
                 .min(quarter)
-                .min(Self::LONGEST_REPORT)
-                .max(Feedback::ASKED_PAUSE),
-            ask: quarter.min(Self::LONGEST_ASK),
-            suspect: (quarter * 3).min(Self::LONGEST_SUSPECT),
+                .min(Self::MAX_REPORT_INTERVAL)
+                .max(Feedback::MIN_REPLY_INTERVAL),
+            request_reply_after: quarter.min(Self::MAX_REQUEST_REPLY_AFTER),
+            overdue_after: (quarter * 3).min(Self::MAX_OVERDUE_AFTER),
         }
     }
 }
 
-/// Decides when a position is reported to the server, and which (rules R1 and R5).
+/// The scheduler that decides which position to report to the server, and when (rules R1 and R5).
 ///
-/// A report goes out when the confirmed position moved, when the server asked for one, and at
-/// the latest after the interval, so that the server does not think us dead while the broker
-/// keeps us waiting. When the server has been quiet for a while, the report asks it for an
-/// answer, so that a connection that died without a word is noticed (rule R10).
+/// An update is sent when the confirmed position advances, when the server requests one, and at
+/// least once per interval, so that the session does not time out while the broker is slow. If the
+/// server has been idle for a while, the update requests a reply, so that a dead connection is
+/// detected (rule R10).
 #[derive(Debug)]
 pub(crate) struct Feedback {
-    patience: Patience,
-    reported: ConfirmedLsn,
+    timeouts: FeedbackTimeouts,
+    reported_lsn: ConfirmedLsn,
     reported_at: Instant,
-    asked: bool,
+    is_reply_requested: bool,
     /// The highest COMMIT end or keepalive position received on this connection.
     received: Lsn,
-    /// When the server was last heard.
-    heard_at: Instant,
+    /// The time of the last message from the server.
+    last_activity: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Report {
-    /// Never below the last one, never above what was received on this connection.
+pub(crate) struct FeedbackReport {
+    /// The position. It never decreases, nor exceeds the last position received on this connection.
     pub(crate) position: ConfirmedLsn,
-    /// Whether the server shall answer.
+    /// Whether the server must reply.
     pub(crate) reply_requested: bool,
 }
 
 impl Feedback {
-    /// A moving position is reported at most this often: often enough that a crash repeats
-    /// little, seldom enough to cost nothing.
-    const MOVED_PAUSE: Duration = Duration::from_millis(10);
-    /// A server that is shutting down asks thousands of times a second.
-    const ASKED_PAUSE: Duration = Duration::from_millis(10);
+    /// The minimum interval between updates while the position advances. It is short enough that a
+    /// crash causes few duplicates, and long enough that the cost is negligible.
+    const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(10);
+    /// The minimum interval between replies. A server that is shutting down requests thousands of
+    /// replies per second.
+    const MIN_REPLY_INTERVAL: Duration = Duration::from_millis(10);
 
-    /// Nothing reported yet on this connection.
-    pub(crate) fn new(patience: Patience, now: Instant) -> Self {
+    /// Creates the state for a new connection.
+    pub(crate) fn new(timeouts: FeedbackTimeouts, now: Instant) -> Self {
         Self {
-            patience,
-            reported: ConfirmedLsn::NONE,
+            timeouts,
+            reported_lsn: ConfirmedLsn::NONE,
             reported_at: now,
-            asked: false,
+            is_reply_requested: false,
             received: Lsn::ZERO,
-            heard_at: now,
+            last_activity: now,
         }
     }
 
-    /// The server asked for an answer.
-    pub(crate) fn asked(&mut self) {
-        self.asked = true;
+    /// Records that the server requested a reply.
+    pub(crate) fn on_reply_requested(&mut self) {
+        self.is_reply_requested = true;
     }
 
-    /// A COMMIT or a keepalive told this position.
+    /// Records a position received in a COMMIT or keepalive message.
     pub(crate) fn received(&mut self, position: Lsn) {
         self.received = self.received.max(position);
     }
 
-    /// The server said something, or nobody was listening until now.
-    pub(crate) fn heard(&mut self, now: Instant) {
-        self.heard_at = now;
+    /// Resets the idle timer, after a server message or a period in which the socket was not read.
+    pub(crate) fn reset_idle_timer(&mut self, now: Instant) {
+        self.last_activity = now;
     }
 
-    /// For how long the server has said nothing.
-    pub(crate) fn quiet_for(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.heard_at)
+    /// Returns the time since the last message from the server.
+    pub(crate) fn idle_time(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.last_activity)
     }
 
-    /// Whether the server should have answered by now.
-    pub(crate) fn is_suspiciously_quiet(&self, now: Instant) -> bool {
-        self.quiet_for(now) >= self.patience.suspect
+    /// Returns whether a response from the server is overdue.
+    pub(crate) fn is_response_overdue(&self, now: Instant) -> bool {
+        self.idle_time(now) >= self.timeouts.overdue_after
     }
 
-    /// When the next report is due, given the position that is confirmed now.
+    /// Returns the time at which the next update is due, given the current confirmed position.
     pub(crate) fn due_at(&self, confirmed: ConfirmedLsn) -> Instant {
-        let pause = if confirmed.at_most(self.received) > self.reported {
-            Self::MOVED_PAUSE
-        } else if self.asked {
-            Self::ASKED_PAUSE
+        let interval = if confirmed.at_most(self.received) > self.reported_lsn {
+            Self::MIN_UPDATE_INTERVAL
+        } else if self.is_reply_requested {
+            Self::MIN_REPLY_INTERVAL
         } else {
-            self.patience.report
+            self.timeouts.report_interval
         };
-        self.reported_at + pause
+        self.reported_at + interval
     }
 
-    /// What to report now.
-    pub(crate) fn report(&mut self, confirmed: ConfirmedLsn, now: Instant) -> Report {
-        self.reported = self.reported.max(confirmed.at_most(self.received));
+    /// Returns the update to send now, and records it as sent.
+    pub(crate) fn report(&mut self, confirmed: ConfirmedLsn, now: Instant) -> FeedbackReport {
+        self.reported_lsn = self.reported_lsn.max(confirmed.at_most(self.received));
         self.reported_at = now;
-        self.asked = false;
-        Report {
-            position: self.reported,
-            reply_requested: self.quiet_for(now) >= self.patience.ask,
+        self.is_reply_requested = false;
+        FeedbackReport {
+            position: self.reported_lsn,
+            reply_requested: self.idle_time(now) >= self.timeouts.request_reply_after,
         }
     }
 }
@@ -136,95 +139,127 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn at(offset: u64) -> ConfirmedLsn {
+    fn confirmed_at(offset: u64) -> ConfirmedLsn {
         ConfirmedLsn::everything_before(Lsn::new(offset))
     }
 
-    /// Reports at least this often to a server that waits for a minute.
-    fn patience(interval: Duration) -> Patience {
-        Patience {
-            report: interval,
-            ..Patience::of(interval, 60 * SECOND)
+    /// Returns timeouts with this update interval and a `wal_sender_timeout` of one minute.
+    fn timeouts(interval: Duration) -> FeedbackTimeouts {
+        FeedbackTimeouts {
+            report_interval: interval,
+            ..FeedbackTimeouts::new(interval, 60 * SECOND)
         }
     }
 
-    /// On a connection that has received up to 100.
+    /// Returns the state of a connection that has received WAL up to position 100.
     fn feedback(interval: Duration, start: Instant) -> Feedback {
-        let mut feedback = Feedback::new(patience(interval), start);
+        let mut feedback = Feedback::new(timeouts(interval), start);
         feedback.received(Lsn::new(100));
         feedback
     }
 
     #[test]
-    fn reports_soon_when_moved_later_when_asked_and_at_last_anyway() {
+    fn update_is_due_on_progress_request_or_interval() {
         let start = Instant::now();
         let mut feedback = feedback(10 * SECOND, start);
         assert_eq!(feedback.due_at(ConfirmedLsn::NONE), start + 10 * SECOND);
-        assert_eq!(feedback.due_at(at(5)), start + Feedback::MOVED_PAUSE);
-        feedback.asked();
+        assert_eq!(
+            feedback.due_at(confirmed_at(5)),
+            start + Feedback::MIN_UPDATE_INTERVAL
+        );
+        feedback.on_reply_requested();
         assert_eq!(
             feedback.due_at(ConfirmedLsn::NONE),
-            start + Feedback::ASKED_PAUSE
+            start + Feedback::MIN_REPLY_INTERVAL
         );
-        assert_eq!(feedback.report(at(5), start + SECOND).position, at(5));
-        assert_eq!(feedback.due_at(at(5)), start + 11 * SECOND);
+        assert_eq!(
+            feedback.report(confirmed_at(5), start + SECOND).position,
+            confirmed_at(5)
+        );
+        assert_eq!(feedback.due_at(confirmed_at(5)), start + 11 * SECOND);
     }
 
     #[test]
-    fn a_position_never_goes_back() {
+    fn reported_position_never_decreases() {
         let start = Instant::now();
         let mut feedback = feedback(SECOND, start);
-        feedback.report(at(9), start);
-        assert_eq!(feedback.report(at(3), start).position, at(9));
+        feedback.report(confirmed_at(9), start);
+        assert_eq!(
+            feedback.report(confirmed_at(3), start).position,
+            confirmed_at(9)
+        );
     }
 
     #[test]
-    fn a_position_of_an_earlier_connection_waits_until_it_is_received_again() {
+    fn reported_position_is_capped_at_received_position() {
         let start = Instant::now();
-        let mut feedback = Feedback::new(patience(10 * SECOND), start);
-        assert_eq!(feedback.report(at(50), start).position, ConfirmedLsn::NONE);
-        assert_eq!(feedback.due_at(at(50)), start + 10 * SECOND);
+        let mut feedback = Feedback::new(timeouts(10 * SECOND), start);
+        assert_eq!(
+            feedback.report(confirmed_at(50), start).position,
+            ConfirmedLsn::NONE
+        );
+        assert_eq!(feedback.due_at(confirmed_at(50)), start + 10 * SECOND);
         feedback.received(Lsn::new(30));
-        assert_eq!(feedback.report(at(50), start).position, at(30));
+        assert_eq!(
+            feedback.report(confirmed_at(50), start).position,
+            confirmed_at(30)
+        );
         feedback.received(Lsn::new(70));
-        assert_eq!(feedback.report(at(50), start).position, at(50));
+        assert_eq!(
+            feedback.report(confirmed_at(50), start).position,
+            confirmed_at(50)
+        );
     }
 
     #[test]
-    fn a_quiet_server_is_asked_whether_it_is_there() {
+    fn reply_is_requested_from_idle_server() {
         let start = Instant::now();
         let mut feedback = feedback(SECOND, start);
-        assert!(!feedback.report(at(1), start + SECOND).reply_requested);
-        assert!(feedback.report(at(1), start + 5 * SECOND).reply_requested);
-        feedback.heard(start + 5 * SECOND);
-        assert!(!feedback.report(at(1), start + 6 * SECOND).reply_requested);
-        assert_eq!(feedback.quiet_for(start + 7 * SECOND), 2 * SECOND);
+        assert!(
+            !feedback
+                .report(confirmed_at(1), start + SECOND)
+                .reply_requested
+        );
+        assert!(
+            feedback
+                .report(confirmed_at(1), start + 5 * SECOND)
+                .reply_requested
+        );
+        feedback.reset_idle_timer(start + 5 * SECOND);
+        assert!(
+            !feedback
+                .report(confirmed_at(1), start + 6 * SECOND)
+                .reply_requested
+        );
+        assert_eq!(feedback.idle_time(start + 7 * SECOND), 2 * SECOND);
     }
 
     #[test]
-    fn the_session_is_kept_alive_whatever_was_wanted() {
-        let report = |wanted, timeout| Patience::of(wanted, timeout).report;
+    fn update_interval_is_capped_to_keep_session_alive() {
+        let report = |configured_interval, timeout| {
+            FeedbackTimeouts::new(configured_interval, timeout).report_interval
+        };
         assert_eq!(report(10 * SECOND, 60 * SECOND), 5 * SECOND);
         assert_eq!(report(SECOND, 60 * SECOND), SECOND);
         assert_eq!(report(30 * SECOND, 8 * SECOND), 2 * SECOND);
     }
 
-    /// Also one whose `wal_sender_timeout` is a second.
+    /// Includes a `wal_sender_timeout` as short as one second.
     #[test]
-    fn a_quiet_server_is_asked_and_may_answer_before_it_is_given_up() {
+    fn reply_is_requested_before_response_is_overdue() {
         let start = Instant::now();
         for timeout in [1, 2, 3, 5, 10, 60, 3600].map(|seconds| seconds * SECOND) {
-            let patience = Patience::of(10 * SECOND, timeout);
-            let mut feedback = Feedback::new(patience, start);
-            let asked = loop {
+            let timeouts = FeedbackTimeouts::new(10 * SECOND, timeout);
+            let mut feedback = Feedback::new(timeouts, start);
+            let requested_at = loop {
                 let now = feedback.due_at(ConfirmedLsn::NONE);
                 if feedback.report(ConfirmedLsn::NONE, now).reply_requested {
                     break now;
                 }
             };
-            assert!(asked <= start + timeout / 2, "{timeout:?}");
-            assert!(!feedback.is_suspiciously_quiet(asked), "{timeout:?}");
-            assert!(feedback.is_suspiciously_quiet(start + timeout * 3 / 4));
+            assert!(requested_at <= start + timeout / 2, "{timeout:?}");
+            assert!(!feedback.is_response_overdue(requested_at), "{timeout:?}");
+            assert!(feedback.is_response_overdue(start + timeout * 3 / 4));
         }
     }
 }

@@ -1,69 +1,73 @@
+//! Adaptive pauses between reads of a busy replication stream.
+
 use std::time::{Duration, Instant};
 
-/// When a busy stream is read again.
+/// The delay before the next read of a busy stream.
 ///
-/// PostgreSQL's walsender sends nearly every message of a transaction by itself. While its peer
-/// keeps up with it, each becomes a packet, and a peer that waits at the socket is woken for each:
-/// both cost the walsender more than decoding the row. A peer that stays away for a while lets
-/// it write on, and gets what has gathered in few large packets. So all there is is read, and then
-/// nothing for a while, the longer the more has come of late; what was read together is also
-/// handed over and sent on together. Where little comes nothing is gained by that, and the next
-/// read waits at the socket as usual. docs/performance.md has the figures.
+/// PostgreSQL's walsender sends nearly every message of a transaction separately. If the client
+/// keeps up, each message is sent in its own packet and wakes the client, both of which cost the
+/// walsender more than decoding the row. If the client pauses, the data accumulates and arrives in
+/// a few large packets.
+///
+/// The relay therefore drains the socket and then pauses in proportion to recent throughput. Events
+/// that are read together are also enqueued and sent together. At low throughput there is no gain,
+/// and the next read waits on the socket as usual. See docs/performance.md for measurements.
 #[derive(Debug)]
 pub(crate) struct ReadPause {
-    longest: Duration,
-    /// What came lately, in bytes: what was read, less the longer ago it was.
-    lately: f64,
-    at: Instant,
-    /// Whether the last read emptied the socket, more or less.
-    is_at_end: bool,
+    max_pause: Duration,
+    /// An exponentially decaying sum of the bytes read.
+    recent_bytes: f64,
+    last_read_at: Instant,
+    /// Whether the last read approximately drained the socket.
+    is_drained: bool,
 }
 
 impl ReadPause {
-    /// Over so long what came is forgotten, by a factor of e.
-    const MEMORY: Duration = Duration::from_millis(10);
-    /// A stream that brings so much within [`Self::MEMORY`] is read every millisecond: 5,000
-    /// events of 480 bytes a second. One that brings more is read as much more seldom.
-    const EVERY_MILLISECOND: f64 = 24_000.0;
-    /// Below this the waits themselves would cost more than they save.
-    const SHORTEST: Duration = Duration::from_micros(500);
-    /// A read that brings less has all there was: half of the receive window that a connection on
-    /// this host begins with.
-    const LITTLE: usize = 32 * 1024;
+    /// The time over which the sum decays by a factor of e.
+    const DECAY_TIME: Duration = Duration::from_millis(10);
+    /// The bytes per [`Self::DECAY_TIME`] that result in a 1 ms pause, equivalent to 5,000 events
+    /// of 480 bytes per second. The pause grows in proportion to the volume.
+    const BYTES_PER_PAUSE_MS: f64 = 24_000.0;
+    /// Shorter pauses would cost more than they save.
+    const MIN_PAUSE: Duration = Duration::from_micros(500);
+    /// A smaller read is assumed to have drained the socket. This is half the initial receive
+    /// window of a local connection.
+    const SMALL_READ_BYTES: usize = 32 * 1024;
 
-    /// Long enough for the server to write much, short enough to be felt by nobody where so much
-    /// comes.
-    pub(crate) const NEAR: Duration = Duration::from_millis(10);
-    /// Over a network a pause saves the server nothing, and a full receive window makes it wait.
-    pub(crate) const FAR: Duration = Duration::from_millis(1);
+    /// The maximum pause for a local server: long enough for it to batch its writes, and short
+    /// enough to be unnoticeable at that throughput.
+    pub(crate) const MAX_LOCAL_PAUSE: Duration = Duration::from_millis(10);
+    /// The maximum pause for a remote server. Over a network a pause saves the server nothing, and
+    /// a full receive window stalls it.
+    pub(crate) const MAX_REMOTE_PAUSE: Duration = Duration::from_millis(1);
 
-    /// Pauses are never longer than `longest`.
-    pub(crate) const fn new(longest: Duration, now: Instant) -> Self {
+    /// Creates the state with the given maximum pause.
+    pub(crate) const fn new(max_pause: Duration, now: Instant) -> Self {
         Self {
-            longest,
-            lately: 0.0,
-            at: now,
-            is_at_end: false,
+            max_pause,
+            recent_bytes: 0.0,
+            last_read_at: now,
+            is_drained: false,
         }
     }
 
-    /// A read brought so many bytes.
-    pub(crate) fn read(&mut self, bytes: usize, now: Instant) {
-        let age = now.saturating_duration_since(self.at);
-        let kept = (-age.div_duration_f64(Self::MEMORY)).exp();
-        self.lately = self.lately * kept + bytes as f64;
-        self.at = now;
-        self.is_at_end = bytes < Self::LITTLE;
+    /// Records the size of a read.
+    pub(crate) fn record_read(&mut self, bytes: usize, now: Instant) {
+        let age = now.saturating_duration_since(self.last_read_at);
+        let decay = (-age.div_duration_f64(Self::DECAY_TIME)).exp();
+        self.recent_bytes = self.recent_bytes * decay + bytes as f64;
+        self.last_read_at = now;
+        self.is_drained = bytes < Self::SMALL_READ_BYTES;
     }
 
-    /// How long to stay away from the socket now; once for each read.
+    /// Returns the time to pause before the next read. Returns a pause at most once per read.
     pub(crate) fn pause(&mut self) -> Option<Duration> {
-        if !std::mem::take(&mut self.is_at_end) {
+        if !std::mem::take(&mut self.is_drained) {
             return None;
         }
-        let milliseconds = self.lately / Self::EVERY_MILLISECOND;
+        let milliseconds = self.recent_bytes / Self::BYTES_PER_PAUSE_MS;
         let pause = Duration::from_secs_f64(milliseconds / 1000.0);
-        (pause >= Self::SHORTEST).then(|| pause.min(self.longest))
+        (pause >= Self::MIN_PAUSE).then(|| pause.min(self.max_pause))
     }
 }
 
@@ -73,46 +77,46 @@ mod tests {
 
     const MILLISECOND: Duration = Duration::from_millis(1);
 
-    fn near(start: Instant) -> ReadPause {
-        ReadPause::new(ReadPause::NEAR, start)
+    fn local_pause(start: Instant) -> ReadPause {
+        ReadPause::new(ReadPause::MAX_LOCAL_PAUSE, start)
     }
 
     #[test]
-    fn little_is_read_at_once() {
+    fn low_throughput_causes_no_pause() {
         let start = Instant::now();
-        let mut pace = near(start);
-        for turn in 0..100 {
-            pace.read(500, start + turn * MILLISECOND);
-            assert_eq!(pace.pause(), None);
+        let mut read_pause = local_pause(start);
+        for step in 0..100 {
+            read_pause.record_read(500, start + step * MILLISECOND);
+            assert_eq!(read_pause.pause(), None);
         }
     }
 
     #[test]
-    fn many_small_reads_in_a_row_are_much() {
+    fn burst_of_small_reads_causes_pause() {
         let start = Instant::now();
-        let mut pace = near(start);
+        let mut read_pause = local_pause(start);
         for _ in 0..200 {
-            pace.read(500, start);
+            read_pause.record_read(500, start);
         }
-        let pause = pace.pause().unwrap();
+        let pause = read_pause.pause().unwrap();
         assert!(
             pause > 4 * MILLISECOND && pause < 5 * MILLISECOND,
             "{pause:?}"
         );
-        assert_eq!(pace.pause(), None, "once for each read");
-        pace.read(500, start + 100 * MILLISECOND);
-        assert_eq!(pace.pause(), None, "that was long ago");
+        assert_eq!(read_pause.pause(), None, "only one pause per read");
+        read_pause.record_read(500, start + 100 * MILLISECOND);
+        assert_eq!(read_pause.pause(), None, "the earlier reads have decayed");
     }
 
     #[test]
-    fn all_there_is_is_read_before_a_pause() {
+    fn socket_is_drained_before_pausing() {
         let start = Instant::now();
-        let mut pace = near(start);
+        let mut read_pause = local_pause(start);
         for _ in 0..10 {
-            pace.read(64 * 1024, start);
-            assert_eq!(pace.pause(), None);
+            read_pause.record_read(64 * 1024, start);
+            assert_eq!(read_pause.pause(), None);
         }
-        pace.read(1, start);
-        assert_eq!(pace.pause(), Some(ReadPause::NEAR));
+        read_pause.record_read(1, start);
+        assert_eq!(read_pause.pause(), Some(ReadPause::MAX_LOCAL_PAUSE));
     }
 }

@@ -1,3 +1,5 @@
+//! A minimal client for the PostgreSQL frontend/backend protocol.
+
 use std::ops::Range;
 
 use bytes::BytesMut;
@@ -8,21 +10,23 @@ use tokio::io::AsyncWriteExt;
 use tokio_postgres::error::DbError;
 
 use crate::source::postgres::SourceError;
-use crate::source::postgres::connect::frame::{Inbound, Received};
+use crate::source::postgres::connect::frame::{BackendFrame, Inbound};
 use crate::source::postgres::connect::socket::{Duplex, write_all};
 
-/// Messages to and from a server, in both directions (PostgreSQL documentation,
-/// "Frontend/Backend Protocol"). [`crate::source::postgres::connect::login::open`] gives one that is logged in.
+/// A connection that exchanges messages with a server (PostgreSQL documentation, "Frontend/Backend
+/// Protocol"). [`crate::source::postgres::connect::login::open`] returns an authenticated one.
 pub(crate) struct Connection {
     io: Box<dyn Duplex>,
     inbound: Inbound,
     outbound: BytesMut,
-    /// Where the server is, for messages.
+    /// The server address, for error messages.
     server: String,
-    /// `server_version` as reported at login, such as `17.11`.
+    /// `server_version` as reported at startup, such as `17.11`.
     server_version: String,
-    /// `in_hot_standby` as reported at login (PostgreSQL 14 and later).
+    /// `in_hot_standby` as reported at startup (PostgreSQL 14 and later).
     in_recovery: bool,
+    /// The backend process id for cancel requests, as reported at startup.
+    backend_pid: Option<i32>,
 }
 
 impl Connection {
@@ -34,10 +38,11 @@ impl Connection {
             server,
             server_version: String::new(),
             in_recovery: false,
+            backend_pid: None,
         }
     }
 
-    /// The server's major version, 0 if it gave none we can read.
+    /// Returns the server's major version, or 0 if it is missing or cannot be parsed.
     pub(crate) fn major_version(&self) -> u32 {
         let digits = self
             .server_version
@@ -46,12 +51,17 @@ impl Connection {
         digits.and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// Whether the server is a standby, on which nothing can be written.
+    /// Returns whether the server is a read-only standby.
     pub(crate) fn is_in_recovery(&self) -> bool {
         self.in_recovery
     }
 
-    /// Gives up the stream and what was received on it and not handled.
+    /// Returns the backend process id reported at startup.
+    pub(crate) fn backend_pid(&self) -> Option<i32> {
+        self.backend_pid
+    }
+
+    /// Returns the underlying stream and any unprocessed input.
     pub(crate) fn into_parts(self) -> (Box<dyn Duplex>, Inbound) {
         (self.io, self.inbound)
     }
@@ -59,86 +69,93 @@ impl Connection {
     /// Runs commands that return no rows.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
+    /// Fails if the server reports an error or the connection is lost.
     pub(crate) async fn execute(
         &mut self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
     ) -> Result<(), SourceError> {
-        self.put(doing, |buffer| frontend::query(sql, buffer))?;
-        self.flush(doing).await?;
-        self.until_ready(doing).await
+        self.enqueue(operation, |buffer| frontend::query(sql, buffer))?;
+        self.flush(operation).await?;
+        self.wait_until_ready(operation).await
     }
 
-    /// Runs a command that returns one row, and gives its columns as text.
+    /// Runs a command that returns one row, and returns its columns as text.
     ///
     /// # Errors
-    /// The server's refusal, a broken connection, or no row.
+    /// Fails if the server reports an error, the connection is lost, or no row is returned.
     pub(crate) async fn query_row(
         &mut self,
-        doing: &'static str,
+        operation: &'static str,
         command: &str,
     ) -> Result<Vec<Option<String>>, SourceError> {
-        self.put(doing, |buffer| frontend::query(command, buffer))?;
-        self.flush(doing).await?;
-        let broken = |what: String| SourceError::Protocol { doing, what };
+        self.enqueue(operation, |buffer| frontend::query(command, buffer))?;
+        self.flush(operation).await?;
+        let protocol_error = |detail: String| SourceError::Protocol {
+            doing: operation,
+            what: detail,
+        };
         let mut row = None;
         loop {
-            match self.message(doing).await? {
+            match self.read_message(operation).await? {
                 Message::DataRow(body) => {
                     let text = |range: Option<Range<usize>>| {
                         let bytes = range.and_then(|range| body.buffer().get(range));
                         Ok(bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
                     };
                     let columns = body.ranges().map(text).collect();
-                    row = Some(columns.map_err(|error| broken(error.to_string()))?);
+                    row = Some(columns.map_err(|error| protocol_error(error.to_string()))?);
                 }
                 Message::ReadyForQuery(_) => {
-                    return row.ok_or_else(|| broken("no row".to_owned()));
+                    return row.ok_or_else(|| protocol_error("no row was returned".to_owned()));
                 }
                 _ => {}
             }
         }
     }
 
-    /// Closes the connection and waits until the server has, too: one that is cut off while it says
-    /// something writes that into its log.
+    /// Closes the connection and waits for the server to close its side. The server logs an error
+    /// if the client disconnects while a response is being sent.
     ///
     /// # Errors
-    /// When the connection broke.
-    pub(crate) async fn leave(mut self) -> std::io::Result<()> {
+    /// Fails if the connection is lost.
+    pub(crate) async fn close(mut self) -> std::io::Result<()> {
         self.io.shutdown().await?;
         tokio::io::copy(&mut self.io, &mut tokio::io::sink()).await?;
         Ok(())
     }
 
-    /// Gives the command that begins the stream, and hands over what the stream is made of.
+    /// Sends the command that starts streaming, and returns the stream, buffer and server address.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub(crate) async fn into_copy(
+    /// Fails if the server reports an error or the connection is lost.
+    pub(crate) async fn into_copy_both(
         mut self,
-        doing: &'static str,
+        operation: &'static str,
         command: &str,
     ) -> Result<(Box<dyn Duplex>, Inbound, String), SourceError> {
-        self.put(doing, |buffer| frontend::query(command, buffer))?;
-        self.flush(doing).await?;
+        self.enqueue(operation, |buffer| frontend::query(command, buffer))?;
+        self.flush(operation).await?;
         loop {
-            match self.received(doing).await? {
-                Received::CopyBoth => return Ok((self.io, self.inbound, self.server)),
-                Received::Message(message) => unless_error(doing, &message)?,
+            match self.receive(operation).await? {
+                BackendFrame::CopyBoth => return Ok((self.io, self.inbound, self.server)),
+                BackendFrame::Message(message) => check_error_response(operation, &message)?,
             }
         }
     }
 
-    /// Reads until the server waits for a command.
+    /// Reads messages until the server is ready for a query.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub(crate) async fn until_ready(&mut self, doing: &'static str) -> Result<(), SourceError> {
+    /// Fails if the server reports an error or the connection is lost.
+    pub(crate) async fn wait_until_ready(
+        &mut self,
+        operation: &'static str,
+    ) -> Result<(), SourceError> {
         loop {
-            match self.message(doing).await? {
+            match self.read_message(operation).await? {
                 Message::ReadyForQuery(_) => return Ok(()),
+                Message::BackendKeyData(body) => self.backend_pid = Some(body.process_id()),
                 Message::ParameterStatus(body) => match (body.name(), body.value()) {
                     (Ok("server_version"), Ok(version)) => {
                         version.clone_into(&mut self.server_version)
@@ -154,86 +171,91 @@ impl Connection {
     /// Reads one message.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub(crate) async fn message(&mut self, doing: &'static str) -> Result<Message, SourceError> {
-        match self.received(doing).await? {
-            Received::Message(message) => {
-                unless_error(doing, &message)?;
+    /// Fails if the server reports an error or the connection is lost.
+    pub(crate) async fn read_message(
+        &mut self,
+        operation: &'static str,
+    ) -> Result<Message, SourceError> {
+        match self.receive(operation).await? {
+            BackendFrame::Message(message) => {
+                check_error_response(operation, &message)?;
                 Ok(message)
             }
-            Received::CopyBoth => Err(SourceError::Protocol {
-                doing,
+            BackendFrame::CopyBoth => Err(SourceError::Protocol {
+                doing: operation,
                 what: "CopyBothResponse".to_owned(),
             }),
         }
     }
 
-    async fn received(&mut self, doing: &'static str) -> Result<Received, SourceError> {
+    async fn receive(&mut self, operation: &'static str) -> Result<BackendFrame, SourceError> {
         let io_error = |source| SourceError::Io {
             server: self.server.clone(),
-            doing,
+            doing: operation,
             source,
         };
         loop {
-            if let Some(received) = self.inbound.take().map_err(io_error)? {
-                return Ok(received);
+            if let Some(frame) = self.inbound.take().map_err(io_error)? {
+                return Ok(frame);
             }
             self.inbound.fill(&mut *self.io).await.map_err(io_error)?;
         }
     }
 
-    /// Puts a message into the buffer that [`Self::flush`] sends.
+    /// Appends a message to the buffer that [`Self::flush`] sends.
     ///
     /// # Errors
-    /// When it cannot be written as a message.
-    pub(crate) fn put(
+    /// Fails if the message cannot be encoded.
+    pub(crate) fn enqueue(
         &mut self,
-        doing: &'static str,
+        operation: &'static str,
         write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>,
     ) -> Result<(), SourceError> {
         write(&mut self.outbound).map_err(|error| SourceError::Protocol {
-            doing,
+            doing: operation,
             what: error.to_string(),
         })
     }
 
-    /// Sends what was put.
+    /// Sends the buffered messages.
     ///
     /// # Errors
-    /// When the connection broke.
-    pub(crate) async fn flush(&mut self, doing: &'static str) -> Result<(), SourceError> {
+    /// Fails if the connection is lost.
+    pub(crate) async fn flush(&mut self, operation: &'static str) -> Result<(), SourceError> {
         write_all(&mut self.io, &mut self.outbound)
             .await
             .map_err(|source| SourceError::Io {
                 server: self.server.clone(),
-                doing,
+                doing: operation,
                 source,
             })
     }
 }
 
-fn unless_error(doing: &'static str, message: &Message) -> Result<(), SourceError> {
+fn check_error_response(operation: &'static str, message: &Message) -> Result<(), SourceError> {
     match message {
-        Message::ErrorResponse(body) => Err(Complaint::of(body.fields()).into_error(doing)),
+        Message::ErrorResponse(body) => {
+            Err(ServerMessage::parse(body.fields()).into_error(operation))
+        }
         _ => Ok(()),
     }
 }
 
-/// An error or a notice of the server (PostgreSQL documentation, "Error and Notice Message
+/// An error or notice from the server (PostgreSQL documentation, "Error and Notice Message
 /// Fields").
 #[derive(Debug, Default)]
-pub(crate) struct Complaint {
+pub(crate) struct ServerMessage {
     /// SQLSTATE.
     pub(crate) code: String,
-    /// The function of the server's source that says it; never translated.
+    /// The name of the server function that reported the error. Never localised.
     pub(crate) routine: String,
-    /// In the server's language.
+    /// The primary message, in the server's locale.
     pub(crate) message: String,
-    /// In the server's language.
+    /// The hint, in the server's locale.
     pub(crate) hint: Option<String>,
 }
 
-impl From<&DbError> for Complaint {
+impl From<&DbError> for ServerMessage {
     fn from(error: &DbError) -> Self {
         Self {
             code: error.code().code().to_owned(),
@@ -244,23 +266,23 @@ impl From<&DbError> for Complaint {
     }
 }
 
-impl Complaint {
-    pub(crate) fn of(mut fields: ErrorFields<'_>) -> Self {
-        let mut complaint = Self::default();
+impl ServerMessage {
+    pub(crate) fn parse(mut fields: ErrorFields<'_>) -> Self {
+        let mut message = Self::default();
         while let Ok(Some(field)) = fields.next() {
             let text = String::from_utf8_lossy(field.value_bytes()).into_owned();
             match field.type_() {
-                b'C' => complaint.code = text,
-                b'R' => complaint.routine = text,
-                b'M' => complaint.message = text,
-                b'H' => complaint.hint = Some(text),
+                b'C' => message.code = text,
+                b'R' => message.routine = text,
+                b'M' => message.message = text,
+                b'H' => message.hint = Some(text),
                 _ => {}
             }
         }
-        complaint
+        message
     }
 
-    pub(crate) fn into_error(self, doing: &'static str) -> SourceError {
-        SourceError::from_server(doing, self)
+    pub(crate) fn into_error(self, operation: &'static str) -> SourceError {
+        SourceError::from_server(operation, self)
     }
 }

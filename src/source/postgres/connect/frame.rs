@@ -1,3 +1,5 @@
+//! Buffering and framing of backend protocol messages.
+
 use std::io;
 
 use bytes::{Buf, BytesMut};
@@ -5,148 +7,148 @@ use futures_util::FutureExt;
 use postgres_protocol::message::backend::{COPY_DATA_TAG, Header, Message};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// How much is read before it is handled.
-const READ_BYTES: usize = 256 * 1024;
-/// A buffer grown for one large row is given back once it holds little again.
-const KEEP_BYTES: usize = 1024 * 1024;
-/// Tag, and the length that counts itself.
+/// Number of bytes to read before processing them.
+const READ_BATCH_BYTES: usize = 256 * 1024;
+/// Maximum capacity of an empty buffer. A larger buffer, left over from a large row, is freed.
+const MAX_IDLE_CAPACITY: usize = 1024 * 1024;
+/// The tag byte and the length field. The length includes the field itself.
 const HEADER_BYTES: usize = 5;
 
-/// Bytes received and not yet handled, cut into protocol messages.
+/// A buffer of unprocessed input that is split into protocol messages.
 ///
-/// All partial state lives here, so a read that is dropped half-way (by `select!`) loses
-/// nothing.
+/// All partial state is stored here, so no data is lost when `select!` cancels a read.
 #[derive(Debug, Default)]
 pub struct Inbound {
     buffer: BytesMut,
 }
 
 impl Inbound {
-    /// Reads what there is, and waits if there is nothing; how many bytes came. Cancel-safe.
+    /// Reads the available bytes, waiting if there are none, and returns their count. Cancel-safe.
     ///
     /// # Errors
-    /// The socket's own, or `UnexpectedEof` when the server closed the connection.
+    /// Returns the socket error, or `UnexpectedEof` if the server closed the connection.
     pub(crate) async fn fill(
         &mut self,
         io: &mut (impl AsyncRead + Unpin + ?Sized),
     ) -> io::Result<usize> {
-        if self.buffer.is_empty() && self.buffer.capacity() > KEEP_BYTES {
+        if self.buffer.is_empty() && self.buffer.capacity() > MAX_IDLE_CAPACITY {
             self.buffer = BytesMut::new();
         }
-        self.buffer.reserve(self.missing_bytes()?.max(READ_BYTES));
+        self.buffer
+            .reserve(self.missing_bytes()?.max(READ_BATCH_BYTES));
         // Cancel-safe because read_buf only appends what it has read when it completes.
         let mut count = io.read_buf(&mut self.buffer).await?;
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        // A TLS stream gives out a record at a time. An end or an error is met again by the next read,
-        // when what came before it has been handled.
-        while count < READ_BYTES
-            && let Some(Ok(more @ 1..)) = io.read_buf(&mut self.buffer).now_or_never()
+        // A TLS stream yields one record per read. If an EOF or error is ignored here, the next
+        // call returns it again, after the preceding data has been processed.
+        while count < READ_BATCH_BYTES
+            && let Some(Ok(bytes_read @ 1..)) = io.read_buf(&mut self.buffer).now_or_never()
         {
-            count += more;
+            count += bytes_read;
         }
         Ok(count)
     }
 
-    /// The body of the CopyData message at the front, borrowed, if a whole one is there.
-    /// It stays until [`Self::consume_copy_data`].
+    /// Returns the body of the next message if it is a complete CopyData message. The message
+    /// remains buffered until [`Self::consume_copy_data`] is called.
     ///
     /// # Errors
-    /// When the bytes are no protocol message.
+    /// Fails if the bytes are not a valid protocol message.
     pub fn copy_data(&self) -> io::Result<Option<&[u8]>> {
-        match self.front()? {
+        match self.peek_header()? {
             Some((COPY_DATA_TAG, length)) => Ok(self.buffer.get(HEADER_BYTES..length)),
             _ => Ok(None),
         }
     }
 
-    /// Drops the CopyData message at the front.
+    /// Discards the next message if it is a complete CopyData message.
     ///
     /// # Errors
-    /// When the bytes are no protocol message.
+    /// Fails if the bytes are not a valid protocol message.
     pub fn consume_copy_data(&mut self) -> io::Result<()> {
-        if let Some((COPY_DATA_TAG, length)) = self.front()? {
+        if let Some((COPY_DATA_TAG, length)) = self.peek_header()? {
             self.buffer.advance(length);
         }
         Ok(())
     }
 
-    /// Takes the message at the front, of any kind, if a whole one is there.
+    /// Removes and returns the next message of any type, if it is complete.
     ///
     /// # Errors
-    /// When the bytes are no protocol message.
-    pub(crate) fn take(&mut self) -> io::Result<Option<Received>> {
-        match self.front()? {
+    /// Fails if the bytes are not a valid protocol message.
+    pub(crate) fn take(&mut self) -> io::Result<Option<BackendFrame>> {
+        match self.peek_header()? {
             None => Ok(None),
-            // The one kind postgres-protocol does not know; its body only lists column formats.
+            // postgres-protocol cannot parse CopyBothResponse; its body only lists column formats.
             Some((b'W', length)) => {
                 self.buffer.advance(length);
-                Ok(Some(Received::CopyBoth))
+                Ok(Some(BackendFrame::CopyBoth))
             }
-            Some(_) => Ok(Message::parse(&mut self.buffer)?.map(Received::Message)),
+            Some(_) => Ok(Message::parse(&mut self.buffer)?.map(BackendFrame::Message)),
         }
     }
 
-    /// Gives up what was received and not handled.
+    /// Returns the unprocessed input.
     pub(crate) fn into_unread(self) -> BytesMut {
         self.buffer
     }
 
-    /// Tag and whole length of the message at the front, if all of it is there.
-    fn front(&self) -> io::Result<Option<(u8, usize)>> {
+    /// Returns the tag and total length of the next message, if it is complete.
+    fn peek_header(&self) -> io::Result<Option<(u8, usize)>> {
         Ok(match Header::parse(&self.buffer)? {
             Some(header) => {
-                let length = whole_length(header)?;
+                let length = total_length(header)?;
                 (self.buffer.len() >= length).then_some((header.tag(), length))
             }
             None => None,
         })
     }
 
-    /// How many bytes the message at the front still lacks, as far as known.
+    /// Returns the minimum number of bytes needed to complete the next message.
     fn missing_bytes(&self) -> io::Result<usize> {
         Ok(match Header::parse(&self.buffer)? {
-            Some(header) => whole_length(header)?.saturating_sub(self.buffer.len()),
+            Some(header) => total_length(header)?.saturating_sub(self.buffer.len()),
             None => HEADER_BYTES,
         })
     }
 }
 
-/// What the fuzz targets (`tests/fuzz`) see of the buffer beside its CopyData messages.
+/// Additional buffer access for the fuzz targets (`tests/fuzz`).
 #[doc(hidden)]
 impl Inbound {
-    /// As if these bytes had been read.
+    /// Creates a buffer that contains `bytes`.
     pub fn holding(bytes: &[u8]) -> Self {
         Self {
             buffer: bytes.into(),
         }
     }
 
-    /// Takes the message at the front, of any kind, and says whether there was a whole one.
+    /// Discards the next message of any type. Returns whether a complete message was buffered.
     ///
     /// # Errors
-    /// When the bytes are no protocol message.
+    /// Fails if the bytes are not a valid protocol message.
     pub fn pass_over(&mut self) -> io::Result<bool> {
         Ok(self.take()?.is_some())
     }
 
-    /// What has not been taken.
+    /// Returns the unconsumed bytes.
     pub fn unread(&self) -> &[u8] {
         &self.buffer
     }
 }
 
-/// A message taken out of the buffer.
-pub(crate) enum Received {
-    /// CopyBothResponse: the stream begins.
+/// A message parsed from the buffer.
+pub(crate) enum BackendFrame {
+    /// CopyBothResponse, which starts the stream.
     CopyBoth,
     /// Any other message.
     Message(Message),
 }
 
-/// The length on the wire leaves out the tag byte.
-fn whole_length(header: Header) -> io::Result<usize> {
+/// Returns the total message length. The length on the wire excludes the tag byte.
+fn total_length(header: Header) -> io::Result<usize> {
     usize::try_from(header.len())
         .map(|length| length + 1)
         .map_err(|_| io::ErrorKind::InvalidData.into())
@@ -159,25 +161,25 @@ mod tests {
     use std::pin::Pin;
     use std::task::{Context, Poll};
 
-    /// Gives out its bytes in the pieces it was told, and is not ready in between.
-    struct Dripping {
-        pieces: Vec<Vec<u8>>,
-        ready: bool,
+    /// A reader that yields the given chunks and returns `Pending` between them.
+    struct ChunkedReader {
+        chunks: Vec<Vec<u8>>,
+        is_ready: bool,
     }
 
-    impl AsyncRead for Dripping {
+    impl AsyncRead for ChunkedReader {
         fn poll_read(
             mut self: Pin<&mut Self>,
             _: &mut Context<'_>,
-            into: &mut tokio::io::ReadBuf<'_>,
+            buffer: &mut tokio::io::ReadBuf<'_>,
         ) -> Poll<io::Result<()>> {
-            self.ready = !self.ready;
-            if self.ready {
+            self.is_ready = !self.is_ready;
+            if self.is_ready {
                 return Poll::Pending;
             }
-            if !self.pieces.is_empty() {
-                let piece = self.pieces.remove(0);
-                into.put_slice(&piece);
+            if !self.chunks.is_empty() {
+                let chunk = self.chunks.remove(0);
+                buffer.put_slice(&chunk);
             }
             Poll::Ready(Ok(()))
         }
@@ -191,34 +193,34 @@ mod tests {
     }
 
     proptest! {
-        /// However the bytes arrive, and however often a read is dropped while it waits, the
-        /// same messages come out.
+        /// The same messages are decoded regardless of how the input is split or how often a
+        /// pending read is cancelled.
         #[test]
-        fn messages_survive_any_cut_and_any_dropped_read(
+        fn messages_survive_split_input_and_cancelled_reads(
             bodies in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..200), 0..20),
-            piece in 1_usize..97,
+            chunk in 1_usize..97,
         ) {
             let bytes: Vec<u8> = bodies.iter().flat_map(|body| copy_data(body)).collect();
-            let mut io = Dripping {
-                pieces: bytes.chunks(piece).map(<[u8]>::to_vec).collect(),
-                ready: false,
+            let mut io = ChunkedReader {
+                chunks: bytes.chunks(chunk).map(<[u8]>::to_vec).collect(),
+                is_ready: false,
             };
             let mut inbound = Inbound::default();
-            let mut seen = Vec::new();
+            let mut decoded_bodies = Vec::new();
             loop {
                 while let Some(body) = inbound.copy_data().unwrap() {
-                    seen.push(body.to_vec());
+                    decoded_bodies.push(body.to_vec());
                     inbound.consume_copy_data().unwrap();
                 }
                 // Polls the read once and drops it, as select! does.
                 let mut context = Context::from_waker(std::task::Waker::noop());
                 let fill = std::pin::pin!(inbound.fill(&mut io));
-                if let Poll::Ready(Err(end)) = fill.poll(&mut context) {
-                    prop_assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
+                if let Poll::Ready(Err(error)) = fill.poll(&mut context) {
+                    prop_assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
                     break;
                 }
             }
-            prop_assert_eq!(seen, bodies);
+            prop_assert_eq!(decoded_bodies, bodies);
         }
 
         #[test]
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_below_four_is_an_error() {
+    fn length_below_four_is_an_error() {
         let inbound = Inbound {
             buffer: BytesMut::from(&b"d\0\0\0\x03"[..]),
         };

@@ -1,3 +1,5 @@
+//! Connection startup: TLS negotiation and authentication.
+
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -10,17 +12,17 @@ use crate::source::postgres::connect::auth::{Scram, md5};
 use crate::source::postgres::connect::connection::Connection;
 use crate::source::postgres::connect::frame::Inbound;
 use crate::source::postgres::connect::server_list::Server;
-use crate::source::postgres::connect::socket::{Encryption, Socket};
+use crate::source::postgres::connect::socket::{Socket, TlsPolicy};
 use crate::source::postgres::connect::tls::{self, Tls};
 use crate::source::postgres::{APPLICATION_NAME, SourceError, SourceOptions, SslMode};
 
-const LOGGING_IN: &str = "logging in";
-/// A server that was only asked something closes the connection within this time.
-const LEAVING: Duration = Duration::from_millis(500);
+const LOGIN_OPERATION: &str = "logging in";
+/// Time allowed for the server to close the connection after a readiness probe.
+const PROBE_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a session is for.
+/// The type of session to open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum SessionKind {
     /// Ordinary SQL.
     Sql,
     /// `replication=database`: the commands of the streaming replication protocol.
@@ -28,41 +30,43 @@ pub(crate) enum Purpose {
 }
 
 impl SslMode {
-    /// How to connect, and how else when that was refused (PostgreSQL documentation, libpq,
-    /// "SSL Support": allow tries without TLS first, prefer with it).
-    fn attempts(self) -> (Encryption, Option<Encryption>) {
+    /// Returns the TLS policies for the first attempt and the fallback. `allow` tries plaintext
+    /// first and `prefer` tries TLS first (PostgreSQL documentation, libpq, "SSL Support").
+    fn tls_policies(self) -> (TlsPolicy, Option<TlsPolicy>) {
         match self {
-            Self::Disable => (Encryption::Never, None),
-            Self::Allow => (Encryption::Never, Some(Encryption::Always)),
-            Self::Prefer => (Encryption::IfOffered, Some(Encryption::Never)),
-            Self::Require | Self::VerifyCa | Self::VerifyFull => (Encryption::Always, None),
+            Self::Disable => (TlsPolicy::Never, None),
+            Self::Allow => (TlsPolicy::Never, Some(TlsPolicy::Always)),
+            Self::Prefer => (TlsPolicy::IfOffered, Some(TlsPolicy::Never)),
+            Self::Require | Self::VerifyCa | Self::VerifyFull => (TlsPolicy::Always, None),
         }
     }
 }
 
-/// Connects to this server, encrypts as `database.sslmode` says, and logs in, all within
-/// `driver.connectTimeout`.
+/// Connects to the server, negotiates TLS according to `database.sslmode`, and authenticates, all
+/// within `driver.connectTimeout`.
 ///
 /// # Errors
-/// When the server cannot be reached in time, cannot encrypt, refuses the login, or is in
-/// recovery, where nothing can be written (class retry: it may be promoted).
+/// Fails if the server is unreachable, TLS cannot be established, authentication fails, or the
+/// server is in recovery. The last case is retryable because the standby may be promoted.
 pub(crate) async fn open(
     options: &SourceOptions,
     server: &Server,
-    purpose: Purpose,
+    kind: SessionKind,
 ) -> Result<Connection, SourceError> {
-    // Read anew each time, so that what was changed is used.
-    let options = &*options.as_now()?;
+    // Reload on every attempt to pick up changed settings.
+    let options = &*options.reload()?;
     let tls = Tls::new(&options.tls)?;
-    let connecting = async {
-        let attempt = |encryption| attempt(options, server, purpose, encryption, &tls);
-        let (first, second) = options.tls.mode.attempts();
-        match (attempt(first).await, second) {
-            (Err(error), Some(second)) if may_hang_on_encryption(&error) => attempt(second).await,
+    let connect_future = async {
+        let attempt = |tls_policy| attempt(options, server, kind, tls_policy, &tls);
+        let (first_policy, fallback_policy) = options.tls.mode.tls_policies();
+        match (attempt(first_policy).await, fallback_policy) {
+            (Err(error), Some(fallback_policy)) if is_encryption_mismatch(&error) => {
+                attempt(fallback_policy).await
+            }
             (outcome, _) => outcome,
         }
     };
-    match tokio::time::timeout(options.connect_timeout, connecting).await {
+    match tokio::time::timeout(options.connect_timeout, connect_future).await {
         Ok(outcome) => outcome,
         Err(_) => Err(SourceError::Io {
             server: server.to_string(),
@@ -72,78 +76,83 @@ pub(crate) async fn open(
     }
 }
 
-/// Asks, as `pg_isready` does, whether the server lets anybody in; nobody is logged in. One that was
-/// told to stop when its clients have gone (`pg_ctl stop -m smart`) says so to new ones alone.
+/// Checks whether the server accepts connections, like `pg_isready`, without authenticating. A
+/// smart shutdown (`pg_ctl stop -m smart`) can only be detected by opening a new connection.
 ///
 /// # Errors
-/// The server's own when it lets nobody in; whatever else goes wrong is no answer to the question.
-pub async fn lets_in(options: &SourceOptions, server: &Server) -> Result<(), SourceError> {
+/// Returns the server's error if it rejects all connections. Other failures are ignored.
+pub async fn check_accepts_connections(
+    options: &SourceOptions,
+    server: &Server,
+) -> Result<(), SourceError> {
     let tls = Tls::new(&options.tls)?;
-    let asking = async {
-        let (encryption, _) = options.tls.mode.attempts();
-        let mut login = Login::begin(options, server, encryption, &tls).await?;
-        login.introduce(Purpose::Sql).await?;
-        login.connection.message(LOGGING_IN).await?;
-        // The question is answered, however that ends; a proxy may never end it.
-        let _ = tokio::time::timeout(LEAVING, login.connection.leave()).await;
+    let probe = async {
+        let (tls_policy, _) = options.tls.mode.tls_policies();
+        let mut handshake = Handshake::begin(options, server, tls_policy, &tls).await?;
+        handshake.send_startup(SessionKind::Sql).await?;
+        handshake.connection.read_message(LOGIN_OPERATION).await?;
+        // The probe has succeeded, so ignore the result. A proxy may never close the connection.
+        let _ = tokio::time::timeout(PROBE_CLOSE_TIMEOUT, handshake.connection.close()).await;
         Ok(())
     };
-    match tokio::time::timeout(options.connect_timeout, asking).await {
-        Ok(Err(error)) if SourceError::lets_nobody_in(&error) => Err(error),
+    match tokio::time::timeout(options.connect_timeout, probe).await {
+        Ok(Err(error)) if SourceError::is_cannot_connect_now(&error) => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Whether the other kind of connection could be welcome: TLS did not come about, or no line
-/// of pg_hba.conf lets this kind in.
-fn may_hang_on_encryption(error: &SourceError) -> bool {
+/// Returns whether retrying with the opposite encryption setting could succeed: either TLS failed,
+/// or no pg_hba.conf entry matches this connection type.
+fn is_encryption_mismatch(error: &SourceError) -> bool {
     matches!(error, SourceError::Tls(_)) || error.sqlstate() == Some("28000")
 }
 
 async fn attempt(
     options: &SourceOptions,
     server: &Server,
-    purpose: Purpose,
-    encryption: Encryption,
+    kind: SessionKind,
+    tls_policy: TlsPolicy,
     tls: &Tls<'_>,
 ) -> Result<Connection, SourceError> {
-    let mut login = Login::begin(options, server, encryption, tls).await?;
-    match login.run(purpose).await {
-        // With TLS 1.3 the server looks at our certificate after our handshake has ended.
-        Err(SourceError::Io { source, .. }) if tls::refusal(&source).is_some() => {
-            Err(SourceError::handshake(server, source))
+    let mut handshake = Handshake::begin(options, server, tls_policy, tls).await?;
+    match handshake.run(kind).await {
+        // With TLS 1.3, the server verifies the client certificate only after the client has
+        // completed its side of the handshake.
+        Err(SourceError::Io { source, .. }) if tls::rejection_reason(&source).is_some() => {
+            Err(SourceError::from_handshake(server, source))
         }
         Err(error) => {
             if error.is_login()
                 && let Some(password) = &options.password
             {
-                password.was_refused();
+                password.mark_rejected();
             }
             Err(error)
         }
-        Ok(()) if login.connection.is_in_recovery() => Err(SourceError::NotYet(format!(
-            "the server at {server} is in recovery, a standby that only reads; outboxd waits for a primary: name the primary in database.hostname, or all servers with commas between them"
+        Ok(()) if handshake.connection.is_in_recovery() => Err(SourceError::NotYet(format!(
+            "the server at {server} is in recovery (a read-only standby); waiting for a primary. Set \
+             database.hostname to the primary, or to a comma-separated list of all servers"
         ))),
-        Ok(()) => Ok(login.connection),
+        Ok(()) => Ok(handshake.connection),
     }
 }
 
-/// A login under way (PostgreSQL documentation, "Message Flow", "Start-up").
-struct Login<'o> {
+/// A startup handshake in progress (PostgreSQL documentation, "Message Flow", "Start-up").
+struct Handshake<'o> {
     options: &'o SourceOptions,
     is_encrypted: bool,
     binding: Option<postgres_protocol::authentication::sasl::ChannelBinding>,
     connection: Connection,
 }
 
-impl<'o> Login<'o> {
+impl<'o> Handshake<'o> {
     async fn begin(
         options: &'o SourceOptions,
         server: &Server,
-        encryption: Encryption,
+        tls_policy: TlsPolicy,
         tls: &Tls<'_>,
     ) -> Result<Self, SourceError> {
-        let socket = Socket::open(server, options.tcp_keepalive, encryption, tls).await?;
+        let socket = Socket::open(server, options.tcp_keepalive, tls_policy, tls).await?;
         Ok(Self {
             options,
             is_encrypted: socket.is_encrypted,
@@ -152,44 +161,49 @@ impl<'o> Login<'o> {
         })
     }
 
-    async fn run(&mut self, purpose: Purpose) -> Result<(), SourceError> {
-        self.introduce(purpose).await?;
+    async fn run(&mut self, kind: SessionKind) -> Result<(), SourceError> {
+        self.send_startup(kind).await?;
         self.authenticate().await?;
-        self.connection.until_ready(LOGGING_IN).await
+        self.connection.wait_until_ready(LOGIN_OPERATION).await
     }
 
-    /// Says who wants to log in, and what for.
-    async fn introduce(&mut self, purpose: Purpose) -> Result<(), SourceError> {
+    /// Sends the startup message.
+    async fn send_startup(&mut self, kind: SessionKind) -> Result<(), SourceError> {
         let mut parameters = vec![
             ("user", self.options.user.as_str()),
             ("database", self.options.database.as_str()),
-            ("application_name", APPLICATION_NAME),
             ("client_encoding", "UTF8"),
         ];
-        if purpose == Purpose::Replication {
+        if kind == SessionKind::Replication {
             parameters.push(("replication", "database"));
+            // An SQL session sets `application_name` later, because a pooler would pass a name
+            // given at startup on to clients that do not set their own.
+            parameters.push(("application_name", APPLICATION_NAME));
         }
-        self.say(|buffer| frontend::startup_message(parameters, buffer))
+        self.send(|buffer| frontend::startup_message(parameters, buffer))
             .await
     }
 
     async fn authenticate(&mut self) -> Result<(), SourceError> {
         let mut scram: Option<Scram> = None;
         loop {
-            match (self.connection.message(LOGGING_IN).await?, &mut scram) {
+            match (
+                self.connection.read_message(LOGIN_OPERATION).await?,
+                &mut scram,
+            ) {
                 (Message::AuthenticationOk, _) => return Ok(()),
                 (Message::AuthenticationSasl(body), None) => {
-                    let offered = body
+                    let mechanisms = body
                         .mechanisms()
                         .map(|name| Ok(name.to_owned()))
                         .collect::<Vec<_>>()
                         .map_err(|error| SourceError::Protocol {
-                            doing: LOGGING_IN,
+                            doing: LOGIN_OPERATION,
                             what: error.to_string(),
                         })?;
                     let exchange =
-                        Scram::begin(&offered, &self.password().await?, self.binding.take())?;
-                    self.say(|buffer| {
+                        Scram::begin(&mechanisms, &self.password().await?, self.binding.take())?;
+                    self.send(|buffer| {
                         frontend::sasl_initial_response(
                             exchange.mechanism(),
                             exchange.message(),
@@ -200,16 +214,16 @@ impl<'o> Login<'o> {
                     scram = Some(exchange);
                 }
                 (Message::AuthenticationSaslContinue(body), Some(exchange)) => {
-                    exchange.challenge(body.data())?;
-                    self.say(|buffer| frontend::sasl_response(exchange.message(), buffer))
+                    exchange.process_challenge(body.data())?;
+                    self.send(|buffer| frontend::sasl_response(exchange.message(), buffer))
                         .await?;
                 }
                 (Message::AuthenticationSaslFinal(body), Some(exchange)) => {
                     exchange.finish(body.data())?;
                 }
                 (Message::AuthenticationMd5Password(body), None) => {
-                    let answer = md5(&self.options.user, &self.password().await?, body.salt());
-                    self.send_password(answer.expose_secret()).await?;
+                    let hash = md5(&self.options.user, &self.password().await?, body.salt());
+                    self.send_password(hash.expose_secret()).await?;
                 }
                 (Message::AuthenticationCleartextPassword, None) if self.is_encrypted => {
                     let password = self.password().await?;
@@ -217,10 +231,12 @@ impl<'o> Login<'o> {
                 }
                 (Message::AuthenticationCleartextPassword, None) => {
                     return Err(SourceError::Login(
-                        "the server asks for the password in the clear on a connection that is not encrypted, and it was not sent; set database.sslmode=require, or the method scram-sha-256 in the server's pg_hba.conf".to_owned(),
+                        "the server requested a cleartext password on an unencrypted connection, so the password \
+                         was not sent; set database.sslmode=require, or use the scram-sha-256 method in the \
+                         server's pg_hba.conf".to_owned(),
                     ));
                 }
-                (other, _) => return Err(unknown_method(&other)),
+                (other, _) => return Err(unsupported_method_error(&other)),
             }
         }
     }
@@ -228,7 +244,7 @@ impl<'o> Login<'o> {
     async fn password(&self) -> Result<SecretString, SourceError> {
         let password = self.options.password.as_ref().ok_or_else(|| {
             SourceError::Login(format!(
-                "the server asks role {} for a password; set database.password",
+                "the server requires a password for role {}; set database.password",
                 self.options.user
             ))
         })?;
@@ -236,26 +252,27 @@ impl<'o> Login<'o> {
     }
 
     async fn send_password(&mut self, password: &str) -> Result<(), SourceError> {
-        self.say(|buffer| frontend::password_message(password.as_bytes(), buffer))
+        self.send(|buffer| frontend::password_message(password.as_bytes(), buffer))
             .await
     }
 
-    async fn say(
+    async fn send(
         &mut self,
         write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>,
     ) -> Result<(), SourceError> {
-        self.connection.put(LOGGING_IN, write)?;
-        self.connection.flush(LOGGING_IN).await
+        self.connection.enqueue(LOGIN_OPERATION, write)?;
+        self.connection.flush(LOGIN_OPERATION).await
     }
 }
 
-fn unknown_method(request: &Message) -> SourceError {
+fn unsupported_method_error(request: &Message) -> SourceError {
     let method = match request {
         Message::AuthenticationGss | Message::AuthenticationKerberosV5 => "GSSAPI (Kerberos)",
         Message::AuthenticationSspi => "SSPI",
-        _ => "another method than SCRAM-SHA-256, md5, password and cert",
+        _ => "a method other than SCRAM-SHA-256, md5, password or cert",
     };
     SourceError::Login(format!(
-        "the server asks for a login by {method}, which outboxd cannot do; give the role a line with scram-sha-256 or cert in the server's pg_hba.conf"
+        "the server requires authentication with {method}, which outboxd does not support; add a \
+         scram-sha-256 or cert entry for the role to the server's pg_hba.conf"
     ))
 }

@@ -1,3 +1,5 @@
+//! Database credentials: a password or an access token.
+
 use std::fmt;
 
 use secrecy::SecretString;
@@ -6,47 +8,48 @@ use crate::model::ErrorClass;
 use crate::source::postgres::SourceError;
 use crate::token::{TokenError, Tokens};
 
-/// What the role shows to be let in.
+/// The credential that the role authenticates with.
 #[derive(Clone)]
 pub enum Password {
     /// A password.
     Text(SecretString),
-    /// An access token in place of one.
+    /// An access token that is sent as the password.
     Token(Tokens),
 }
 
 impl Password {
-    /// What is to be shown now.
+    /// Returns the current password or token.
     ///
     /// # Errors
-    /// When there is no token (class retry, or fatal where it is refused for good).
+    /// Fails if a token cannot be obtained. The error is retryable unless the token request was
+    /// rejected permanently.
     pub async fn read(&self) -> Result<SecretString, SourceError> {
         match self {
             Self::Text(password) => Ok(password.clone()),
             Self::Token(tokens) => match tokens.get().await {
                 Ok(token) => Ok(token.secret.clone()),
-                Err(error) => Err(of_token(&error)),
+                Err(error) => Err(token_error(&error)),
             },
         }
     }
 
-    /// The server did not take it.
-    pub fn was_refused(&self) {
+    /// Records that the server rejected the credential.
+    pub fn mark_rejected(&self) {
         if let Self::Token(tokens) = self {
-            tokens.was_refused();
+            tokens.mark_rejected();
         }
     }
 }
 
-fn of_token(error: &TokenError) -> SourceError {
-    let said = format!("outboxd.database.login: {error}");
+fn token_error(error: &TokenError) -> SourceError {
+    let message = format!("outboxd.database.login: {error}");
     match error.class() {
-        ErrorClass::Fatal => SourceError::Login(said),
-        _ => SourceError::NotYet(said),
+        ErrorClass::Fatal => SourceError::Login(message),
+        _ => SourceError::NotYet(message),
     }
 }
 
-/// Shows nothing of it.
+/// Redacts the credential.
 impl fmt::Debug for Password {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Password")

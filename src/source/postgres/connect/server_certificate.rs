@@ -1,3 +1,5 @@
+//! Server certificate diagnostics and host name verification.
+
 use std::net::IpAddr;
 
 use openssl::nid::Nid;
@@ -6,94 +8,101 @@ use openssl::x509::{X509NameRef, X509Ref, X509StoreContextRef, X509VerifyResult}
 use crate::source::postgres::connect::server_list::Server;
 use crate::source::postgres::{Authorities, SourceError};
 
-/// The refusal of a server's certificate.
-pub(crate) fn refused(server: &Server, why: &str) -> SourceError {
-    SourceError::Tls(format!("The certificate of {server} is refused: {why}"))
+/// Returns the error for a rejected server certificate.
+pub(crate) fn rejection_error(server: &Server, reason: &str) -> SourceError {
+    SourceError::Tls(format!(
+        "The certificate presented by {server} was rejected: {reason}"
+    ))
 }
 
-/// What is wrong with a certificate or one of the authorities above it.
+/// A verification failure of the server certificate or of a CA certificate in its chain.
 #[derive(Debug)]
-pub(crate) struct Fault {
+pub(crate) struct CertificateError {
     result: X509VerifyResult,
     subject: String,
     issuer: String,
-    valid: (String, String),
-    /// Whether it is the server's own certificate, not an authority's.
-    is_own: bool,
+    validity: (String, String),
+    /// Whether the failure concerns the server certificate rather than a CA certificate.
+    is_leaf: bool,
 }
 
-impl Fault {
-    /// What OpenSSL has just found.
-    pub(crate) fn of(chain: &X509StoreContextRef) -> Self {
+impl CertificateError {
+    /// Captures the current error of an OpenSSL verification context.
+    pub(crate) fn from_context(chain: &X509StoreContextRef) -> Self {
         let certificate = chain.current_cert();
-        let shown = |name: fn(&X509Ref) -> &X509NameRef| {
-            certificate.map_or_else(String::new, |certificate| in_words(name(certificate)))
+        let format_field = |name: fn(&X509Ref) -> &X509NameRef| {
+            certificate.map_or_else(String::new, |certificate| format_name(name(certificate)))
         };
         Self {
             result: chain.error(),
-            subject: shown(X509Ref::subject_name),
-            issuer: shown(X509Ref::issuer_name),
-            valid: certificate.map_or_else(Default::default, |certificate| {
+            subject: format_field(X509Ref::subject_name),
+            issuer: format_field(X509Ref::issuer_name),
+            validity: certificate.map_or_else(Default::default, |certificate| {
                 (
                     certificate.not_before().to_string(),
                     certificate.not_after().to_string(),
                 )
             }),
-            is_own: chain.error_depth() == 0,
+            is_leaf: chain.error_depth() == 0,
         }
     }
 
-    /// What it is and what to do about it.
+    /// Describes the failure and how to fix it.
     pub(crate) fn describe(&self, authorities: &Authorities) -> String {
         let Self {
             result,
             subject,
             issuer,
-            valid: (from, until),
-            is_own,
+            validity: (not_before, not_after),
+            is_leaf,
         } = self;
         match result.as_raw() {
-            openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED if *is_own => format!(
-                "it expired on {until}. Renew it; ssl_cert_file on the server names its file"
+            openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED if *is_leaf => format!(
+                "the certificate expired on {not_after}. Renew it; see the server's ssl_cert_file setting for its location"
             ),
             openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED => format!(
-                "the authority '{subject}' above it expired on {until}. Renew the authority's certificate, on the server and in database.sslrootcert"
+                "the CA certificate '{subject}' in the chain expired on {not_after}. Renew the CA certificate on the \
+                 server and in database.sslrootcert"
             ),
             openssl_sys::X509_V_ERR_CERT_NOT_YET_VALID => format!(
-                "'{subject}' is valid from {from} on. Look at the clock of this host, or use another certificate until then"
+                "'{subject}' is not valid until {not_before}. Check this host's clock, or use another certificate \
+                 until then"
             ),
             openssl_sys::X509_V_ERR_INVALID_PURPOSE => format!(
-                "'{subject}' may not be used for this (its keyUsage or extendedKeyUsage). Have the server's certificate issued with extendedKeyUsage=serverAuth"
+                "the keyUsage or extendedKeyUsage of '{subject}' does not permit this use. Reissue the server \
+                 certificate with extendedKeyUsage=serverAuth"
             ),
             openssl_sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT
             | openssl_sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
             | openssl_sys::X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE
             | openssl_sys::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
             | openssl_sys::X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN => {
-                let whose = if *is_own && issuer == subject {
-                    "it is signed by itself, and it"
+                let prefix = if *is_leaf && issuer == subject {
+                    "the certificate is self-signed and"
                 } else {
-                    "it is signed by an authority that"
+                    "the certificate is signed by a CA that"
                 };
                 match authorities {
                     Authorities::File(path) => format!(
-                        "{whose} is not in database.sslrootcert ({}): '{issuer}'. Put the certificate of '{issuer}' into that file",
+                        "{prefix} is not in database.sslrootcert ({}): '{issuer}'. Add the certificate of '{issuer}' \
+                         to that file",
                         path.display()
                     ),
                     Authorities::System => format!(
-                        "{whose} is not among the authorities of this system: '{issuer}'. Set database.sslrootcert to a file with the certificate of '{issuer}'"
+                        "{prefix} is not in the system trust store: '{issuer}'. Set database.sslrootcert to a file \
+                         that contains the certificate of '{issuer}'"
                     ),
                 }
             }
-            _ => format!(
-                "{result}, says OpenSSL of '{subject}'. Have that certificate reissued without this fault"
-            ),
+            _ => {
+                format!("OpenSSL could not verify '{subject}': {result}. Reissue that certificate")
+            }
         }
     }
 }
 
-/// `CN=db, O=Example`
-fn in_words(name: &X509NameRef) -> String {
+/// Formats a distinguished name, such as `CN=db, O=Example`.
+fn format_name(name: &X509NameRef) -> String {
     let parts: Vec<String> = name
         .entries()
         .map(|entry| {
@@ -107,21 +116,21 @@ fn in_words(name: &X509NameRef) -> String {
     parts.join(", ")
 }
 
-/// Whether the certificate names the host, as libpq compares them (PostgreSQL documentation, libpq,
-/// "Client Verification of Server Certificates"): with its alternative names, and with its Common
-/// Name only where none of these is of the host's kind.
+/// Verifies that the certificate matches the host, as libpq does (PostgreSQL documentation, libpq,
+/// "Client Verification of Server Certificates"). The Common Name is used only if the certificate
+/// has no subject alternative name of the host's type (DNS name or IP address).
 ///
 /// # Errors
-/// Which names it has instead, and what to do.
-pub(crate) fn names(certificate: &X509Ref, host: &str) -> Result<(), String> {
-    let alternatives = certificate.subject_alt_names();
-    let alternatives = || alternatives.iter().flatten();
-    let mut hosts: Vec<&[u8]> = alternatives()
+/// Returns a message that lists the certificate's names and suggests a fix.
+pub(crate) fn verify_hostname(certificate: &X509Ref, host: &str) -> Result<(), String> {
+    let alt_names = certificate.subject_alt_names();
+    let alt_names = || alt_names.iter().flatten();
+    let mut hosts: Vec<&[u8]> = alt_names()
         .filter_map(|name| name.dnsname())
         .map(str::as_bytes)
         .collect();
-    let addresses: Vec<&[u8]> = alternatives().filter_map(|name| name.ipaddress()).collect();
-    let (has_its_kind, is_named) = match host.parse::<IpAddr>() {
+    let addresses: Vec<&[u8]> = alt_names().filter_map(|name| name.ipaddress()).collect();
+    let (has_san_of_host_type, is_address_match) = match host.parse::<IpAddr>() {
         Ok(IpAddr::V4(address)) => (
             !addresses.is_empty(),
             addresses.contains(&&address.octets()[..]),
@@ -132,42 +141,43 @@ pub(crate) fn names(certificate: &X509Ref, host: &str) -> Result<(), String> {
         ),
         Err(_) => (!hosts.is_empty(), false),
     };
-    if !has_its_kind {
+    if !has_san_of_host_type {
         let common_name = certificate
             .subject_name()
             .entries_by_nid(Nid::COMMONNAME)
             .next();
         hosts.extend(common_name.map(|name| name.data().as_slice()));
     }
-    if is_named || hosts.iter().any(|name| matches(name, host.as_bytes())) {
+    if is_address_match || hosts.iter().any(|name| matches_host(name, host.as_bytes())) {
         return Ok(());
     }
-    let mut all: Vec<String> = hosts
+    let mut certificate_names: Vec<String> = hosts
         .iter()
         .map(|name| String::from_utf8_lossy(name).into_owned())
         .collect();
-    all.extend(addresses.iter().map(|address| in_digits(address)));
-    let instead = match all.as_slice() {
-        [] => "it names no host".to_owned(),
-        names => format!("it is for {}", names.join(", ")),
+    certificate_names.extend(addresses.iter().map(|address| format_address(address)));
+    let description = match certificate_names.as_slice() {
+        [] => "the certificate contains no host name".to_owned(),
+        all_names => format!("the certificate is valid for {}", all_names.join(", ")),
     };
     Err(format!(
-        "{instead}, and not for '{host}'. Set database.hostname to a name that it has, or have it issued with '{host}' as a subjectAltName; database.sslmode=verify-ca leaves the name unchecked"
+        "{description}, so it does not match '{host}'. Set database.hostname to a name in the certificate, or \
+         reissue the certificate with '{host}' as a subjectAltName; database.sslmode=verify-ca skips the host name check"
     ))
 }
 
-fn in_digits(address: &[u8]) -> String {
-    let four = <[u8; 4]>::try_from(address).map(IpAddr::from);
-    let address = four.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+fn format_address(address: &[u8]) -> String {
+    let ipv4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
+    let address = ipv4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
     address.map_or_else(
-        |_| "an address that is none".to_owned(),
+        |_| "an invalid address".to_owned(),
         |address| address.to_string(),
     )
 }
 
-/// A name matches itself, and `*` as the whole first label any one label.
-fn matches(name: &[u8], host: &[u8]) -> bool {
-    let below = |domain: &[u8]| {
+/// Matches a host against a certificate name. A leftmost `*` label matches exactly one label.
+fn matches_host(name: &[u8], host: &[u8]) -> bool {
+    let is_subdomain_of = |domain: &[u8]| {
         let dot = host.iter().position(|&byte| byte == b'.');
         dot.is_some_and(|dot| {
             dot > 0
@@ -179,7 +189,7 @@ fn matches(name: &[u8], host: &[u8]) -> bool {
     name.eq_ignore_ascii_case(host)
         || name
             .strip_prefix(b"*.")
-            .is_some_and(|domain| !domain.is_empty() && below(domain))
+            .is_some_and(|domain| !domain.is_empty() && is_subdomain_of(domain))
 }
 
 #[cfg(test)]
@@ -198,13 +208,13 @@ mod tests {
 
     use super::*;
 
-    const DAY: i64 = 24 * 60 * 60;
+    const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
 
-    /// Signed by itself, and valid from one moment to another, in days from now.
-    fn certificate(common_name: &str, hosts: &[&str], (from, until): (i64, i64)) -> X509 {
+    /// Creates a self-signed certificate. The validity period is given in days from now.
+    fn certificate(common_name: &str, hosts: &[&str], (not_before, not_after): (i64, i64)) -> X509 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-        let at = |days| {
-            let seconds = i64::try_from(now.as_secs()).unwrap() + days * DAY;
+        let time_in_days = |days| {
+            let seconds = i64::try_from(now.as_secs()).unwrap() + days * SECONDS_PER_DAY;
             Asn1Time::from_unix(seconds).unwrap()
         };
         let group = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).unwrap();
@@ -215,16 +225,18 @@ mod tests {
         let mut builder = X509::builder().unwrap();
         builder.set_subject_name(&name).unwrap();
         builder.set_issuer_name(&name).unwrap();
-        builder.set_not_before(&at(from)).unwrap();
-        builder.set_not_after(&at(until)).unwrap();
+        builder.set_not_before(&time_in_days(not_before)).unwrap();
+        builder.set_not_after(&time_in_days(not_after)).unwrap();
         builder.set_pubkey(&key).unwrap();
         if !hosts.is_empty() {
-            let mut names = SubjectAlternativeName::new();
+            let mut alt_names = SubjectAlternativeName::new();
             for host in hosts {
-                names.dns(host);
+                alt_names.dns(host);
             }
-            let names = names.build(&builder.x509v3_context(None, None)).unwrap();
-            builder.append_extension(names).unwrap();
+            let alt_names = alt_names
+                .build(&builder.x509v3_context(None, None))
+                .unwrap();
+            builder.append_extension(alt_names).unwrap();
             builder.set_version(2).unwrap();
         }
         builder.sign(&key, MessageDigest::sha256()).unwrap();
@@ -232,8 +244,8 @@ mod tests {
     }
 
     #[test]
-    fn a_star_is_one_whole_label_at_the_left() {
-        for (name, host, fits) in [
+    fn wildcard_matches_exactly_one_leftmost_label() {
+        for (name, host, is_match) in [
             ("*.example.com", "db.example.com", true),
             ("*.EXAMPLE.com", "DB.example.COM", true),
             ("*.example.com", "a.db.example.com", false),
@@ -249,16 +261,16 @@ mod tests {
                 certificate("another", &["and-another", name], (-1, 1)),
                 certificate(name, &[], (-1, 1)),
             ] {
-                let outcome = names(&certificate, host);
-                assert_eq!(outcome.is_ok(), fits, "{name} for {host}: {outcome:?}");
+                let outcome = verify_hostname(&certificate, host);
+                assert_eq!(outcome.is_ok(), is_match, "{name} for {host}: {outcome:?}");
             }
         }
     }
 
     #[test]
-    fn what_is_wrong_comes_with_what_to_do() {
+    fn verification_errors_suggest_a_fix() {
         let file = Authorities::File(PathBuf::from("root.crt"));
-        let said = |certificate: &X509, is_trusted, authorities| {
+        let describe = |certificate: &X509, is_trusted, authorities| {
             let mut store = X509StoreBuilder::new().unwrap();
             if is_trusted {
                 store.add_cert(certificate.clone()).unwrap();
@@ -271,28 +283,31 @@ mod tests {
                     &Stack::new().unwrap(),
                     |chain| {
                         assert!(!chain.verify_cert()?);
-                        Ok(Fault::of(chain).describe(authorities))
+                        Ok(CertificateError::from_context(chain).describe(authorities))
                     },
                 )
                 .unwrap()
         };
-        let over = said(&certificate("db", &[], (-2, -1)), true, &file);
+        let expired_message = describe(&certificate("db", &[], (-2, -1)), true, &file);
         assert!(
-            over.contains("expired on") && over.contains("Renew it"),
-            "{over}"
+            expired_message.contains("expired on") && expired_message.contains("Renew it"),
+            "{expired_message}"
         );
-        let early = said(&certificate("db", &[], (1, 2)), true, &file);
-        assert!(early.contains("'CN=db' is valid from"), "{early}");
-        let unknown = certificate("db", &["db"], (-1, 1));
-        let in_file = said(&unknown, false, &file);
+        let not_yet_valid_message = describe(&certificate("db", &[], (1, 2)), true, &file);
         assert!(
-            in_file.contains("signed by itself, and it is not in database.sslrootcert (root.crt)"),
-            "{in_file}"
+            not_yet_valid_message.contains("'CN=db' is not valid until"),
+            "{not_yet_valid_message}"
         );
-        let on_system = said(&unknown, false, &Authorities::System);
+        let untrusted_certificate = certificate("db", &["db"], (-1, 1));
+        let ca_file_message = describe(&untrusted_certificate, false, &file);
         assert!(
-            on_system.contains("Set database.sslrootcert to a file"),
-            "{on_system}"
+            ca_file_message.contains("self-signed and is not in database.sslrootcert (root.crt)"),
+            "{ca_file_message}"
+        );
+        let system_store_message = describe(&untrusted_certificate, false, &Authorities::System);
+        assert!(
+            system_store_message.contains("Set database.sslrootcert to a file"),
+            "{system_store_message}"
         );
     }
 }

@@ -1,11 +1,13 @@
+//! Parsing and resolution of the configured database hosts.
+
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::source::postgres::SourceError;
 
-/// Where the database may be: hosts that are tried in order until one is a primary
-/// (PostgreSQL documentation, libpq, "Specifying Multiple Hosts").
+/// Candidate database hosts, tried in order until a primary is found (PostgreSQL documentation,
+/// libpq, "Specifying Multiple Hosts").
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerList(Vec<Host>);
 
@@ -16,36 +18,36 @@ pub(crate) struct Host {
     port: u16,
 }
 
-/// One server: a host of the list and one of its addresses. Sessions that belong together are
-/// opened to the same one, whatever the name means by then.
+/// A configured host resolved to one address. Related sessions connect to the same address, even if
+/// DNS changes in between.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
-    /// The host as configured, which its certificate has to name.
+    /// The configured host name, which the server certificate must match.
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
 }
 
-/// Why a list of hosts and ports cannot be used.
+/// An error in a list of hosts and ports.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ServerListError {
-    /// Nothing between two commas.
-    #[error("host {0} of the list is empty")]
+    /// An empty entry in the host list.
+    #[error("host {0} in the list is empty")]
     EmptyHost(usize),
-    /// Not a TCP port.
-    #[error("'{0}' is no port")]
+    /// An invalid TCP port.
+    #[error("'{0}' is not a valid port")]
     Port(String),
-    /// Ports are given neither once nor for each host.
-    #[error("there are {hosts} hosts and {ports} ports")]
+    /// The number of ports is neither one nor the number of hosts.
+    #[error("could not match {ports} ports to {hosts} hosts")]
     Count {
-        /// Entries of `database.hostname`.
+        /// Number of entries in `database.hostname`.
         hosts: usize,
-        /// Entries of `database.port`.
+        /// Number of entries in `database.port`.
         ports: usize,
     },
 }
 
 impl ServerList {
-    /// The only host, and its port, where there is only one.
+    /// Returns the host and port if the list has exactly one entry.
     pub fn only(&self) -> Option<(String, u16)> {
         match self.0.as_slice() {
             [host] => Some((host.name.clone(), host.port)),
@@ -53,23 +55,23 @@ impl ServerList {
         }
     }
 
-    /// Reads `database.hostname` and `database.port`: hosts with commas between them, and one
-    /// port for all or one for each. A host may bring its own port (`db1:5433`), as it can in
-    /// the URL that Debezium makes of it.
+    /// Parses `database.hostname` and `database.port`: comma-separated hosts, with either one port
+    /// for all or one per host. A host may include its own port (`db1:5433`), as in the JDBC URL
+    /// that Debezium builds.
     ///
     /// # Errors
-    /// When a host is empty, a port is no port, or their numbers differ.
+    /// Fails if a host is empty, a port is invalid, or the host and port counts differ.
     pub fn new(hosts: &str, ports: &str) -> Result<Self, ServerListError> {
         let ports: Vec<u16> = ports.split(',').map(port).collect::<Result<_, _>>()?;
         let names: Vec<&str> = hosts.split(',').map(str::trim).collect();
-        let count = ServerListError::Count {
+        let count_mismatch = ServerListError::Count {
             hosts: names.len(),
             ports: ports.len(),
         };
         let ports = match ports.as_slice() {
-            [one] => vec![*one; names.len()],
-            each if each.len() == names.len() => ports,
-            _ => return Err(count),
+            [shared_port] => vec![*shared_port; names.len()],
+            host_ports if host_ports.len() == names.len() => ports,
+            _ => return Err(count_mismatch),
         };
         let hosts = names.into_iter().zip(ports).enumerate();
         hosts
@@ -89,32 +91,34 @@ impl ServerList {
 impl Host {
     fn new(text: &str, default_port: u16) -> Result<Self, ServerListError> {
         let (name, port) = match text.rsplit_once(':') {
-            // More than one colon is an IPv6 address, unless brackets set the port apart.
-            Some((name, own)) if !name.contains(':') || name.ends_with(']') => (name, port(own)?),
+            // Multiple colons indicate an IPv6 address, which must be in brackets to have a port.
+            Some((name, explicit_port)) if !name.contains(':') || name.ends_with(']') => {
+                (name, port(explicit_port)?)
+            }
             _ => (text, default_port),
         };
-        let bare = name
+        let unbracketed_name = name
             .strip_prefix('[')
             .and_then(|rest| rest.strip_suffix(']'));
         Ok(Self {
-            name: bare.unwrap_or(name).to_owned(),
+            name: unbracketed_name.unwrap_or(name).to_owned(),
             port,
         })
     }
 
-    /// Asks what the name means now. A name can have several addresses.
+    /// Resolves the host name to one or more addresses.
     ///
     /// # Errors
-    /// When it means nothing, or nobody answers within `limit`.
+    /// Fails if the name cannot be resolved within `limit`.
     pub(crate) async fn resolve(&self, limit: Duration) -> Result<Vec<Server>, SourceError> {
-        let asking = tokio::net::lookup_host((self.name.as_str(), self.port));
-        let found = match tokio::time::timeout(limit, asking).await {
-            Ok(found) => found,
+        let lookup = tokio::net::lookup_host((self.name.as_str(), self.port));
+        let lookup_result = match tokio::time::timeout(limit, lookup).await {
+            Ok(lookup_result) => lookup_result,
             Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
         };
-        let addresses = found.map_err(|source| SourceError::Io {
+        let addresses = lookup_result.map_err(|source| SourceError::Io {
             server: self.to_string(),
-            doing: "looking up its address",
+            doing: "resolving the host name",
             source,
         })?;
         Ok(addresses
@@ -131,7 +135,7 @@ fn port(text: &str) -> Result<u16, ServerListError> {
     port.ok_or_else(|| ServerListError::Port(text.trim().to_owned()))
 }
 
-/// `db1:5432`, with brackets around an IPv6 address.
+/// Formats as `db1:5432`, with brackets around an IPv6 address.
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name.parse::<IpAddr>() {
@@ -141,7 +145,7 @@ impl fmt::Display for Host {
     }
 }
 
-/// `db1:5432, db2:5432`
+/// Formats as `db1:5432, db2:5432`.
 impl fmt::Display for ServerList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, host) in self.0.iter().enumerate() {
@@ -152,7 +156,7 @@ impl fmt::Display for ServerList {
     }
 }
 
-/// `db1:5432 (10.0.0.7)`, and the address alone where no name was given.
+/// Formats as `db1:5432 (10.0.0.7)`, or as the address alone if the host is an IP address.
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.name.parse::<IpAddr>().is_ok() {
@@ -173,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_lists_as_libpq_does() {
+    fn parses_host_lists_like_libpq() {
         for (hosts, ports, expected) in [
             ("db", "5432", "db:5432"),
             (" a , b ", "5432", "a:5432, b:5432"),
@@ -187,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_list() {
+    fn rejects_malformed_lists() {
         use ServerListError::{Count, EmptyHost, Port};
         for (hosts, ports, expected) in [
             ("a,,b", "1", EmptyHost(2)),
@@ -200,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_shown_with_name_and_address() {
+    fn server_display_includes_name_and_address() {
         let server = |name: &str, address: &str| Server {
             name: name.to_owned(),
             address: address.parse().unwrap(),

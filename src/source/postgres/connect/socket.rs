@@ -1,3 +1,5 @@
+//! TCP connections to the server, optionally upgraded to TLS.
+
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -7,17 +9,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
 
-use crate::source::peer::notice_a_dead_peer;
+use crate::source::peer::enable_dead_peer_detection;
 use crate::source::postgres::SourceError;
 use crate::source::postgres::connect::server_list::Server;
 use crate::source::postgres::connect::tls::{Tls, channel_binding};
 
-/// A server that does not take our few bytes for this long is gone.
+/// A server that does not accept a small write within this time is considered unavailable.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A byte stream in both directions, encrypted or not.
+/// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + Sync {
-    /// The socket below.
+    /// Returns the underlying TCP socket.
     fn tcp(&self) -> &TcpStream;
 }
 
@@ -33,73 +35,75 @@ impl Duplex for SslStream<BufReader<TcpStream>> {
     }
 }
 
-/// A connection on which the startup message may be sent.
+/// A connection that is ready for the startup message.
 pub(crate) struct Socket {
     pub(crate) io: Box<dyn Duplex>,
     pub(crate) is_encrypted: bool,
-    /// What a SCRAM login can be bound to, where encrypted.
+    /// SCRAM channel binding data, if the connection is encrypted.
     pub(crate) binding: Option<ChannelBinding>,
 }
 
-/// Whether one attempt to connect asks for TLS.
+/// The TLS policy of one connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Encryption {
-    /// It does not.
+pub(crate) enum TlsPolicy {
+    /// Does not request TLS.
     Never,
-    /// It does, and goes on in the clear where the server has none.
+    /// Requests TLS and falls back to plaintext if the server does not support it.
     IfOffered,
-    /// It does, and ends where the server has none.
+    /// Requests TLS and fails if the server does not support it.
     Always,
 }
 
 impl Socket {
-    /// Connects to the server's address and encrypts before anything else is said
-    /// (PostgreSQL documentation, "SSL Session Encryption").
+    /// Connects to the server and negotiates TLS before sending anything else (PostgreSQL
+    /// documentation, "SSL Session Encryption").
     ///
     /// # Errors
-    /// When the server cannot be reached, has no TLS, or its certificate or ours is refused.
+    /// Fails if the server is unreachable or does not support TLS, or if either side rejects the
+    /// other's certificate.
     pub(crate) async fn open(
         server: &Server,
         keepalive: bool,
-        encryption: Encryption,
+        tls_policy: TlsPolicy,
         tls: &Tls<'_>,
     ) -> Result<Self, SourceError> {
-        let io_error = |doing| {
+        let io_error = |operation| {
             move |source| SourceError::Io {
                 server: server.to_string(),
-                doing,
+                doing: operation,
                 source,
             }
         };
         let mut socket = TcpStream::connect(server.address)
             .await
             .map_err(io_error("connecting"))?;
-        notice_a_dead_peer(&socket, keepalive).map_err(io_error("connecting"))?;
-        // Positions are few bytes and should leave at once.
+        enable_dead_peer_detection(&socket, keepalive).map_err(io_error("connecting"))?;
+        // Status updates are small and should be sent immediately.
         socket.set_nodelay(true).map_err(io_error("connecting"))?;
-        if encryption == Encryption::Never {
+        if tls_policy == TlsPolicy::Never {
             return Ok(Self::plain(socket));
         }
         let mut request = BytesMut::new();
         frontend::ssl_request(&mut request);
         write_all(&mut socket, &mut request)
             .await
-            .map_err(io_error("asking for TLS"))?;
+            .map_err(io_error("requesting TLS"))?;
         match (
-            socket.read_u8().await.map_err(io_error("asking for TLS"))?,
-            encryption,
+            socket.read_u8().await.map_err(io_error("requesting TLS"))?,
+            tls_policy,
         ) {
             (b'S', _) => {}
-            (b'N', Encryption::IfOffered) => return Ok(Self::plain(socket)),
+            (b'N', TlsPolicy::IfOffered) => return Ok(Self::plain(socket)),
             (b'N', _) => {
                 return Err(SourceError::Tls(format!(
-                    "database.sslmode asks for TLS, but the server at {server} has none; set ssl=on there, or database.sslmode=disable here if the network is trusted"
+                    "database.sslmode requires TLS, but the server at {server} does not support it; enable ssl in \
+                     the server's configuration (ssl=on), or set database.sslmode=disable if the network is trusted"
                 )));
             }
-            // What it says is not shown: nobody knows yet who says it (CVE-2024-10977).
+            // Do not show the error text: the server is not authenticated yet (CVE-2024-10977).
             _ => {
                 return Err(SourceError::NotYet(format!(
-                    "the server at {server} answered the request for TLS with an error; its log says which"
+                    "the server at {server} responded to the TLS request with an error; see the server log for details"
                 )));
             }
         }
@@ -122,19 +126,19 @@ impl Socket {
     }
 }
 
-/// Writes all that waits in `outbound`.
+/// Writes and flushes the contents of `outbound`.
 ///
 /// # Errors
-/// The socket's own, or `TimedOut` when the server takes nothing for 20 s.
+/// Returns the socket error, or `TimedOut` if the write does not complete within 20 s.
 pub(crate) async fn write_all(
     io: &mut (impl AsyncWrite + Unpin),
     outbound: &mut BytesMut,
 ) -> std::io::Result<()> {
-    let writing = async {
+    let write_future = async {
         io.write_all_buf(outbound).await?;
         io.flush().await
     };
-    match tokio::time::timeout(WRITE_TIMEOUT, writing).await {
+    match tokio::time::timeout(WRITE_TIMEOUT, write_future).await {
         Ok(outcome) => outcome,
         Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
     }

@@ -1,3 +1,5 @@
+//! TLS for database connections, implemented with OpenSSL.
+
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -16,39 +18,38 @@ use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
 
-use crate::source::postgres::connect::server_certificate::{self, Fault};
+use crate::source::postgres::connect::server_certificate::{self, CertificateError};
 use crate::source::postgres::connect::server_list::Server;
 use crate::source::postgres::{Authorities, ClientCertificate, SourceError, SslMode, TlsOptions};
 
-/// TLS with the database as `database.sslmode` asks for it. OpenSSL does it, as it does for libpq,
-/// so that a server that psql trusts is trusted here, and no other.
+/// A TLS client configured by `database.sslmode`. It uses OpenSSL, like libpq, so that outboxd
+/// trusts exactly the servers that psql trusts.
 pub(crate) struct Tls<'o> {
     context: SslContext,
     options: &'o TlsOptions,
 }
 
 impl<'o> Tls<'o> {
-    /// Reads the files that the options name.
+    /// Builds the TLS context from the configured certificate files.
     ///
     /// # Errors
-    /// When a certificate file cannot be read or holds something else, or the system has no
-    /// authorities to trust.
+    /// Fails if a certificate file is unreadable or invalid, or the system trust store is empty.
     pub(crate) fn new(options: &'o TlsOptions) -> Result<Self, SourceError> {
-        // Not a connector, which would read all of the system's authorities for each session.
-        let mut builder = SslContextBuilder::new(SslMethod::tls_client()).map_err(no_setup)?;
+        // `SslConnector` is avoided because it loads the system trust store for every session.
+        let mut builder = SslContextBuilder::new(SslMethod::tls_client()).map_err(setup_error)?;
         builder
             .set_min_proto_version(Some(SslVersion::TLS1_2))
-            .map_err(no_setup)?;
-        if checks_authority(options) {
-            let trusted = store(authorities(options)?).map_err(no_setup)?;
-            builder.set_cert_store(trusted);
+            .map_err(setup_error)?;
+        if should_verify_ca(options) {
+            let trust_store = build_trust_store(authorities(options)?).map_err(setup_error)?;
+            builder.set_cert_store(trust_store);
         } else {
             builder.set_verify(SslVerifyMode::NONE);
         }
         if let Some(client) = &options.client
             && options.mode != SslMode::Disable
         {
-            present(client, &mut builder)?;
+            set_client_certificate(client, &mut builder)?;
         }
         Ok(Self {
             context: builder.build(),
@@ -56,72 +57,76 @@ impl<'o> Tls<'o> {
         })
     }
 
-    /// Encrypts the connection and makes sure of who is at its other end.
+    /// Performs the TLS handshake and verifies the server's identity.
     ///
     /// # Errors
-    /// When the server's certificate or ours is refused (class fatal), or the connection broke.
+    /// Fails if either certificate is rejected (a fatal error) or the connection is lost.
     pub(crate) async fn connect(
         &self,
         server: &Server,
         socket: TcpStream,
     ) -> Result<SslStream<BufReader<TcpStream>>, SourceError> {
         let fault = Arc::new(OnceLock::new());
-        let ssl = self.session(server, &fault).map_err(no_setup)?;
-        // The server encrypts each message by itself, and one read of the socket should bring many of
-        // them. OpenSSL's own read-ahead moves all that it has read with each of them.
-        let socket = BufReader::with_capacity(READ_AT_ONCE, socket);
-        let mut stream = SslStream::new(ssl, socket).map_err(no_setup)?;
+        let ssl = self.new_session(server, &fault).map_err(setup_error)?;
+        // The server encrypts each message separately, so buffer the socket to fetch many TLS
+        // records per read. OpenSSL's built-in read-ahead moves its whole buffer after each record.
+        let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
+        let mut stream = SslStream::new(ssl, socket).map_err(setup_error)?;
         let outcome = Pin::new(&mut stream).connect().await;
         if let Some(fault) = fault.get() {
             let authorities = &self.options.authorities;
-            return Err(server_certificate::refused(
+            return Err(server_certificate::rejection_error(
                 server,
                 &fault.describe(authorities),
             ));
         }
         outcome.map_err(|error| {
             let error = error.into_io_error().unwrap_or_else(std::io::Error::other);
-            SourceError::handshake(server, error)
+            SourceError::from_handshake(server, error)
         })?;
         if self.options.mode == SslMode::VerifyFull {
             let certificate = stream.ssl().peer_certificate();
             let certificate = certificate.ok_or_else(|| {
-                server_certificate::refused(
+                server_certificate::rejection_error(
                     server,
-                    "there is none; set ssl_cert_file on the server",
+                    "the server did not present a certificate; set ssl_cert_file on the server",
                 )
             })?;
-            server_certificate::names(&certificate, &server.name)
-                .map_err(|why| server_certificate::refused(server, &why))?;
+            server_certificate::verify_hostname(&certificate, &server.name)
+                .map_err(|reason| server_certificate::rejection_error(server, &reason))?;
         }
         Ok(stream)
     }
 
-    /// One that keeps what it finds wrong with the server's certificate in `fault`.
-    fn session(&self, server: &Server, fault: &Arc<OnceLock<Fault>>) -> Result<Ssl, ErrorStack> {
+    /// Creates a TLS session that stores the first certificate verification failure in `fault`.
+    fn new_session(
+        &self,
+        server: &Server,
+        fault: &Arc<OnceLock<CertificateError>>,
+    ) -> Result<Ssl, ErrorStack> {
         let mut ssl = Ssl::new(&self.context)?;
         if server.name.parse::<IpAddr>().is_err() {
             ssl.set_hostname(&server.name)?;
         }
-        if checks_authority(self.options) {
+        if should_verify_ca(self.options) {
             let fault = Arc::clone(fault);
-            ssl.set_verify_callback(SslVerifyMode::PEER, move |is_right, chain| {
-                if !is_right {
-                    fault.get_or_init(|| Fault::of(chain));
+            ssl.set_verify_callback(SslVerifyMode::PEER, move |is_valid, chain| {
+                if !is_valid {
+                    fault.get_or_init(|| CertificateError::from_context(chain));
                 }
-                is_right
+                is_valid
             });
         }
         Ok(ssl)
     }
 }
 
-/// Encrypted bytes that are read from the socket together.
-const READ_AT_ONCE: usize = 64 * 1024;
+/// Size of the buffer for encrypted input, in bytes.
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 
-/// What the modes mean in libpq (PostgreSQL documentation, libpq, "Protection Provided in
-/// Different Modes"): require checks the authority where one is given.
-fn checks_authority(options: &TlsOptions) -> bool {
+/// Returns whether the certificate chain is verified. As in libpq, `require` verifies it if a CA
+/// file is configured (PostgreSQL documentation, libpq, "Protection Provided in Different Modes").
+fn should_verify_ca(options: &TlsOptions) -> bool {
     match options.mode {
         SslMode::Disable | SslMode::Allow | SslMode::Prefer => false,
         SslMode::Require => matches!(options.authorities, Authorities::File(_)),
@@ -129,57 +134,61 @@ fn checks_authority(options: &TlsOptions) -> bool {
     }
 }
 
-fn no_setup(error: ErrorStack) -> SourceError {
-    SourceError::Tls(format!("TLS cannot be set up: {error}"))
+fn setup_error(error: ErrorStack) -> SourceError {
+    SourceError::Tls(format!("could not set up TLS: {error}"))
 }
 
-/// The certificates of the authorities to trust.
+/// Loads the trusted CA certificates.
 fn authorities(options: &TlsOptions) -> Result<Vec<X509>, SourceError> {
-    let Authorities::File(path) = &options.authorities else {
-        let found = crate::tls::system_roots();
-        if found.is_empty() {
+    let Authorities::File(ca_path) = &options.authorities else {
+        let certificates = crate::tls::system_roots();
+        if certificates.is_empty() {
             return Err(SourceError::Tls(
-                "database.sslmode asks to check the server's certificate, but this system has no certificate authorities; install ca-certificates or set database.sslrootcert".to_owned(),
+                "database.sslmode requires verification of the server certificate, but this system has no CA \
+                 certificates; install ca-certificates or set database.sslrootcert".to_owned(),
             ));
         }
-        return Ok(found);
+        return Ok(certificates);
     };
-    let found = std::fs::read(path)
+    let certificates = std::fs::read(ca_path)
         .map_err(|error| format!("cannot be read: {error}"))
         .and_then(|content| {
             X509::stack_from_pem(&content)
-                .map_err(|error| format!("cannot be read: {}", reasons(&error)))
+                .map_err(|error| format!("cannot be read: {}", format_reasons(&error)))
         });
-    match found {
-        Ok(found) if found.is_empty() => Err("holds no certificate".to_owned()),
-        found => found,
+    match certificates {
+        Ok(certificates) if certificates.is_empty() => Err("does not contain a certificate".to_owned()),
+        certificates => certificates,
     }
-    .map_err(|why| {
+    .map_err(|reason| {
         SourceError::Tls(format!(
-            "database.sslrootcert: {} {why}; give a PEM file with the certificates of the authorities to trust",
-            path.display()
+            "database.sslrootcert: {} {reason}; specify a PEM file with the trusted CA certificates",
+            ca_path.display()
         ))
     })
 }
 
-/// Each of the certificates is trusted by itself, also one that another authority signed: the JDBC
-/// driver does so, and a file with the server's own certificate or with an intermediate one is common.
-fn store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
-    let mut store = X509StoreBuilder::new()?;
+/// Builds a store in which every certificate is a trust anchor, even if it is not self-signed. This
+/// matches the JDBC driver, and CA files often contain only a server or intermediate certificate.
+fn build_trust_store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
+    let mut builder = X509StoreBuilder::new()?;
     for certificate in authorities {
-        store.add_cert(certificate)?;
+        builder.add_cert(certificate)?;
     }
-    store.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
-    Ok(store.build())
+    builder.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+    Ok(builder.build())
 }
 
-/// Shows our own certificate to a server that asks for one.
-fn present(client: &ClientCertificate, builder: &mut SslContextBuilder) -> Result<(), SourceError> {
+/// Configures the client certificate to present when the server requests one.
+fn set_client_certificate(
+    client: &ClientCertificate,
+    builder: &mut SslContextBuilder,
+) -> Result<(), SourceError> {
     let (chain, key) = client.read()?;
-    let use_them = || {
+    let install = || {
         let mut chain = chain.into_iter();
-        if let Some(own) = chain.next() {
-            builder.set_certificate(&own)?;
+        if let Some(leaf) = chain.next() {
+            builder.set_certificate(&leaf)?;
         }
         for authority in chain {
             builder.add_extra_chain_cert(authority)?;
@@ -187,25 +196,25 @@ fn present(client: &ClientCertificate, builder: &mut SslContextBuilder) -> Resul
         builder.set_private_key(&key)?;
         builder.check_private_key()
     };
-    use_them().map_err(|error| {
+    install().map_err(|error| {
         SourceError::Tls(format!(
             "database.sslcert {} and database.sslkey {} cannot be used together: {}",
             client.certificate.display(),
             client.key.display(),
-            reasons(&error)
+            format_reasons(&error)
         ))
     })
 }
 
-/// Channel binding data for SCRAM-SHA-256-PLUS: the hash of the server's certificate
+/// Computes the SCRAM-SHA-256-PLUS channel binding data: the hash of the server certificate
 /// (`tls-server-end-point`, RFC 5929 section 4.1).
 ///
-/// `None` when the certificate's signature algorithm has no single hash (Ed25519 …); then
-/// plain SCRAM-SHA-256 is used.
+/// Returns `None` if the certificate's signature algorithm has no single hash function (such as
+/// Ed25519), in which case plain SCRAM-SHA-256 is used.
 pub(crate) fn channel_binding(certificate: &X509Ref) -> Option<ChannelBinding> {
     let algorithm = certificate.signature_algorithm().object().nid();
     let digest = match algorithm.signature_algorithms()?.digest {
-        // RFC 5929: where the certificate is signed with MD5 or SHA-1, SHA-256 is used instead.
+        // RFC 5929 requires SHA-256 for certificates signed with MD5 or SHA-1.
         Nid::MD5 | Nid::SHA1 => MessageDigest::sha256(),
         digest => MessageDigest::from_nid(digest)?,
     };
@@ -213,17 +222,17 @@ pub(crate) fn channel_binding(certificate: &X509Ref) -> Option<ChannelBinding> {
     Some(ChannelBinding::tls_server_end_point(hash.to_vec()))
 }
 
-/// Why TLS itself said no, in OpenSSL's words; `None` where the connection broke instead.
-pub(crate) fn refusal(error: &std::io::Error) -> Option<String> {
+/// Returns OpenSSL's reason for a TLS-level rejection, or `None` if the connection was lost.
+pub(crate) fn rejection_reason(error: &std::io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<openssl::ssl::Error>()?;
-    let said = reasons(error.ssl_error()?);
-    // OpenSSL 3 says so of a connection that ended without a farewell.
-    let is_end = said.contains("unexpected eof");
-    (error.code() == ErrorCode::SSL && !is_end).then_some(said)
+    let reason = format_reasons(error.ssl_error()?);
+    // OpenSSL 3 reports this when the peer disconnects without close_notify.
+    let is_eof = reason.contains("unexpected eof");
+    (error.code() == ErrorCode::SSL && !is_eof).then_some(reason)
 }
 
-/// What OpenSSL says, without the places in its source.
-pub(crate) fn reasons(error: &ErrorStack) -> String {
+/// Formats OpenSSL's error reasons without their source locations.
+pub(crate) fn format_reasons(error: &ErrorStack) -> String {
     let reasons: Vec<&str> = error
         .errors()
         .iter()

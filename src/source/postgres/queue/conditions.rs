@@ -1,56 +1,21 @@
+//! SQL conditions and assignments derived from a table's mapping.
+
 use postgres_protocol::escape::escape_literal;
 
-use super::columns::{ErrorColumn, Processed, ProcessedKind, TimeColumn};
-use super::{Keep, Queue};
-use crate::source::postgres::{DeliveredRows, RowCondition};
+use crate::source::poll::{
+    ErrorColumn, Keep, ProcessedColumn, ProcessedKind, TableMapping, TimeColumn,
+};
+use crate::source::table::{DeliveredRows, RowCondition};
 
-/// What its columns say of a row, as SQL.
-impl Queue {
-    /// The column that counts refusals, if there is one: without it no row can be dead.
-    pub fn attempts(&self) -> Option<&str> {
-        self.attempts.as_deref()
-    }
-
-    /// Index of the column that says when a row was written.
-    pub fn created(&self) -> Option<usize> {
-        self.created.as_ref().map(|created| created.index)
-    }
-
-    /// The column by which rows are read.
-    pub fn order_column(&self) -> &str {
-        let column = self.relation.columns.get(self.order_index);
-        column.map_or("", |column| &column.name)
-    }
-
-    /// The column that says when a row was written, if there is one.
-    pub fn created_column(&self) -> Option<&str> {
-        let column = self.relation.columns.get(self.created()?);
-        column.map(|column| column.name.as_str())
-    }
-
-    /// How long delivered rows stay.
-    pub fn keep(&self) -> Keep {
-        self.keep
-    }
-
-    /// The column with the reason why a row was refused last, if there is one.
-    pub fn error(&self) -> Option<&str> {
-        self.error.as_ref().map(|column| column.name.as_str())
-    }
-
-    /// What notes this text as the reason.
-    pub(super) fn note(&self, reason: &str) -> Option<String> {
+impl TableMapping {
+    /// Returns the assignment that stores `reason` in the error column.
+    pub(super) fn error_assignment(&self, reason: &str) -> Option<String> {
         let ErrorColumn { name, length } = self.error.as_ref()?;
-        let cut: String = reason.chars().take(*length).collect();
-        Some(format!("{name} = {}", escape_literal(&cut)))
+        let truncated_reason: String = reason.chars().take(*length).collect();
+        Some(format!("{name} = {}", escape_literal(&truncated_reason)))
     }
 
-    /// Whether it can be told when a row was delivered, or at least written.
-    pub fn knows_age_of_delivered(&self) -> bool {
-        self.processed_before(0).is_some()
-    }
-
-    /// The column that says what is delivered, unless rows are deleted instead.
+    /// Returns the processed column, or `None` if delivered rows are deleted instead.
     pub(super) fn processed(&self) -> Option<&str> {
         let processed = self.processed.as_ref();
         processed
@@ -58,16 +23,11 @@ impl Queue {
             .map(|column| column.name.as_str())
     }
 
-    /// Whether it can be told how long a row waits.
-    pub fn knows_age(&self) -> bool {
-        self.created.is_some()
-    }
-
-    /// The statement for an index that has the rows to be delivered, and no others; `None` where delivered
-    /// rows are gone.
+    /// Returns the statement that creates a partial index on pending rows, or `None` if delivered
+    /// rows are deleted.
     pub fn pending_index(&self) -> Option<String> {
         self.processed()?;
-        let concurrently = match self.table.partitioned {
+        let concurrently = match self.table.is_partitioned {
             true => "",
             false => "CONCURRENTLY ",
         };
@@ -75,112 +35,117 @@ impl Queue {
             "CREATE INDEX {concurrently}ON {} ({}) WHERE {};",
             self.table.quoted(),
             self.order,
-            self.pending()
+            self.pending_condition()
         ))
     }
 
-    /// The columns that are written to.
-    pub fn written(&self) -> Vec<&str> {
-        let all = [self.processed(), self.attempts(), self.error()];
-        all.into_iter().flatten().collect()
+    /// Returns the columns that outboxd updates.
+    pub fn updated_columns(&self) -> Vec<&str> {
+        let columns = [self.processed(), self.attempts(), self.error()];
+        columns.into_iter().flatten().collect()
     }
 
-    /// What is not delivered yet, dead or not.
-    pub(super) fn pending(&self) -> String {
+    /// Returns the condition for undelivered rows, including dead ones.
+    pub(super) fn pending_condition(&self) -> String {
         match &self.processed {
             None => "true".to_owned(),
-            Some(Processed { name, kind }) => match kind {
+            Some(ProcessedColumn { name, kind }) => match kind {
                 ProcessedKind::Time { .. } => format!("{name} IS NULL"),
-                ProcessedKind::Flag { may_be_null: false } => format!("NOT {name}"),
-                ProcessedKind::Flag { may_be_null: true } => format!("{name} IS NOT TRUE"),
+                ProcessedKind::Flag { is_nullable: false } => format!("NOT {name}"),
+                ProcessedKind::Flag { is_nullable: true } => format!("{name} IS NOT TRUE"),
             },
         }
     }
 
-    /// The rows that are delivered.
+    /// Returns the condition for delivered rows.
     pub fn delivered(&self) -> RowCondition {
-        let condition = format!("({}) IS NOT TRUE", self.pending());
+        let condition = format!("({}) IS NOT TRUE", self.pending_condition());
         RowCondition::Delivered(DeliveredRows(condition))
     }
 
-    /// What was refused too often; `None` where nobody counts.
-    pub(super) fn dead(&self) -> Option<String> {
+    /// Returns the condition for dead rows, or `None` if attempts are not tracked.
+    pub(super) fn dead_condition(&self) -> Option<String> {
         let attempts = self.attempts.as_ref()?;
         Some(format!("{attempts} >= {}", self.max_attempts))
     }
 
-    /// What is to be delivered.
-    pub(super) fn open(&self) -> String {
+    /// Returns the condition for pending rows that are not dead.
+    pub(super) fn deliverable_condition(&self) -> String {
         match &self.attempts {
-            None => self.pending(),
+            None => self.pending_condition(),
             Some(attempts) => format!(
                 "{} AND coalesce({attempts}, 0) < {}",
-                self.pending(),
+                self.pending_condition(),
                 self.max_attempts
             ),
         }
     }
 
-    /// What no worker of another make has leased; `None` where nobody notes that.
-    pub(super) fn free(&self) -> Option<String> {
-        let TimeColumn { name, is_utc, .. } = self.leased.as_ref()?;
-        Some(format!("({name} IS NULL OR {name} < {})", now(*is_utc)))
+    /// Returns the condition for rows not leased by a third-party worker, if there is a lease
+    /// column.
+    pub(super) fn unleased_condition(&self) -> Option<String> {
+        let TimeColumn { name, is_utc, .. } = self.lease_column.as_ref()?;
+        Some(format!(
+            "({name} IS NULL OR {name} < {})",
+            now_expression(*is_utc)
+        ))
     }
 
-    /// What marks a row as delivered.
-    pub(super) fn marking(&self) -> Option<String> {
-        let Processed { name, kind } = self.processed.as_ref()?;
+    /// Returns the assignment that marks a row as delivered.
+    pub(super) fn processed_assignment(&self) -> Option<String> {
+        let ProcessedColumn { name, kind } = self.processed.as_ref()?;
         Some(match kind {
-            ProcessedKind::Time { is_utc } => format!("{name} = {}", now(*is_utc)),
+            ProcessedKind::Time { is_utc } => format!("{name} = {}", now_expression(*is_utc)),
             ProcessedKind::Flag { .. } => format!("{name} = true"),
         })
     }
 
-    /// What is delivered since at least so many days.
-    pub(super) fn processed_before(&self, days: u32) -> Option<String> {
-        let Processed { name, kind } = self.processed.as_ref()?;
-        let limit = match (kind, &self.created) {
+    /// Returns the condition for rows delivered more than `days` days ago.
+    pub(super) fn processed_before_condition(&self, days: u32) -> Option<String> {
+        let ProcessedColumn { name, kind } = self.processed.as_ref()?;
+        let time_column = match (kind, &self.created) {
             (ProcessedKind::Time { is_utc }, _) => (name, *is_utc),
-            // A flag says nothing of when.
+            // A flag has no timestamp, so use the creation time.
             (ProcessedKind::Flag { .. }, Some(created)) => (&created.name, created.is_utc),
             (ProcessedKind::Flag { .. }, None) => return None,
         };
-        let now = now(limit.1);
-        let is_processed = match kind {
+        let now_expression = now_expression(time_column.1);
+        let flag_condition = match kind {
             ProcessedKind::Time { .. } => String::new(),
             ProcessedKind::Flag { .. } => format!("{name} AND "),
         };
         Some(format!(
-            "{is_processed}{} < {now} - interval '{days} days'",
-            limit.0
+            "{flag_condition}{} < {now_expression} - interval '{days} days'",
+            time_column.0
         ))
     }
 
-    /// The seconds since a row was written.
-    pub(super) fn age(&self) -> Option<String> {
+    /// Returns the expression for a row's age in seconds.
+    pub(super) fn age_expression(&self) -> Option<String> {
         let TimeColumn { name, is_utc, .. } = self.created.as_ref()?;
-        let at = match is_utc {
+        let created_at = match is_utc {
             true => format!("{name} AT TIME ZONE 'UTC'"),
             false => name.clone(),
         };
         Some(format!(
-            "extract(epoch FROM clock_timestamp() - ({at}))::float8"
+            "extract(epoch FROM clock_timestamp() - ({created_at}))::float8"
         ))
     }
 
-    /// What notes a refusal, of which `error` is the reason as an SQL expression.
-    pub(super) fn refusal(&self, error: &dyn Fn(usize) -> String) -> Option<String> {
+    /// Returns the assignments that record a rejection. `error` renders the reason as SQL.
+    pub(super) fn rejection_assignments(&self, error: &dyn Fn(usize) -> String) -> Option<String> {
         let attempts = self.attempts.as_ref();
         let attempts = attempts.map(|name| format!("{name} = coalesce({name}, 0) + 1"));
         let reason = self.error.as_ref();
         let reason = reason.map(|column| format!("{} = {}", column.name, error(column.length)));
-        let set: Vec<String> = attempts.into_iter().chain(reason).collect();
-        (!set.is_empty()).then(|| set.join(", "))
+        let assignments: Vec<String> = attempts.into_iter().chain(reason).collect();
+        (!assignments.is_empty()).then(|| assignments.join(", "))
     }
 }
 
-/// The server's time, as a column without or with a zone takes it.
-fn now(is_utc: bool) -> &'static str {
+/// Returns the SQL expression for the current time. `is_utc` selects the form for a column without
+/// a time zone.
+fn now_expression(is_utc: bool) -> &'static str {
     match is_utc {
         true => "(now() AT TIME ZONE 'UTC')",
         false => "now()",

@@ -1,35 +1,9 @@
-use super::Queue;
+//! Catalog inspection of a polled table's privileges, indexes, triggers and sequence.
+
+use crate::source::poll::{NumberSource, QueueFacts, TableMapping};
 use crate::source::postgres::{Database, NOTIFICATIONS, SourceError};
 
-/// What a polled table stands on besides its columns. Facts only.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueFacts {
-    /// The role that the rights are of.
-    pub role: String,
-    /// Its columns that the role has to update, and may not; as they enter SQL.
-    pub not_updatable: Vec<String>,
-    /// The role may delete rows.
-    pub may_delete: bool,
-    /// Whether an index has the rows that are not delivered, in their order, and no others.
-    pub has_pending_index: bool,
-    /// Where the numbers come from by which rows are read.
-    pub numbers: Numbers,
-    /// Whether a trigger tells of new rows.
-    pub notifies: bool,
-}
-
-/// Who gives a new row its number.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Numbers {
-    /// A sequence, of which each session takes so many numbers at a time.
-    Sequence { name: String, cached: i64 },
-    /// The application.
-    Application,
-    /// Something else in the database.
-    Database,
-}
-
-const FACTS: &str = r#"
+const FACTS_QUERY: &str = r#"
 WITH named AS (
     SELECT attrelid, attnum, attname, attidentity, atthasdef, attnotnull, atttypid = 'bool'::regtype AS is_flag,
            '"' || replace(attname, '"', '""') || '"' AS name
@@ -65,26 +39,26 @@ LEFT JOIN (SELECT format('%I.%I', n.nspname, c.relname) AS name, s.seqcache AS c
            LIMIT 1) AS s ON true"#;
 
 impl Database {
-    /// Looks at what a polled table stands on, at rights as those of this role, or the one we are logged
-    /// in as.
+    /// Inspects a polled table. Privileges are checked for `role`, or for the current role if it is
+    /// `None`.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn queue_facts(
         &self,
-        queue: &Queue,
+        queue: &TableMapping,
         role: Option<&str>,
     ) -> Result<QueueFacts, SourceError> {
-        let (table, written) = (queue.table.id.0, queue.written());
+        let (table, updated_columns) = (queue.relation().id.0, queue.updated_columns());
         let row = self
             .query_one(
-                "looking at the outbox table",
-                FACTS,
+                "inspecting the outbox table",
+                FACTS_QUERY,
                 &[
                     &table,
                     &role,
                     &queue.order,
-                    &written,
+                    &updated_columns,
                     &queue.processed(),
                     &NOTIFICATIONS,
                 ],
@@ -98,43 +72,13 @@ impl Database {
             has_pending_index: row.get(3),
             notifies: row.get(4),
             numbers: match (sequence, row.get(5)) {
-                (Some(name), _) => Numbers::Sequence {
+                (Some(name), _) => NumberSource::Sequence {
                     name,
                     cached: row.get(7),
                 },
-                (None, Some(true)) => Numbers::Application,
-                (None, _) => Numbers::Database,
+                (None, Some(true)) => NumberSource::Application,
+                (None, _) => NumberSource::Database,
             },
         })
-    }
-
-    /// A logical replication slot of this database that somebody reads now.
-    ///
-    /// # Errors
-    /// When the catalog cannot be read.
-    pub async fn slot_read_now(&self) -> Result<Option<String>, SourceError> {
-        let sql = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots
-             WHERE database = current_database() AND active AND NOT temporary ORDER BY 1 LIMIT 1";
-        let rows = self
-            .query("looking for a slot that is read", sql, &[])
-            .await?;
-        Ok(rows.first().map(|row| row.get(0)))
-    }
-
-    /// Whether a pooler gives each transaction another server process: then locks and settings of one
-    /// session are those of whoever comes next. `other` is a second session of the same kind. A pooler
-    /// that is busy can hide it.
-    ///
-    /// # Errors
-    /// A broken connection.
-    pub async fn shares_its_process_with(&self, other: &Self) -> Result<bool, SourceError> {
-        const DOING: &str = "asking for the server process";
-        const ASK: &str = "SELECT pg_catalog.pg_backend_pid()";
-        let ours = self.text_rows(DOING, ASK).await?;
-        let others = other.text_rows(DOING, ASK).await?;
-        let process = |rows: &[tokio_postgres::SimpleQueryRow]| {
-            rows.first().and_then(|row| row.get(0)).map(str::to_owned)
-        };
-        Ok(process(&ours) == process(&others))
     }
 }

@@ -1,28 +1,14 @@
-use super::Queue;
-use super::share::{FIRST_LOCK, PRESENCE};
+//! Discovery of the instances that poll a table.
+
+use super::assignment::{FIRST_LOCK, PRESENCE_LOCK};
+use crate::source::poll::{Instance, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 
-/// An outboxd that polls a table.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Instance {
-    /// Its server process.
-    pub pid: i32,
-    /// What it calls itself, if that may be seen.
-    pub application: Option<String>,
-    pub role: Option<String>,
-    /// Its address; none for one on the server's own machine.
-    pub client: Option<String>,
-    /// Since when it is connected.
-    pub since: Option<String>,
-    /// How many parts of the table it has; with none it waits.
-    pub parts: u32,
-}
-
-impl Queue {
-    /// Who polls the table now, by the locks that they have.
+impl TableMapping {
+    /// Returns the instances that are polling the table, based on their advisory locks.
     ///
     /// # Errors
-    /// When the server cannot be asked.
+    /// Fails if the query fails.
     pub async fn instances(&self, database: &Database) -> Result<Vec<Instance>, SourceError> {
         let sql = "SELECT l.pid, a.application_name, a.usename::text, host(a.client_addr),
                           date_trunc('second', a.backend_start)::text,
@@ -34,12 +20,12 @@ impl Queue {
                AND l.classid = $1 AND l.objid::bigint BETWEEN $3 AND $2
              GROUP BY l.pid, a.application_name, a.usename, a.client_addr, a.backend_start
              ORDER BY 6 DESC, 1";
-        let (first, last) = (i64::from(FIRST_LOCK), i64::from(PRESENCE));
+        let (first, last) = (i64::from(FIRST_LOCK), i64::from(PRESENCE_LOCK));
         let rows = database
             .query(
-                "asking who polls the outbox table",
+                "listing the instances that poll the outbox table",
                 sql,
-                &[&self.table.id.0, &last, &first],
+                &[&self.relation().id.0, &last, &first],
             )
             .await?;
         let instance = |row: &tokio_postgres::Row| Instance {

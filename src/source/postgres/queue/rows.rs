@@ -1,27 +1,31 @@
+//! Reads pending rows from a polled table.
+
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::{Queue, Share, Taken, Taking, Wanted};
-use crate::source::postgres::{Database, SourceError, StoredRow};
+use crate::source::poll::numbered::{QueryResult, RowCollector, RowQuery};
+use crate::source::poll::{Share, TableMapping};
+use crate::source::postgres::{Database, SourceError};
+use crate::source::table::StoredRow;
 
-const READING: &str = "reading the outbox table's rows";
+const READ_OPERATION: &str = "reading the outbox table's rows";
 
-impl Queue {
-    /// Reads the next rows.
+impl TableMapping {
+    /// Reads the next batch of rows.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
+    /// Fails if the server reports an error or the connection is lost.
     pub async fn take(
         &self,
         database: &Database,
         share: &Share,
-        wanted: Wanted<'_>,
-    ) -> Result<Taken, SourceError> {
+        request: RowQuery<'_>,
+    ) -> Result<QueryResult, SourceError> {
         let Self { order, key, .. } = self;
-        let mut taking = Taking::new(&wanted, self.order_index);
-        let mut conditions = vec![self.open()];
+        let mut collector = RowCollector::new(&request, self.order_index);
+        let mut conditions = vec![self.deliverable_condition()];
         conditions.extend(share.condition(key, order));
-        conditions.extend(self.free().filter(|_| share.locks_rows()));
-        let keys: Vec<String> = wanted
+        conditions.extend(self.unleased_condition().filter(|_| share.locks_rows()));
+        let keys: Vec<String> = request
             .without_keys
             .into_iter()
             .map(escape_literal)
@@ -32,82 +36,90 @@ impl Queue {
                 keys.join(", ")
             ));
         }
-        let numbers: Vec<String> = wanted.without.iter().map(i64::to_string).collect();
+        let numbers: Vec<String> = request.without.iter().map(i64::to_string).collect();
         if !numbers.is_empty() {
             conditions.push(format!("{order} NOT IN ({})", numbers.join(", ")));
         }
         let columns = self.relation().columns.iter().enumerate();
-        let columns = columns.map(|(index, column)| match self.unread.contains(&index) {
-            true => "NULL".to_owned(),
-            false => escape_identifier(&column.name),
-        });
-        let limit = wanted.rows;
-        // Until `release_rows`.
+        let columns = columns.map(
+            |(index, column)| match self.unused_columns.contains(&index) {
+                true => "NULL".to_owned(),
+                false => escape_identifier(&column.name),
+            },
+        );
+        let (limit, (version, _)) = (request.rows, self.version());
+        // The row locks are held until `release_rows`.
         let (begin, lock) = match share.locks_rows() {
             true => ("BEGIN;", " FOR UPDATE SKIP LOCKED"),
             false => ("", ""),
         };
-        let (columns, table) = (columns.collect::<Vec<_>>().join(", "), self.table.rows());
+        let (columns, table) = (
+            columns.collect::<Vec<_>>().join(", "),
+            self.table.sql_target(),
+        );
         let conditions = conditions.join(" AND ");
-        let parts = between(wanted.after, &wanted.known).map(|part| {
-            let part = part.condition(order);
-            format!("(SELECT {columns} FROM {table} WHERE {conditions}{part} ORDER BY {order} LIMIT {limit}{lock})")
+        let ranges = unknown_ranges(request.after, &request.known).map(|range| {
+            let range = range.condition(order);
+            format!("(SELECT {columns}, {version} FROM {table} WHERE {conditions}{range} ORDER BY {order} LIMIT {limit}{lock})")
         });
-        let parts: Vec<String> = parts.collect();
-        let of_all = match parts.len() {
-            // It has one.
+        let ranges: Vec<String> = ranges.collect();
+        let outer_limit = match ranges.len() {
+            // A single subquery already has its own limit.
             1 => String::new(),
             _ => format!(" LIMIT {limit}"),
         };
-        // A snapshot ends behind the last transaction that has ended, and `age` counts those that have begun since.
+        // A snapshot's xmax is one past the last completed transaction; `age` adds the transactions
+        // that have started since then.
         let sql = format!(
             "{begin} SELECT pg_catalog.pg_snapshot_xmin(s), x::text::bigint + greatest(pg_catalog.age(x::xid), 0), ({})::int
              FROM pg_catalog.pg_current_snapshot() s, pg_catalog.pg_snapshot_xmax(s) x;
-             {}{of_all}",
+             {}{outer_limit}",
             self.numbering,
-            parts.join(" UNION ALL "),
+            ranges.join(" UNION ALL "),
         );
         let mut snapshot = None;
-        let tell = |row| match snapshot {
+        let on_row = |row| match snapshot {
             None => snapshot = Some(row),
-            Some(_) => taking.add(StoredRow::new(row)),
+            Some(_) => collector.add(StoredRow::new(row)),
         };
-        database.each_text_row(READING, &sql, tell).await?;
+        database
+            .for_each_text_row(READ_OPERATION, &sql, on_row)
+            .await?;
         let number = |index: usize| {
             let text = snapshot.as_ref().and_then(|row| row.get(index));
             text.and_then(|text| text.parse().ok())
         };
         let (Some(ended_below), Some(begun_below)) = (number(0), number(1)) else {
-            return Err(protocol("no snapshot".to_owned()));
+            return Err(protocol_error("the snapshot row is missing".to_owned()));
         };
         if number(2) != Some(1) {
-            let what = format!(
-                "table {} was emptied, rewritten or numbered anew",
-                self.table.name
+            let message = format!(
+                "table {} was truncated, rewritten, replaced or renumbered",
+                self.name()
             );
-            return Err(SourceError::NotYet(what));
+            return Err(SourceError::NotYet(message));
         }
-        let mut taken = taking
-            .end()
-            .ok_or_else(|| protocol("a row without its number".to_owned()))?;
-        // They are, but SQL does not promise it of several parts.
-        taken.rows.sort_by_key(|row| row.number);
-        Ok(Taken {
+        let mut result = collector
+            .finish()
+            .ok_or_else(|| protocol_error("a row has no value in the order column".to_owned()))?;
+        // UNION ALL returns the rows in order in practice, but SQL does not guarantee it.
+        result.rows.sort_by_key(|row| row.number);
+        Ok(QueryResult {
             ended_below,
             begun_below,
-            ..taken
+            ..result
         })
     }
 }
 
-/// Numbers between two others, without these.
+/// A range of row numbers with exclusive bounds.
 #[derive(Debug, PartialEq, Eq)]
-struct Part {
+struct NumberRange {
     after: i64,
     before: Option<i64>,
 }
 
-impl Part {
+impl NumberRange {
     fn condition(&self, order: &str) -> String {
         let after = match self.after {
             i64::MIN => String::new(),
@@ -118,23 +130,26 @@ impl Part {
     }
 }
 
-/// What is not known behind a number.
-fn between(after: i64, known: &[(i64, i64)]) -> impl Iterator<Item = Part> {
-    let begins = std::iter::once(after).chain(known.iter().map(|(_, last)| *last));
-    let ends = known.iter().map(|(first, _)| Some(*first)).chain([None]);
-    begins
+/// Returns the ranges above `after` that `known` does not cover.
+fn unknown_ranges(after: i64, known_ranges: &[(i64, i64)]) -> impl Iterator<Item = NumberRange> {
+    let starts = std::iter::once(after).chain(known_ranges.iter().map(|(_, last)| *last));
+    let ends = known_ranges
+        .iter()
+        .map(|(first, _)| Some(*first))
+        .chain([None]);
+    starts
         .zip(ends)
-        .map(|(after, before)| Part { after, before })
-        .filter(|part| {
-            let next = part.after.checked_add(1);
-            part.before.is_none() || part.before != next
+        .map(|(after, before)| NumberRange { after, before })
+        .filter(|range| {
+            let next = range.after.checked_add(1);
+            range.before.is_none() || range.before != next
         })
 }
 
-fn protocol(what: String) -> SourceError {
+fn protocol_error(detail: String) -> SourceError {
     SourceError::Protocol {
-        doing: READING,
-        what,
+        doing: READ_OPERATION,
+        what: detail,
     }
 }
 
@@ -143,15 +158,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_known_is_not_asked_for_again() {
-        let asked = |after, known: &[(i64, i64)]| {
-            let parts = between(after, known).map(|part| part.condition("id"));
-            parts.collect::<Vec<_>>()
+    fn known_ranges_are_not_queried_again() {
+        let conditions = |after, known_ranges: &[(i64, i64)]| {
+            let ranges = unknown_ranges(after, known_ranges).map(|range| range.condition("id"));
+            ranges.collect::<Vec<_>>()
         };
-        assert_eq!(asked(i64::MIN, &[]), [""]);
-        assert_eq!(asked(7, &[(8, 20)]), [" AND id > 20"]);
+        assert_eq!(conditions(i64::MIN, &[]), [""]);
+        assert_eq!(conditions(7, &[(8, 20)]), [" AND id > 20"]);
         assert_eq!(
-            asked(i64::MIN, &[(5, 20), (22, 30)]),
+            conditions(i64::MIN, &[(5, 20), (22, 30)]),
             [" AND id < 5", " AND id > 20 AND id < 22", " AND id > 30"]
         );
     }

@@ -1,40 +1,44 @@
+//! Lookup of the sessions and prepared transactions that block a backend.
+
 use crate::source::postgres::{Database, SourceError};
 
-/// Who has what a server process waits for.
+/// The holder of a lock that a backend is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocker {
-    /// The server process or the prepared transaction, in words, and since when it is at it.
+    /// A description of the backend or prepared transaction, including when it started.
     pub who: String,
-    /// The statement that ends it.
+    /// The statement that terminates the blocker.
     pub end: String,
 }
 
 impl Database {
-    /// The server process of this session.
+    /// Returns this session's backend process id.
     ///
     /// # Errors
-    /// A broken connection.
+    /// Fails if the connection is lost.
     pub async fn backend(&self) -> Result<i32, SourceError> {
-        let row = self
-            .query_one(
-                "asking for the server process",
-                "SELECT pg_catalog.pg_backend_pid()",
-                &[],
-            )
+        const OPERATION: &str = "querying the backend process id";
+        // Not a prepared statement, because this query also runs through poolers.
+        let rows = self
+            .query_text_rows(OPERATION, "SELECT pg_catalog.pg_backend_pid()")
             .await?;
-        Ok(row.get(0))
+        let backend = rows.first().and_then(|row| row.get(0)?.parse().ok());
+        backend.ok_or_else(|| SourceError::Protocol {
+            doing: OPERATION,
+            what: "no process id was returned".to_owned(),
+        })
     }
 
-    /// Whose end another server process waits for; nobody where it waits for no lock.
+    /// Returns the blockers of another backend. The list is empty if it is not waiting for a lock.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn blockers_of(&self, backend: i32) -> Result<Vec<Blocker>, SourceError> {
         let rows = self
             .query(
-                "looking for whom a statement waits",
-                // A prepared transaction has locks, and no process. Of another role's session only
-                // few things show.
+                "looking up blocking sessions",
+                // A prepared transaction holds locks but has no process. Only a few columns are
+                // visible for another role's sessions.
                 "SELECT 'the server process ' || b.pid
                             || coalesce(' (' || concat_ws(', ', 'role ' || a.usename,
                                    'application ' || nullif(a.application_name, ''), a.state) || ')', '')

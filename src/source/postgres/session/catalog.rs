@@ -1,8 +1,10 @@
+//! Catalog queries for column types and defaults.
+
 use crate::model::{ColumnFacts, ColumnType, RelationId, TableFacts, TypeOid};
 use crate::source::postgres::{Database, SourceError};
 
-/// Each column with the type behind its domains and behind an array, and an enumeration's labels.
-const FACTS: &str = "
+/// Selects each column with its domain base type, array element type and enum labels.
+const COLUMNS_QUERY: &str = "
 WITH RECURSIVE behind AS (
     SELECT a.attnum, a.attname, a.attrelid, a.attnotnull, a.attgenerated,
            a.atttypid AS type, a.atttypmod AS modifier
@@ -26,19 +28,23 @@ LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = b.attrelid AND d.adnum = b.attn
 LEFT JOIN pg_catalog.pg_constraint k ON k.conrelid = b.attrelid AND k.contype = 'p'";
 
 impl Database {
-    /// Reads the facts of a table's columns.
+    /// Reads the metadata of a table's columns.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn table_facts(&self, id: RelationId) -> Result<TableFacts, SourceError> {
         let rows = self
-            .query("reading the outbox table's columns", FACTS, &[&id.0])
+            .query(
+                "reading the outbox table's columns",
+                COLUMNS_QUERY,
+                &[&id.0],
+            )
             .await?;
         let columns = rows.iter().map(|row| {
             let modifier = row.get(2);
             let labels: Vec<String> = row.get(11);
-            let of = |oid: u32, name: Option<String>, kind: &str| match TypeOid(oid) {
-                oid if !oid.is_user_defined() => ColumnType::of(oid, modifier),
+            let resolve_type = |oid: u32, name: Option<String>, kind: &str| match TypeOid(oid) {
+                oid if !oid.is_user_defined() => ColumnType::from_oid(oid, modifier),
                 _ if kind == "e" => ColumnType::Enum {
                     labels: labels.clone(),
                 },
@@ -47,15 +53,17 @@ impl Database {
                 }),
             };
             let column_type = match row.get(8) {
-                0 => of(row.get(1), row.get(6), row.get(7)),
-                element => ColumnType::Array(Box::new(of(element, row.get(9), row.get(10)))),
+                0 => resolve_type(row.get(1), row.get(6), row.get(7)),
+                element => {
+                    ColumnType::Array(Box::new(resolve_type(element, row.get(9), row.get(10))))
+                }
             };
             let default: Option<String> = row.get(5);
             let facts = ColumnFacts {
                 column_type,
                 not_null: row.get(3),
                 in_primary_key: row.get(4),
-                constant_default: default.as_deref().and_then(constant),
+                constant_default: default.as_deref().and_then(parse_constant),
             };
             (row.get(0), facts)
         });
@@ -63,22 +71,22 @@ impl Database {
     }
 }
 
-/// The constant that a default is, in text form, where its expression, as `pg_get_expr` prints
-/// it, is one: a literal, perhaps with a cast.
-fn constant(expression: &str) -> Option<String> {
-    let bare = expression
+/// Returns the text of a default expression, as printed by `pg_get_expr`, if it is a literal with
+/// an optional cast.
+fn parse_constant(expression: &str) -> Option<String> {
+    let inner = expression
         .strip_prefix('(')
         .and_then(|rest| rest.strip_suffix(')'))
         .unwrap_or(expression);
-    let (literal, rest) = match bare
+    let (literal, rest) = match inner
         .strip_prefix(['B', 'b'])
-        .unwrap_or(bare)
+        .unwrap_or(inner)
         .strip_prefix('\'')
     {
-        Some(quoted) => unquote(quoted)?,
+        Some(literal_body) => unquote(literal_body)?,
         None => {
-            let end = bare.find("::").unwrap_or(bare.len());
-            let (literal, rest) = bare.split_at(end);
+            let end = inner.find("::").unwrap_or(inner.len());
+            let (literal, rest) = inner.split_at(end);
             let is_number = literal
                 .trim_start_matches('-')
                 .starts_with(|c: char| c.is_ascii_digit())
@@ -97,19 +105,19 @@ fn constant(expression: &str) -> Option<String> {
     is_cast.then_some(literal)
 }
 
-/// The text of a literal behind its opening quote, and what follows it.
-fn unquote(quoted: &str) -> Option<(String, &str)> {
+/// Parses a string literal after its opening quote. Returns its text and the remaining input.
+fn unquote(literal_body: &str) -> Option<(String, &str)> {
     let mut text = String::new();
-    let mut rest = quoted;
+    let mut rest = literal_body;
     loop {
-        let (run, behind) = rest.split_once('\'')?;
-        text.push_str(run);
-        match behind.strip_prefix('\'') {
-            Some(further) => {
+        let (segment, after) = rest.split_once('\'')?;
+        text.push_str(segment);
+        match after.strip_prefix('\'') {
+            Some(remainder) => {
                 text.push('\'');
-                rest = further;
+                rest = remainder;
             }
-            None => return Some((text, behind)),
+            None => return Some((text, after)),
         }
     }
 }
@@ -119,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn constants_are_told_from_function_calls() {
+    fn constants_are_distinguished_from_function_calls() {
         for (expression, literal) in [
             ("'new'::text", "new"),
             ("7", "7"),
@@ -133,7 +141,7 @@ mod tests {
             ("1.5::double precision", "1.5"),
         ] {
             assert_eq!(
-                constant(expression).as_deref(),
+                parse_constant(expression).as_deref(),
                 Some(literal),
                 "{expression}"
             );
@@ -148,7 +156,7 @@ mod tests {
             "('a'::text || 'b'::text)",
             "(1 + 2)",
         ] {
-            assert_eq!(constant(call), None, "{call}");
+            assert_eq!(parse_constant(call), None, "{call}");
         }
     }
 }

@@ -1,3 +1,5 @@
+//! Queries for the server's transaction horizon and recently written rows.
+
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::Lsn;
@@ -5,27 +7,28 @@ use crate::source::postgres::stream::pgoutput::Xid;
 use crate::source::postgres::stream::session_settings;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, SourceOptions};
 
-/// How far a server is at one moment, and what the publication is made of.
+/// The server's transaction horizon, WAL position and publication state at one point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Horizon {
-    /// Every transaction before this one is over, and ends before `log_end` in the log.
+    /// The oldest running transaction. All earlier ones completed before `log_end`.
     pub oldest_running: Xid,
     pub log_end: Lsn,
-    /// Names the publication as it is. Whatever is done to what it publishes makes another text,
-    /// also when it is undone.
+    /// A fingerprint of the publication. It changes whenever the published content is altered, even
+    /// if the change is reverted.
     pub publication: Option<String>,
-    /// Whether it became so after the slot's mark was written.
+    /// Whether the publication changed after the slot marker was written.
     pub changed_since_mark: bool,
-    /// Whether it became so behind the slot's position, as far as that can be told.
+    /// Whether the publication changed after the slot's position, as far as can be determined.
     pub changed_since_slot: bool,
 }
 
-/// The row of the publication, and one for each table or schema that was put into it: in every
-/// version such a thing depends on the publication (`publication_add_relation`).
+/// Reads the publication's row and one `pg_depend` row for each of its tables and schemas. These
+/// dependency rows exist in every PostgreSQL version (`publication_add_relation`).
 ///
-/// A slot begins with the `catalog_xmin` of the oldest one there is
-/// (`GetOldestSafeDecodingTransactionId`), so beside others it says little without the mark.
-const HORIZON: &str = "
+/// A new slot inherits the oldest existing slot's `catalog_xmin`
+/// (`GetOldestSafeDecodingTransactionId`), so if other slots exist, the comparison with
+/// `catalog_xmin` is unreliable without the slot marker.
+const HORIZON_QUERY: &str = "
 WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubname = $1),
      parts AS (
         SELECT 0::oid AS part, xmin AS made_by FROM publication
@@ -51,98 +54,102 @@ SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text,
 FROM since";
 
 impl Database {
-    /// Looks how far the server is.
+    /// Returns the server's current horizon.
     ///
     /// # Errors
-    /// When it cannot be asked, or is a standby.
+    /// Fails if the query fails or the server is a standby.
     pub async fn horizon(&self, options: &SourceOptions) -> Result<Horizon, SourceError> {
-        const DOING: &str = "looking how far the log is";
-        let unreadable = |what: String| SourceError::Protocol { doing: DOING, what };
+        const OPERATION: &str = "querying the current WAL position";
+        let protocol_error = |detail: String| SourceError::Protocol {
+            doing: OPERATION,
+            what: detail,
+        };
         let publication = options.publication.as_str();
-        let mark = crate::source::postgres::slot_mark(&options.slot);
+        let marker = crate::source::postgres::slot_mark(&options.slot);
         let row = self
             .query_one(
-                DOING,
-                HORIZON,
-                &[&publication, &options.slot.as_str(), &mark],
+                OPERATION,
+                HORIZON_QUERY,
+                &[&publication, &options.slot.as_str(), &marker],
             )
             .await?;
-        let oldest: u64 = row
+        let oldest_xid: u64 = row
             .get::<_, &str>(0)
             .parse()
-            .map_err(|error| unreadable(format!("{error}")))?;
+            .map_err(|error| protocol_error(format!("{error}")))?;
         Ok(Horizon {
-            oldest_running: Xid::of_long(oldest),
+            oldest_running: Xid::from_xid8(oldest_xid),
             log_end: row
                 .get::<_, &str>(1)
                 .parse()
-                .map_err(|error| unreadable(format!("{error}")))?,
+                .map_err(|error| protocol_error(format!("{error}")))?,
             publication: row.get(2),
             changed_since_mark: row.get(3),
             changed_since_slot: row.get(4),
         })
     }
 
-    /// Tells of the rows that this transaction or a later one wrote: each one's id, as the stream
-    /// has it, and its transaction. Whether these are all; `most` are told at most.
+    /// Calls the callback for each row written by transaction `since` or later, passing its id
+    /// (in the stream's format) and transaction id. Stops at the row limit, and returns whether all
+    /// rows were reported.
     ///
     /// # Errors
-    /// When the role may not read the table, or not all of its rows.
+    /// Fails if the role cannot read the table or some of its rows.
     pub async fn written_since(
         &self,
         outbox: &OutboxFacts,
         id_column: &str,
         since: Xid,
-        most: usize,
-        tell: &mut (dyn FnMut(&str, Xid) + Send),
+        max_rows: usize,
+        on_row: &mut (dyn FnMut(&str, Xid) + Send),
     ) -> Result<bool, SourceError> {
-        const DOING: &str = "looking for events that were not sent";
-        const AT_A_TIME: usize = 10_000;
-        let only = match outbox.table.partitioned {
+        const OPERATION: &str = "looking for events that were not sent";
+        const FETCH_ROWS: usize = 10_000;
+        let only_keyword = match outbox.table.partitioned {
             true => "",
             false => "ONLY ",
         };
         let begin = format!(
             "{} SET row_security = off; BEGIN READ ONLY;
-             DECLARE outboxd_written NO SCROLL CURSOR FOR SELECT {}, xmin FROM {only}{} WHERE {}",
+             DECLARE outboxd_written NO SCROLL CURSOR FOR SELECT {}, xmin FROM {only_keyword}{} WHERE {}",
             session_settings(0, None),
             escape_identifier(id_column),
             outbox.table.quoted(),
-            since.or_later()
+            since.written_since_condition()
         );
-        self.execute(DOING, &begin).await?;
-        let fetch = format!("FETCH {AT_A_TIME} FROM outboxd_written");
-        let mut told = 0;
-        let are_all = loop {
-            let rows = self.text_rows(DOING, &fetch).await?;
+        self.execute(OPERATION, &begin).await?;
+        let fetch = format!("FETCH {FETCH_ROWS} FROM outboxd_written");
+        let mut reported_rows = 0;
+        let is_complete = loop {
+            let rows = self.query_text_rows(OPERATION, &fetch).await?;
             for row in &rows {
                 let xid = row.get(1).and_then(|text| text.parse().ok());
                 if let (Some(id), Some(xid)) = (row.get(0), xid) {
-                    tell(id, Xid(xid));
+                    on_row(id, Xid(xid));
                 }
             }
-            told += rows.len();
-            if rows.len() < AT_A_TIME {
+            reported_rows += rows.len();
+            if rows.len() < FETCH_ROWS {
                 break true;
             }
-            if told >= most {
+            if reported_rows >= max_rows {
                 break false;
             }
         };
-        self.execute(DOING, "COMMIT").await?;
-        Ok(are_all)
+        self.execute(OPERATION, "COMMIT").await?;
+        Ok(is_complete)
     }
 }
 
 impl Xid {
-    /// Of a number that does not start again (`xid8`).
-    fn of_long(long: u64) -> Self {
-        Self(u32::try_from(long & u64::from(u32::MAX)).unwrap_or_default())
+    /// Truncates a 64-bit transaction id (`xid8`).
+    fn from_xid8(xid8: u64) -> Self {
+        Self(u32::try_from(xid8 & u64::from(u32::MAX)).unwrap_or_default())
     }
 
-    /// The condition that a row was written by this transaction or a later one. Numbers begin
-    /// anew, so only the distance from now can be compared.
-    pub(crate) fn or_later(self) -> String {
+    /// Returns the condition for rows written by this transaction or a later one. Transaction ids
+    /// wrap around, so only their ages can be compared.
+    pub(crate) fn written_since_condition(self) -> String {
         format!(
             "pg_catalog.age(xmin) <= pg_catalog.age('{}'::pg_catalog.xid)",
             self.0

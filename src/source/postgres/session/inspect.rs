@@ -1,8 +1,8 @@
-//! What the server says of everything a connector stands on. Facts only: what is wrong with
-//! them is judged in `relay::findings`. Nothing here changes anything.
+//! Read-only inspection of the server objects that a connector depends on.
 //!
-//! Catalog views differ between versions, so the wide ones are read as JSON and their keys
-//! taken by presence.
+//! This module only collects facts; `relay::findings` evaluates them.
+//!
+//! Catalog views differ between versions, so wide views are read as JSON with optional keys.
 
 mod pending;
 mod publication;
@@ -16,59 +16,61 @@ pub use publication::{PublicationFacts, PublishedTable, slot_mark};
 pub use role::RoleFacts;
 pub use server::ServerFacts;
 pub use slot::{SlotFacts, SlotHolder};
-pub use table::{Generated, OtherTable, OutboxColumn, OutboxFacts, Partition, Storage};
+pub use table::OtherTable;
 
 use crate::model::TableName;
-use crate::source::postgres::connect::login::{self, Purpose};
+use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::{Database, Server, SourceError, SourceOptions, UnmatchedEntry};
+use crate::source::table::OutboxFacts;
 
-/// What every session of ours calls itself (`application_name`).
+/// The `application_name` of every outboxd session.
 pub const APPLICATION_NAME: &str = "outboxd";
 
-/// Everything a connector stands on at the database's end, at one moment.
+/// The state of all database objects that a connector depends on, at one point in time.
 #[derive(Debug, Clone)]
 pub struct Facts {
     /// Settings and limits of the server.
     pub server: ServerFacts,
-    /// The connector's role; `None` when it does not exist, so somebody else is looking.
+    /// The connector's role. `None` if it does not exist, which is possible only when connected as
+    /// another role.
     pub role: Option<RoleFacts>,
-    /// What the stream is made of.
+    /// The slot, publication and tables.
     pub stream: StreamFacts,
 }
 
-/// What the stream is made of. All of it can change under a running relay (rule R8).
+/// The slot, publication and tables. All of them can change while the relay runs (rule R8).
 #[derive(Debug, Clone)]
 pub struct StreamFacts {
-    /// The slot of `slot.name`, if there is one.
+    /// The slot named by `slot.name`, if it exists.
     pub slot: Option<SlotFacts>,
-    /// The publication of `publication.name`, if there is one.
+    /// The publication named by `publication.name`, if it exists.
     pub publication: Option<PublicationFacts>,
-    /// The outboxes, by schema and name.
+    /// The outbox tables, sorted by schema and name.
     pub tables: Vec<OutboxFacts>,
-    /// What else is captured by `table.include.list` and its kin.
+    /// Other tables captured by `table.include.list` and the related settings.
     pub others: Vec<OtherTable>,
-    /// What these lists have besides, and no table matches.
+    /// Entries of those lists that match no table.
     pub unmatched: Vec<UnmatchedEntry>,
 }
 
 impl Database {
-    /// Looks at everything, at rights as those of the role we are logged in as.
+    /// Collects all facts, checking the privileges of the current role.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn facts(&self, options: &SourceOptions) -> Result<Facts, SourceError> {
-        self.facts_of(options, None).await
+        self.collect_facts(options, None).await
     }
 
-    /// Looks at everything, at rights as those of the connector's role, whoever is logged in.
+    /// Collects all facts, checking the privileges of the connector's role.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn facts_for_role(&self, options: &SourceOptions) -> Result<Facts, SourceError> {
-        self.facts_of(options, Some(&options.user)).await
+        self.collect_facts(options, Some(&options.user)).await
     }
 
-    async fn facts_of(
+    async fn collect_facts(
         &self,
         options: &SourceOptions,
         role: Option<&str>,
@@ -78,70 +80,70 @@ impl Database {
             role: self.role_facts(role).await?,
             stream: {
                 let slot = self.slot_facts(&options.slot).await?;
-                self.stream_facts_of(options, slot, role).await?
+                self.collect_stream_facts(options, slot, role).await?
             },
         })
     }
 
-    /// Looks at slot, publication and tables.
+    /// Inspects the slot, the publication and the tables.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn stream_facts(&self, options: &SourceOptions) -> Result<StreamFacts, SourceError> {
         let slot = self.slot_facts(&options.slot).await?;
-        self.stream_facts_beside(options, slot).await
+        self.stream_facts_with_slot(options, slot).await
     }
 
-    /// Looks at publication and tables, where the slot was looked at just now.
+    /// Inspects the publication and the tables, reusing freshly collected slot facts.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
-    pub async fn stream_facts_beside(
+    /// Fails if the catalog cannot be read.
+    pub async fn stream_facts_with_slot(
         &self,
         options: &SourceOptions,
         slot: Option<SlotFacts>,
     ) -> Result<StreamFacts, SourceError> {
-        self.stream_facts_of(options, slot, None).await
+        self.collect_stream_facts(options, slot, None).await
     }
 
-    async fn stream_facts_of(
+    async fn collect_stream_facts(
         &self,
         options: &SourceOptions,
         slot: Option<SlotFacts>,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
         let publication = self.publication_facts(options, role).await?;
-        self.table_facts_beside(options, slot, publication, role)
+        self.collect_table_facts(options, slot, publication, role)
             .await
     }
 
-    /// Looks at the tables alone, as they are polled, at rights as those of this role, or the one we are
-    /// logged in as.
+    /// Inspects only the tables, for polling. Privileges are checked for `role`, or for the current
+    /// role if it is `None`.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn polled_tables(
         &self,
         options: &SourceOptions,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
-        self.table_facts_beside(options, None, None, role).await
+        self.collect_table_facts(options, None, None, role).await
     }
 
-    async fn table_facts_beside(
+    async fn collect_table_facts(
         &self,
         options: &SourceOptions,
         slot: Option<SlotFacts>,
         publication: Option<PublicationFacts>,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
-        let (filter, all) = (&options.tables, self.tables().await?);
-        let names: Vec<&TableName> = all.iter().map(|table| &table.name).collect();
+        let (filter, all_tables) = (&options.tables, self.tables().await?);
+        let names: Vec<&TableName> = all_tables.iter().map(|table| &table.name).collect();
         let unmatched = filter
             .unmatched(&names)
             .map_err(|error| SourceError::Unusable(error.to_string()))?;
-        let captured = self.outbox_facts(all, options, publication.as_ref(), role);
-        let (mut tables, others) = captured.await?;
+        let classification = self.outbox_facts(all_tables, options, publication.as_ref(), role);
+        let (mut tables, others) = classification.await?;
         for outbox in &mut tables {
             publication::mark_published(outbox, publication.as_ref());
         }
@@ -155,16 +157,16 @@ impl Database {
     }
 }
 
-/// Opens a replication connection and closes it: only trying shows whether `pg_hba.conf`, a
-/// pooler in between or the limit of walsenders stand against it.
+/// Opens and closes a replication connection. Only an actual attempt shows whether `pg_hba.conf`, a
+/// pooler or the walsender limit prevents it.
 ///
 /// # Errors
-/// What stands against it.
+/// Returns the connection error.
 pub async fn try_replication_login(
     options: &SourceOptions,
     server: &Server,
 ) -> Result<(), SourceError> {
-    login::open(options, server, Purpose::Replication)
+    login::open(options, server, SessionKind::Replication)
         .await
         .map(drop)
 }

@@ -1,35 +1,39 @@
+//! Creation and modification of the publication and its slot marker.
+
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use crate::source::postgres::session::inspect::{OutboxFacts, StreamFacts, slot_mark};
-use crate::source::postgres::session::slot_record::{NO_RECORD, rewriting};
+use crate::source::postgres::session::inspect::{StreamFacts, slot_mark};
+use crate::source::postgres::session::slot_record::{NO_RECORD, rewrite_record_sql};
 use crate::source::postgres::{Database, PublicationAutocreate, SourceError, SourceOptions};
+use crate::source::table::OutboxFacts;
 
-/// The statement that makes the publication, with Debezium's meaning of
+/// Returns the statement that creates the publication, following Debezium's semantics for
 /// `publication.autocreate.mode` (`PostgresReplicationConnection.initPublication`).
 ///
-/// It publishes inserts, and updates where every table has a usable replica identity, so that
-/// they can be warned of; never more, since publishing updates or deletes of a table without
-/// one makes the application's own statements fail.
+/// Inserts are always published. If every table has a usable replica identity, updates are also
+/// published, so that outboxd can warn about them. No other operations are published, because
+/// publishing updates or deletes for a table without a replica identity makes the application's
+/// statements fail.
 pub fn publication_creation(options: &SourceOptions, tables: &[OutboxFacts]) -> String {
     let name = escape_identifier(options.publication.as_str());
-    // Rows of partitions come under the table's name.
+    // Publish partition rows under the root table's name.
     let via_root = match tables.iter().any(|outbox| outbox.table.partitioned) {
         true => ", publish_via_partition_root = true",
         false => "",
     };
     match options.autocreate {
-        // Tables without a replica identity may be among all of them, or come later.
+        // Existing or future tables may lack a replica identity.
         PublicationAutocreate::AllTables => {
             format!("CREATE PUBLICATION {name} FOR ALL TABLES WITH (publish = 'insert'{via_root});")
         }
-        // Logical decoding messages need no table in it.
+        // Logical decoding messages do not need a table in the publication.
         _ if tables.is_empty() => format!("CREATE PUBLICATION {name};"),
         PublicationAutocreate::Filtered
         | PublicationAutocreate::Unsaid
         | PublicationAutocreate::Disabled
         | PublicationAutocreate::NoTables => format!(
             "CREATE PUBLICATION {name} FOR TABLE {} WITH (publish = '{}'{via_root});",
-            table_list(tables),
+            format_table_list(tables),
             match tables.iter().all(|outbox| outbox.table.usable_identity) {
                 true => "insert, update",
                 false => "insert",
@@ -38,53 +42,54 @@ pub fn publication_creation(options: &SourceOptions, tables: &[OutboxFacts]) -> 
     }
 }
 
-/// The statement that adds tables to the publication.
+/// Returns the statement that adds tables to the publication.
 pub fn publication_addition(options: &SourceOptions, tables: &[&OutboxFacts]) -> String {
     format!(
         "ALTER PUBLICATION {} ADD TABLE {};",
         escape_identifier(options.publication.as_str()),
-        table_list(tables.iter().copied())
+        format_table_list(tables.iter().copied())
     )
 }
 
-fn table_list<'o>(tables: impl IntoIterator<Item = &'o OutboxFacts>) -> String {
+fn format_table_list<'o>(tables: impl IntoIterator<Item = &'o OutboxFacts>) -> String {
     let names = tables.into_iter().map(OutboxFacts::member);
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// Makes the publication.
+/// Creates the publication.
 ///
 /// # Errors
-/// The server's refusal; that somebody has locked a table for long, or was faster (class retry).
+/// Fails if the server rejects the statement. The error is retryable after a lock timeout or if
+/// another session created the publication first.
 pub async fn create_publication(
     database: &Database,
     options: &SourceOptions,
     tables: &[OutboxFacts],
 ) -> Result<(), SourceError> {
     let sql = publication_creation(options, tables);
-    change(database, options, "creating the publication", &sql).await
+    execute_publication_change(database, options, "creating the publication", &sql).await
 }
 
 /// Adds tables to the publication.
 ///
 /// # Errors
-/// As [`create_publication`].
+/// See [`create_publication`].
 pub async fn add_to_publication(
     database: &Database,
     options: &SourceOptions,
     tables: &[&OutboxFacts],
 ) -> Result<(), SourceError> {
     let sql = publication_addition(options, tables);
-    change(database, options, "altering the publication", &sql).await
+    execute_publication_change(database, options, "altering the publication", &sql).await
 }
 
-/// [Remembers](remember_slot) a slot that somebody else made, such as Debezium, where that is not done
-/// yet. The mark also says that the publication was there before the slot, so it waits until that is
-/// certain.
+/// [Marks](remember_slot) a slot created by another tool, such as Debezium, if it is not marked
+/// yet. The marker also asserts that the publication predates the slot, so it is written only after
+/// this has been confirmed.
 ///
 /// # Errors
 /// See [`remember_slot`].
-pub async fn remember_slot_of_others(
+pub async fn remember_external_slot(
     database: &Database,
     options: &SourceOptions,
     stream: &StreamFacts,
@@ -101,58 +106,57 @@ pub async fn remember_slot_of_others(
     }
 }
 
-/// Leaves the slot's name in the publication's comment, where our role owns the publication:
-/// the one place a server keeps for us that outlives a slot (rule R8).
+/// Records the slot's name in the publication's comment, if the role owns the publication. The
+/// comment is the only server-side storage available to outboxd that outlives a slot (rule R8).
 ///
 /// # Errors
-/// When the server refuses for any other reason than a missing right, being read-only, or that the
-/// publication is locked.
+/// Fails on any server error other than a missing privilege, a read-only server, or a lock timeout.
 pub async fn remember_slot(
     database: &Database,
     options: &SourceOptions,
 ) -> Result<(), SourceError> {
-    const DOING: &str = "noting the slot in the publication's comment";
-    // What was written of an earlier slot's position says nothing of this one.
-    let forgetting = rewriting(options, NO_RECORD);
-    let sql = format!("{} {forgetting}", slot_marking(options));
-    unless_refused(change(database, options, DOING, &sql).await)
+    const OPERATION: &str = "recording the slot in the publication's comment";
+    // An earlier slot's position record does not apply to this slot.
+    let clear_record = rewrite_record_sql(options, NO_RECORD);
+    let sql = format!("{} {clear_record}", slot_marking(options));
+    ignore_deferrable_error(execute_publication_change(database, options, OPERATION, &sql).await)
 }
 
-/// What stands in the comment can wait where the role lacks the right, the server is read-only, or the
-/// publication is locked.
-pub(super) fn unless_refused(written: Result<(), SourceError>) -> Result<(), SourceError> {
-    match written {
+/// Ignores a failed comment update if the role lacks the privilege, the server is read-only, or the
+/// publication is locked. The update is not urgent and can be made later.
+pub(super) fn ignore_deferrable_error(result: Result<(), SourceError>) -> Result<(), SourceError> {
+    match result {
         Err(error) if matches!(error.sqlstate(), Some("42501" | "25006" | "55P03")) => Ok(()),
         outcome => outcome,
     }
 }
 
-/// The statement that notes in the publication's comment that the slot is in use, where it is. What
-/// others wrote there stays, also what they write at the same time.
+/// Returns the statement that adds the slot marker to the publication's comment if the slot exists.
+/// Other text in the comment is preserved, including concurrent changes.
 pub fn slot_marking(options: &SourceOptions) -> String {
     let publication = escape_literal(options.publication.as_str());
-    let mark = escape_literal(&slot_mark(&options.slot));
+    let marker = escape_literal(&slot_mark(&options.slot));
     let body = format!(
         "DECLARE marking text;
 BEGIN
   PERFORM {lock};
   FOR marking IN
-    SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, concat_ws('; ', nullif(comment, ''), {mark}))
+    SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, concat_ws('; ', nullif(comment, ''), {marker}))
     FROM pg_publication, obj_description(oid, 'pg_publication') AS comment
     WHERE pubname = {publication}
-      AND {mark} <> ALL (SELECT btrim(part) FROM regexp_split_to_table(coalesce(comment, ''), '[;\\n]') AS part)
+      AND {marker} <> ALL (SELECT btrim(part) FROM regexp_split_to_table(coalesce(comment, ''), '[;\\n]') AS part)
       AND EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = {slot} AND NOT temporary)
   LOOP EXECUTE marking; END LOOP;
 END",
-        lock = publication_lock(options),
+        lock = publication_lock_sql(options),
         slot = escape_literal(options.slot.as_str()),
     );
-    as_statement(&body)
+    wrap_in_do_block(&body)
 }
 
-/// The block of code as a statement.
-pub(super) fn as_statement(body: &str) -> String {
-    // A name could hold the quote itself.
+/// Wraps a PL/pgSQL block in a DO statement.
+pub(crate) fn wrap_in_do_block(body: &str) -> String {
+    // An identifier could contain the dollar quote itself.
     let mut quote = "$".to_owned();
     while body.contains(&format!("{quote}$")) {
         quote.push('_');
@@ -160,8 +164,8 @@ pub(super) fn as_statement(body: &str) -> String {
     format!("DO {quote}$\n{body}\n{quote}$;")
 }
 
-/// What whoever changes the publication holds until the end of the transaction.
-pub(super) fn publication_lock(options: &SourceOptions) -> String {
+/// Returns the call that takes the transaction-level advisory lock for publication changes.
+pub(super) fn publication_lock_sql(options: &SourceOptions) -> String {
     let key = format!("outboxd publication={}", options.publication);
     format!(
         "pg_advisory_xact_lock(hashtextextended({}, 0))",
@@ -169,19 +173,19 @@ pub(super) fn publication_lock(options: &SourceOptions) -> String {
     )
 }
 
-/// Changes the publication in one transaction, one outboxd after the other, and none waits for long:
-/// behind a statement that waits for a table, others wait for it, too. A role may be one that
-/// otherwise only reads.
-pub(super) async fn change(
+/// Changes the publication in one transaction, serialised across outboxd instances. The lock
+/// timeout is short because other sessions queue behind a statement that waits for a table lock.
+/// The transaction is explicitly READ WRITE because the role may default to read-only.
+pub(super) async fn execute_publication_change(
     database: &Database,
     options: &SourceOptions,
-    doing: &'static str,
+    operation: &'static str,
     sql: &str,
 ) -> Result<(), SourceError> {
     let sql = format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL lock_timeout = '5s'; SELECT {}; {sql}",
-        publication_lock(options)
+        publication_lock_sql(options)
     );
-    let changed = database.execute(doing, &sql).await;
-    changed.map_err(SourceError::unless_made_meanwhile)
+    let result = database.execute(operation, &sql).await;
+    result.map_err(SourceError::retry_on_conflict)
 }

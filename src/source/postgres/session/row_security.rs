@@ -1,67 +1,53 @@
+//! Detection of row-level security policies that hide outbox rows.
+
 use std::fmt;
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::source::postgres::{CapturedTable, Database, SourceError};
-
-/// What row-level security leaves a role of a table's rows (PostgreSQL documentation, "Row
-/// Security Policies"). The log is read without it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum RowSecurity {
-    /// All of them: it is off, or does not hold for this role.
-    #[default]
-    Off,
-    /// All of them, by a policy that says so.
-    Open,
-    /// Not all of them.
-    Hides(HiddenRows),
-}
-
-/// Whose policies hide rows of a table, and from whom.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HiddenRows {
-    /// The role that does not see them.
-    pub role: String,
-    /// The policies that hold for it; without any, it sees no row at all.
-    pub policies: Vec<String>,
-    /// Whether one of them hides rows whatever others let it see.
-    pub restrictive: bool,
-}
+use crate::model::{RelationId, TableName};
+use crate::source::postgres::{CapturedTable, Database, SourceError, quoted};
+use crate::source::table::{HiddenRows, RowSecurity};
 
 impl HiddenRows {
-    /// The statement that shows the role every row.
-    pub fn remedy(&self, table: &CapturedTable) -> String {
+    /// Returns the statement that makes every row visible to the role.
+    pub fn fix_sql(&self, table: &CapturedTable) -> String {
+        self.fix(&table.name)
+    }
+
+    fn fix(&self, table: &TableName) -> String {
         let role = escape_identifier(&self.role);
-        let bypass = format!("ALTER ROLE {role} BYPASSRLS;");
+        let bypass_sql = format!("ALTER ROLE {role} BYPASSRLS;");
         if self.restrictive {
-            return bypass;
+            return bypass_sql;
         }
         format!(
-            "CREATE POLICY {} ON {} FOR SELECT TO {role} USING (true);  -- or, for every table: {bypass}",
+            "CREATE POLICY {} ON {} FOR SELECT TO {role} USING (true);  -- or, for every table: {bypass_sql}",
             escape_identifier(&format!("{} reads every row", self.role)),
-            table.quoted()
+            quoted(table)
         )
     }
 }
 
-/// As part of a sentence about the role.
+/// Formats the problem as a clause for use in a message about the role.
 impl fmt::Display for HiddenRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.policies.as_slice() {
-            [] => f.write_str("row-level security is on, and no policy lets it see a row"),
-            [policy] => write!(f, "row-level security hides rows by policy {policy}"),
+            [] => {
+                f.write_str("row-level security is enabled and no policy grants access to any row")
+            }
+            [policy] => write!(f, "row-level security policy {policy} hides rows"),
             policies => write!(
                 f,
-                "row-level security hides rows by the policies {}",
+                "row-level security policies {} hide rows",
                 policies.join(", ")
             ),
         }
     }
 }
 
-/// For the server, `row_security = off` refuses wherever a policy is applied, also where it lets
-/// every row pass.
-const SECURITY: &str = "
+/// Evaluates a table's policies. This is needed because `row_security = off` raises an error
+/// whenever a policy applies, even one that permits every row.
+const POLICIES_QUERY: &str = "
 SELECT r.rolname::text,
        c.relrowsecurity AND NOT r.rolsuper AND NOT r.rolbypassrls
            AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')),
@@ -83,19 +69,21 @@ WHERE c.oid = $1
 GROUP BY c.oid, r.oid, r.rolname, r.rolsuper, r.rolbypassrls, c.relrowsecurity, c.relforcerowsecurity, c.relowner";
 
 impl Database {
-    /// What the role, or the one we are logged in as, sees of a table.
+    /// Returns the effect of row-level security on `role`, or on the current role if it is `None`.
     pub(crate) async fn row_security(
         &self,
-        table: &CapturedTable,
+        table: RelationId,
         role: Option<&str>,
     ) -> Result<RowSecurity, SourceError> {
-        let doing = "looking up the outbox table's policies";
-        let rows = self.query(doing, SECURITY, &[&table.id.0, &role]).await?;
+        let operation = "looking up the outbox table's policies";
+        let rows = self
+            .query(operation, POLICIES_QUERY, &[&table.0, &role])
+            .await?;
         let Some(row) = rows.first().filter(|row| row.get(1)) else {
             return Ok(RowSecurity::Off);
         };
-        let (opened, restrictive): (bool, bool) = (row.get(2), row.get(3));
-        Ok(match opened && !restrictive {
+        let (permits_all, restrictive): (bool, bool) = (row.get(2), row.get(3));
+        Ok(match permits_all && !restrictive {
             true => RowSecurity::Open,
             false => RowSecurity::Hides(HiddenRows {
                 role: row.get(0),
@@ -105,27 +93,27 @@ impl Database {
         })
     }
 
-    /// Before rows of a table are read: has the server refuse where a policy would hide some.
-    pub(crate) async fn see_every_row(
+    /// Configures the session so that reading the table fails if a policy would hide rows.
+    pub(crate) async fn require_all_rows_visible(
         &self,
-        table: &CapturedTable,
+        table: RelationId,
     ) -> Result<RowSecurity, SourceError> {
-        let security = self.row_security(table, None).await?;
-        let setting = match &security {
+        let row_security = self.row_security(table, None).await?;
+        let setting = match &row_security {
             RowSecurity::Open => "SET row_security = on",
             RowSecurity::Off | RowSecurity::Hides(_) => "SET row_security = off",
         };
         self.execute("setting up the session", setting).await?;
-        Ok(security)
+        Ok(row_security)
     }
 }
 
 impl RowSecurity {
-    /// Says what to do where the server refused to leave rows out.
-    pub(crate) fn explain(&self, error: SourceError, table: &CapturedTable) -> SourceError {
+    /// Adds a suggested fix to an error caused by row-level security.
+    pub(crate) fn explain(&self, error: SourceError, table: &TableName) -> SourceError {
         match (self, error) {
             (
-                Self::Hides(hidden),
+                Self::Hides(hidden_rows),
                 SourceError::Server {
                     doing,
                     message,
@@ -139,9 +127,9 @@ impl RowSecurity {
                 code,
                 routine,
                 hint: format!(
-                    "; for role {} {hidden}; to fix it: {}",
-                    hidden.role,
-                    hidden.remedy(table)
+                    "; for role {}, {hidden_rows}; to fix this, run: {}",
+                    hidden_rows.role,
+                    hidden_rows.fix(table)
                 ),
             },
             (_, error) => error,

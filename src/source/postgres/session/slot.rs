@@ -1,3 +1,5 @@
+//! Creation and removal of the replication slot.
+
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
@@ -6,46 +8,47 @@ use crate::model::{Lsn, SlotName};
 use crate::source::postgres::session::inspect::slot_mark;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
 
-/// Lets the server notice that we are gone, from which on it lets go of what the session holds:
-/// while it waits for others in the middle of a statement, and where nothing says so, since our host
-/// is gone, too. A setting that a server's system does not know is refused.
-pub(crate) const MISS_US: [&str; 2] = [
+/// Settings that let the server detect a lost client and release the session's locks, both while a
+/// statement is blocked and when the client's host fails without closing the connection. The server
+/// rejects a setting that its platform does not support.
+pub(crate) const DEAD_CLIENT_DETECTION: [&str; 2] = [
     "SET client_connection_check_interval = '1s'",
     "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 4; SET tcp_user_timeout = '60s'",
 ];
 
-/// How often it is tried to drop a slot that is in use, and how long in between: 3 seconds in all.
-const DROP_TRIES: u32 = 30;
-const DROP_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum retries when dropping a slot that is in use: 3 seconds in total.
+const MAX_DROP_RETRIES: u32 = 30;
+const DROP_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Database {
-    /// Keeps every other outboxd from making this slot as long as the session lives.
+    /// Prevents other outboxd instances from creating this slot for the rest of the session.
     ///
     /// # Errors
-    /// When another one does so already (class retry).
+    /// Returns a retryable error if another instance holds the lock.
     pub async fn claim_slot(&self, slot: &SlotName) -> Result<(), SourceError> {
-        let doing =
-            format!("makes replication slot {slot}, and sends first what was there before it");
-        self.claim(&slot_mark(slot), &doing).await
+        let activity =
+            format!("is creating replication slot {slot} and sending the initial snapshot");
+        self.acquire_session_lock(&slot_mark(slot), &activity).await
     }
 
-    /// Keeps every other `outboxd setup` from changing this database as long as the session lives.
+    /// Prevents other `outboxd setup` runs from changing this database for the rest of the session.
     ///
     /// # Errors
-    /// When another one does so already (class retry).
+    /// Returns a retryable error if another run holds the lock.
     pub async fn claim_setup(&self) -> Result<(), SourceError> {
-        self.claim("outboxd setup", "sets up this database").await
+        self.acquire_session_lock("outboxd setup", "is setting up this database")
+            .await
     }
 
-    async fn claim(&self, key: &str, doing: &str) -> Result<(), SourceError> {
-        const DOING: &str = "looking whether another outboxd does the same";
-        for setting in MISS_US {
-            let _ = self.execute(DOING, setting).await;
+    async fn acquire_session_lock(&self, key: &str, activity: &str) -> Result<(), SourceError> {
+        const OPERATION: &str = "checking for a concurrent outboxd instance";
+        for setting in DEAD_CLIENT_DETECTION {
+            let _ = self.execute(OPERATION, setting).await;
         }
-        // Tried and not waited for: a statement that waits keeps the server from cleaning up.
+        // Do not block on the lock: a waiting statement would hold back vacuum.
         let row = self
             .query_one(
-                DOING,
+                OPERATION,
                 "SELECT pg_catalog.pg_try_advisory_lock(key),
                         (SELECT l.pid FROM pg_catalog.pg_locks l
                          JOIN pg_catalog.pg_database d ON d.oid = l.database
@@ -62,59 +65,69 @@ impl Database {
         let holder = row.get::<_, Option<i32>>(1);
         let holder = holder.map_or_else(String::new, |pid| format!(" (server process {pid})"));
         Err(SourceError::NotYet(format!(
-            "another outboxd{holder} {doing}; waiting until that is done"
+            "another outboxd instance{holder} {activity}; waiting for it to finish"
         )))
     }
 
-    /// Makes the slot and returns the position from which it will deliver. Waits for transactions
-    /// that are open now.
+    /// Creates the slot and returns its start position. Waits for open transactions to finish.
     ///
     /// # Errors
-    /// The server's refusal: no right, no slot left, or somebody else was faster (class retry).
+    /// Fails if the role lacks the privilege or no slot is free, or with a retryable error if
+    /// another session created the slot first.
     pub async fn create_slot(&self, options: &SourceOptions) -> Result<Lsn, SourceError> {
-        const DOING: &str = "creating the replication slot";
-        let kept_by_standbys = match options.failover && self.has_failover_slots().await? {
+        self.create_named_slot(&options.slot, options.failover)
+            .await
+    }
+
+    /// Implements [`Self::create_slot`] with only the two options that it needs.
+    pub(crate) async fn create_named_slot(
+        &self,
+        slot: &SlotName,
+        failover: bool,
+    ) -> Result<Lsn, SourceError> {
+        const OPERATION: &str = "creating the replication slot";
+        let failover_args = match failover && self.has_failover_slots().await? {
             true => ", false, false, true",
             false => "",
         };
-        let mut unfinished = Unfinished(Some(self.session.abort_handle()));
-        let created = self
+        let mut guard = AbortOnDrop(Some(self.session.abort_handle()));
+        let result = self
             .query_one(
-                DOING,
-                &format!("SELECT lsn::text FROM pg_catalog.pg_create_logical_replication_slot($1::text::name, 'pgoutput'{kept_by_standbys})"),
-                &[&options.slot.as_str()],
+                OPERATION,
+                &format!("SELECT lsn::text FROM pg_catalog.pg_create_logical_replication_slot($1::text::name, 'pgoutput'{failover_args})"),
+                &[&slot.as_str()],
             )
             .await;
-        unfinished.0 = None;
-        let text: String = created.map_err(SourceError::unless_made_meanwhile)?.get(0);
+        guard.0 = None;
+        let text: String = result.map_err(SourceError::retry_on_conflict)?.get(0);
         text.parse().map_err(|error| SourceError::Protocol {
-            doing: DOING,
+            doing: OPERATION,
             what: format!("{error}"),
         })
     }
 }
 
 impl Database {
-    /// Whether standbys can keep a copy of a slot (PostgreSQL 17).
+    /// Returns whether the server supports failover slots (PostgreSQL 17 and later).
     async fn has_failover_slots(&self) -> Result<bool, SourceError> {
         let sql = "SELECT pg_catalog.current_setting('server_version_num')::int >= 170000";
-        let row = self.query_one("asking for the server's version", sql, &[]);
+        let row = self.query_one("querying the server version", sql, &[]);
         Ok(row.await?.get(0))
     }
 
-    /// Drops the slot, as soon as the server has noticed that nobody reads it any more.
+    /// Drops the slot, retrying until the server detects that its consumer has disconnected.
     ///
     /// # Errors
-    /// The server's refusal: no right, or somebody reads it.
+    /// Fails if the role lacks the privilege or the slot is still in use.
     pub async fn drop_slot(&self, slot: &SlotName) -> Result<(), SourceError> {
-        const DOING: &str = "dropping the replication slot";
+        const OPERATION: &str = "dropping the replication slot";
         let sql = "SELECT pg_catalog.pg_drop_replication_slot(slot_name)
                    FROM pg_catalog.pg_replication_slots WHERE slot_name = $1";
-        let mut tries = 0..DROP_TRIES;
+        let mut retries = 0..MAX_DROP_RETRIES;
         loop {
-            match self.query(DOING, sql, &[&slot.as_str()]).await {
-                Err(error) if error.sqlstate() == Some("55006") && tries.next().is_some() => {
-                    tokio::time::sleep(DROP_PAUSE).await;
+            match self.query(OPERATION, sql, &[&slot.as_str()]).await {
+                Err(error) if error.sqlstate() == Some("55006") && retries.next().is_some() => {
+                    tokio::time::sleep(DROP_RETRY_DELAY).await;
                 }
                 outcome => return outcome.map(|_| ()),
             }
@@ -122,11 +135,11 @@ impl Database {
     }
 }
 
-/// A session in the middle of a statement. Dropped it would wait for the answer, and the server go
-/// on; so it ends at once.
-struct Unfinished(Option<AbortHandle>);
+/// A guard that aborts the session if a statement is cancelled. Otherwise the connection task would
+/// wait for the response and the server would keep running the statement.
+struct AbortOnDrop(Option<AbortHandle>);
 
-impl Drop for Unfinished {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         if let Some(session) = &self.0 {
             session.abort();
@@ -135,13 +148,12 @@ impl Drop for Unfinished {
 }
 
 impl SourceError {
-    /// What was to be made is there: somebody else made it since we looked, and it is to be looked
-    /// at again.
-    pub(crate) fn unless_made_meanwhile(self) -> Self {
-        // Two at exactly the same time meet in the catalog's index, or at its row.
+    /// Makes the error retryable if another session created the object after it was inspected.
+    pub(crate) fn retry_on_conflict(self) -> Self {
+        // Simultaneous attempts conflict on the catalog's unique index or on the catalog row.
         match self.sqlstate() {
             Some("42710" | "23505" | "XX000") => Self::NotYet(format!(
-                "somebody else was faster, and it is looked at again: {self}"
+                "another session made a concurrent change, so outboxd will check again: {self}"
             )),
             _ => self,
         }

@@ -1,3 +1,5 @@
+//! The slot position record in the publication's comment, used to detect a moved or recreated slot.
+
 use std::time::Duration;
 
 use postgres_protocol::escape::escape_literal;
@@ -6,74 +8,74 @@ use tokio::time::sleep;
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::session::inspect::slot_mark;
 use crate::source::postgres::session::publication::{
-    as_statement, change, publication_lock, unless_refused,
+    execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
 };
 use crate::source::postgres::stream::pgoutput::Xid;
 use crate::source::postgres::{
     Database, PublicationFacts, SourceError, SourceOptions, StreamFacts,
 };
 
-/// Where a slot stood when outboxd wrote this beside the slot's mark in the publication's comment. A
-/// slot that is further on, and that nobody has read since, was moved or recreated.
+/// A slot's position, stored next to the slot marker in the publication's comment. If the slot is
+/// ahead of the record but has not been read in the meantime, it was advanced or recreated.
 ///
-/// It is a part of its own, so that the mark stays as it always was.
+/// The record is a separate part of the comment, so that the marker's format stays unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotRecord {
-    /// Everything before this is delivered.
+    /// The confirmed position. Everything before it has been delivered.
     pub confirmed: Lsn,
-    /// Every transaction before this one ended before `confirmed`.
+    /// The oldest running transaction. All earlier ones ended before `confirmed`.
     pub oldest_running: Xid,
     pub reads: SlotReads,
-    /// Whether it was written at the end of a process, so that it is where the slot was left.
+    /// Whether the record was written at shutdown, and therefore has the slot's final position.
     pub is_last: bool,
 }
 
-/// How much was read from a slot since it was made, as the server's statistics have it.
+/// The server's statistics on how much has been read from a slot since its creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotReads {
-    /// Transactions with changes.
+    /// Number of decoded transactions with changes.
     pub transactions: u64,
-    /// Which database system counts them (`system_identifier`).
+    /// The cluster that the statistics belong to (`system_identifier`).
     pub system: String,
-    /// Since when, in seconds of Unix time. A server that crashed starts again, and so does a standby.
+    /// The statistics reset time in Unix seconds. A crash resets them, and a standby has its own.
     pub since: i64,
 }
 
-/// What became of a slot since outboxd read it last, as far as anybody can tell.
+/// The inferred history of a slot since outboxd last read it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SlotHistory {
-    /// Nothing speaks against it that it is the one that was read.
+    /// There is no sign that the slot was moved or recreated.
     Unbroken,
-    /// It was left there, and nobody has read it since.
-    LeftAt(LeftAt),
-    /// It seems to be younger than its mark, and nobody has read it yet.
+    /// The slot was left at this position and has not been read since.
+    LeftAt(RecordedPosition),
+    /// The slot appears to be newer than its marker and has never been read.
     Younger,
 }
 
-/// What a record says of a slot.
+/// The recorded position of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LeftAt {
+pub struct RecordedPosition {
     pub position: Lsn,
     pub oldest_running: Xid,
 }
 
 impl SlotRecord {
-    /// Where the slot was left, if nobody has read it since, going by what was read until now.
-    pub fn left_at(&self, now: &SlotReads) -> Option<LeftAt> {
-        let is_same_system = self.reads.system == now.system;
-        // Whoever recreates a slot begins to count at 0.
-        let is_unread = match self.reads.since == now.since {
-            true if self.is_last => now.transactions <= self.reads.transactions,
-            true => now.transactions < self.reads.transactions,
-            false => self.is_last && now.transactions == 0,
+    /// Returns the recorded position if the current statistics show no reads since the record.
+    pub fn left_at(&self, current_reads: &SlotReads) -> Option<RecordedPosition> {
+        let is_same_system = self.reads.system == current_reads.system;
+        // Recreating a slot resets its counter to 0.
+        let is_unread = match self.reads.since == current_reads.since {
+            true if self.is_last => current_reads.transactions <= self.reads.transactions,
+            true => current_reads.transactions < self.reads.transactions,
+            false => self.is_last && current_reads.transactions == 0,
         };
-        (is_same_system && is_unread).then_some(LeftAt {
+        (is_same_system && is_unread).then_some(RecordedPosition {
             position: self.confirmed,
             oldest_running: self.oldest_running,
         })
     }
 
-    /// From what stands behind the slot's mark.
+    /// Parses the text after the slot marker.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(' ').map(|part| part.split_once('='));
         let (key, confirmed) = parts.next()??;
@@ -100,20 +102,20 @@ impl SlotRecord {
 }
 
 impl PublicationFacts {
-    /// What the comment says of where this slot stood.
-    pub fn record_of(&self, slot: &SlotName) -> Option<SlotRecord> {
-        let mark = slot_mark(slot);
+    /// Returns the position record for this slot from the comment.
+    pub fn slot_record(&self, slot: &SlotName) -> Option<SlotRecord> {
+        let marker = slot_mark(slot);
         let parts = self.comment.as_deref()?.split([';', '\n']);
         let mut records =
-            parts.filter_map(|part| SlotRecord::parse(part.trim().strip_prefix(&mark)?.trim()));
+            parts.filter_map(|part| SlotRecord::parse(part.trim().strip_prefix(&marker)?.trim()));
         records.next_back()
     }
 }
 
-/// Before version 15 a server may answer with counts that are half a second old.
-const COUNTS_ARE_OLD: Duration = Duration::from_millis(600);
+/// Before PostgreSQL 15, statistics can be up to half a second stale.
+const STATS_DELAY: Duration = Duration::from_millis(600);
 
-/// What [`SlotReads`] has, of the slot whose name stands for `{slot}`.
+/// The select list for [`SlotReads`]. `{slot}` is a placeholder for the slot name.
 macro_rules! reads {
     () => {
         "coalesce((SELECT total_txns FROM pg_catalog.pg_stat_replication_slots WHERE slot_name = {slot}), 0) AS read,
@@ -122,10 +124,10 @@ macro_rules! reads {
     };
 }
 
-/// Where nothing is written of the slot's position, its mark can still tell: that is written once there
-/// is a slot. A slot that was read, and of which the server has forgotten that when it crashed, looks
-/// the same until its next clean start; one that a standby had a copy of, always.
-const IS_YOUNGER: &str = "
+/// Detects a recreated slot when there is no position record. It relies on the marker, which is
+/// written only after a slot exists. A slot whose read statistics were lost in a crash also looks
+/// recreated until the next clean start, and a slot synchronised to a standby always does.
+const IS_RECREATED_QUERY: &str = "
 SELECT coalesce(bool_and(
     pg_catalog.age(m.xmin) > pg_catalog.age(s.catalog_xmin)
     AND coalesce((SELECT total_txns FROM pg_catalog.pg_stat_replication_slots r WHERE r.slot_name = s.slot_name), 0) = 0
@@ -137,37 +139,40 @@ JOIN pg_catalog.pg_description m ON m.classoid = 'pg_catalog.pg_publication'::re
 WHERE s.slot_name = $1 AND NOT s.active AND p.pubname = $2";
 
 impl Database {
-    /// Looks whether the slot is still the one that outboxd has read, and where that left it.
+    /// Checks whether the slot has been moved or recreated since outboxd last read it.
     ///
     /// # Errors
-    /// When the server does not say.
+    /// Fails if the query fails.
     pub async fn slot_history(
         &self,
         options: &SourceOptions,
         stream: &StreamFacts,
     ) -> Result<SlotHistory, SourceError> {
-        const DOING: &str = "looking whether the replication slot was recreated";
+        const OPERATION: &str = "checking whether the replication slot was recreated";
         let slot = &options.slot;
         let publication = stream.publication.as_ref();
         let Some(publication) = publication.filter(|publication| publication.marks(slot)) else {
             return Ok(SlotHistory::Unbroken);
         };
-        // Whoever may not write it could not have kept it up to date.
-        if let Some(record) = publication.record_of(slot)
+        // A role that cannot alter the publication cannot have kept the record up to date.
+        if let Some(record) = publication.slot_record(slot)
             && publication.may_alter
         {
-            let mut left_at = record.left_at(&self.slot_reads(slot).await?);
-            let stands_at = stream.slot.as_ref().and_then(|it| it.confirmed_flush_lsn);
-            if left_at.is_some() && stands_at > Some(record.confirmed) {
-                // Whoever moved it may have read it just now.
-                sleep(COUNTS_ARE_OLD).await;
-                left_at = record.left_at(&self.slot_reads(slot).await?);
+            let mut recorded_position = record.left_at(&self.slot_reads(slot).await?);
+            let current_position = stream
+                .slot
+                .as_ref()
+                .and_then(|facts| facts.confirmed_flush_lsn);
+            if recorded_position.is_some() && current_position > Some(record.confirmed) {
+                // The statistics may not yet reflect the consumer that advanced the slot.
+                sleep(STATS_DELAY).await;
+                recorded_position = record.left_at(&self.slot_reads(slot).await?);
             }
-            return Ok(left_at.map_or(SlotHistory::Unbroken, SlotHistory::LeftAt));
+            return Ok(recorded_position.map_or(SlotHistory::Unbroken, SlotHistory::LeftAt));
         }
         let (slot, publication) = (slot.as_str(), options.publication.as_str());
         let row = self
-            .query_one(DOING, IS_YOUNGER, &[&slot, &publication])
+            .query_one(OPERATION, IS_RECREATED_QUERY, &[&slot, &publication])
             .await?;
         Ok(match row.get(0) {
             true => SlotHistory::Younger,
@@ -175,69 +180,81 @@ impl Database {
         })
     }
 
-    /// How much was read from the slot.
+    /// Returns the slot's read statistics.
     ///
     /// # Errors
-    /// When the server does not say.
+    /// Fails if the query fails.
     async fn slot_reads(&self, slot: &SlotName) -> Result<SlotReads, SourceError> {
-        const DOING: &str = "looking whether the replication slot was read";
+        const OPERATION: &str = "checking whether the replication slot was read";
         let reads = reads!().replace("{slot}", "$1");
         let sql =
             format!("SELECT read::text, system::text, since::text FROM (SELECT {reads}) AS reads");
-        let row = self.query_one(DOING, &sql, &[&slot.as_str()]).await?;
-        let unreadable = |error: std::num::ParseIntError| SourceError::Protocol {
-            doing: DOING,
+        let row = self.query_one(OPERATION, &sql, &[&slot.as_str()]).await?;
+        let protocol_error = |error: std::num::ParseIntError| SourceError::Protocol {
+            doing: OPERATION,
             what: error.to_string(),
         };
         Ok(SlotReads {
-            transactions: row.get::<_, &str>(0).parse().map_err(unreadable)?,
+            transactions: row.get::<_, &str>(0).parse().map_err(protocol_error)?,
             system: row.get(1),
-            since: row.get::<_, &str>(2).parse().map_err(unreadable)?,
+            since: row.get::<_, &str>(2).parse().map_err(protocol_error)?,
         })
     }
 }
 
-/// Erases what was written of the slot's position: somebody moved it on purpose.
+/// Clears the slot's position record after the slot was moved deliberately.
 ///
 /// # Errors
-/// As [`record_slot`].
+/// See [`record_slot`].
 pub async fn forget_slot_record(
     database: &Database,
     options: &SourceOptions,
 ) -> Result<(), SourceError> {
-    const DOING: &str = "erasing the slot's position from the publication's comment";
-    unless_refused(change(database, options, DOING, &rewriting(options, NO_RECORD)).await)
+    const OPERATION: &str = "removing the slot's position from the publication's comment";
+    ignore_deferrable_error(
+        execute_publication_change(
+            database,
+            options,
+            OPERATION,
+            &rewrite_record_sql(options, NO_RECORD),
+        )
+        .await,
+    )
 }
 
-/// Writes where the slot stands, in place of what was written before. At the end of whom the server's
-/// process `end_of` sent the log to, it is written only if nobody else reads the slot or has moved it:
-/// then the record is theirs. Without the right, on a standby, or where somebody has locked the
-/// publication for long, nothing is written.
+/// Records the slot's position, replacing the previous record.
+///
+/// At shutdown, the last argument is the process id of the stream's walsender. The record is then
+/// written only if no other consumer is using the slot or has advanced it. Nothing is written if
+/// the role lacks the privilege, the server is a standby, or the publication lock times out.
 ///
 /// # Errors
-/// When the server refuses for another reason.
+/// Fails on any other server error.
 pub async fn record_slot(
     database: &Database,
     options: &SourceOptions,
-    left_at: LeftAt,
-    end_of: Option<i32>,
+    recorded_position: RecordedPosition,
+    final_walsender: Option<i32>,
 ) -> Result<(), SourceError> {
-    let (position, xid) = (left_at.position, left_at.oldest_running.0);
-    let (key, condition) = match end_of {
-        Some(process) => (
+    let (position, xid) = (
+        recorded_position.position,
+        recorded_position.oldest_running.0,
+    );
+    let (key, condition) = match final_walsender {
+        Some(walsender_pid) => (
             "left",
-            // The server may not have noticed yet that its process reads for nobody.
+            // The server may not have detected yet that the walsender's client has disconnected.
             format!(
-                "AND coalesce(s.active_pid, {process}) = {process} AND s.confirmed_flush_lsn <= '{position}'"
+                "AND coalesce(s.active_pid, {walsender_pid}) = {walsender_pid} AND s.confirmed_flush_lsn <= '{position}'"
             ),
         ),
         None => ("at", String::new()),
     };
-    let mark = slot_mark(&options.slot);
+    let marker = slot_mark(&options.slot);
     let slot = escape_literal(options.slot.as_str());
-    // Where the log ends there, no transaction before those that run now can end behind it.
+    // If the WAL ends at this position, every completed transaction ended at or before it.
     let record = format!(
-        "(SELECT format('; {mark} {key}={position} xid=%s read=%s system=%s since=%s',
+        "(SELECT format('; {marker} {key}={position} xid=%s read=%s system=%s since=%s',
             CASE WHEN pg_catalog.pg_current_wal_insert_lsn() <= '{position}'
                  THEN (pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text::bigint & 4294967295)::text
                  ELSE '{xid}' END, read, system, since)
@@ -245,35 +262,43 @@ pub async fn record_slot(
           WHERE s.slot_name = {slot} AND NOT s.temporary {condition})",
         reads = reads!().replace("{slot}", &slot),
     );
-    const DOING: &str = "noting the slot's position in the publication's comment";
-    unless_refused(change(database, options, DOING, &rewriting(options, &record)).await)
+    const OPERATION: &str = "recording the slot's position in the publication's comment";
+    ignore_deferrable_error(
+        execute_publication_change(
+            database,
+            options,
+            OPERATION,
+            &rewrite_record_sql(options, &record),
+        )
+        .await,
+    )
 }
 
-/// For [`rewriting`]: what was written is erased.
+/// The query that makes [`rewrite_record_sql`] clear the record.
 pub(super) const NO_RECORD: &str = "(SELECT '')";
 
-/// The statements that put `record`, a query, in the place of what the publication's comment has of the
-/// slot's position. Without a mark, or where the query finds nothing, nothing changes; else the mark is
-/// as young as what is written.
-pub(super) fn rewriting(options: &SourceOptions, record: &str) -> String {
-    let mark = slot_mark(&options.slot);
-    let statement = as_statement(&format!(
+/// Returns the statements that replace the position record in the publication's comment with the
+/// result of the query `record`. Nothing changes if there is no marker or the query returns no row.
+/// Otherwise the marker is rewritten too, which resets its age.
+pub(super) fn rewrite_record_sql(options: &SourceOptions, record: &str) -> String {
+    let marker = slot_mark(&options.slot);
+    let statement = wrap_in_do_block(&format!(
         "DECLARE noting text;
 BEGIN
   PERFORM {lock};
   FOR noting IN
     SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, kept || record)
     FROM pg_catalog.pg_publication, pg_catalog.obj_description(oid, 'pg_publication') AS comment,
-         pg_catalog.regexp_replace(comment, '; {mark} [^;\\n]*', '', 'g') AS kept,
+         pg_catalog.regexp_replace(comment, '; {marker} [^;\\n]*', '', 'g') AS kept,
          {record} AS written(record)
     WHERE pubname = {publication}
-      AND '{mark}' = ANY (SELECT btrim(part) FROM regexp_split_to_table(comment, '[;\\n]') AS part)
+      AND '{marker}' = ANY (SELECT btrim(part) FROM regexp_split_to_table(comment, '[;\\n]') AS part)
   LOOP EXECUTE noting; END LOOP;
 END",
-        lock = publication_lock(options),
+        lock = publication_lock_sql(options),
         publication = escape_literal(options.publication.as_str()),
     ));
-    // No event waits for it, and commits can wait for a standby for long.
+    // No event depends on this write, and a synchronous commit could be blocked by a standby.
     format!("SET LOCAL synchronous_commit = local; {statement}")
 }
 
@@ -284,83 +309,98 @@ mod tests {
     const RECORD: &str =
         "left=16/B374D848 xid=731 read=12 system=7123456789012345678 since=1766042345";
 
-    fn record_in(comment: &str) -> Option<SlotRecord> {
+    fn parse_comment(comment: &str) -> Option<SlotRecord> {
         let publication = PublicationFacts {
             comment: Some(comment.to_owned()),
             ..PublicationFacts::default()
         };
-        publication.record_of(&SlotName::new("claims").unwrap())
+        publication.slot_record(&SlotName::new("claims").unwrap())
     }
 
     fn record() -> SlotRecord {
-        record_in(&format!(
+        parse_comment(&format!(
             "outboxd slot=claims; outboxd slot=claims {RECORD}"
         ))
         .unwrap()
     }
 
     #[test]
-    fn the_record_stands_beside_the_mark_and_belongs_to_one_slot() {
+    fn record_is_parsed_only_for_the_matching_slot() {
         let record = record();
         assert!(record.is_last);
         assert_eq!(record.confirmed.to_string(), "16/B374D848");
         assert_eq!(record.oldest_running, Xid(731));
         assert_eq!(record.reads.transactions, 12);
-        let running = record_in(&format!(
+        let running_record = parse_comment(&format!(
             "of the claims team; outboxd slot=claims; outboxd slot=claims {}",
             RECORD.replace("left=", "at=")
         ));
         assert_eq!(
-            running,
+            running_record,
             Some(SlotRecord {
                 is_last: false,
                 ..record
             })
         );
-        assert_eq!(record_in("outboxd slot=claims"), None);
-        assert_eq!(record_in(&format!("outboxd slot=claims_2 {RECORD}")), None);
-        assert_eq!(record_in("outboxd slot=claims left=1 xid"), None);
+        assert_eq!(parse_comment("outboxd slot=claims"), None);
+        assert_eq!(
+            parse_comment(&format!("outboxd slot=claims_2 {RECORD}")),
+            None
+        );
+        assert_eq!(parse_comment("outboxd slot=claims left=1 xid"), None);
     }
 
-    /// As an earlier outboxd looks for the mark, to which one can go back.
+    /// Parses the comment as earlier releases do, so that a downgrade remains possible.
     #[test]
-    fn an_earlier_outboxd_finds_the_mark() {
+    fn earlier_releases_still_find_the_marker() {
         let comment = format!("outboxd slot=claims; outboxd slot=claims {RECORD}");
         let mut parts = comment.split([';', '\n']);
         assert!(parts.any(|part| part.trim() == "outboxd slot=claims"));
     }
 
     #[test]
-    fn a_slot_is_where_it_was_left_only_if_nobody_has_read_it_since() {
-        let left = record();
-        let running = SlotRecord {
+    fn recorded_position_applies_only_to_an_unread_slot() {
+        let final_record = record();
+        let running_record = SlotRecord {
             is_last: false,
             ..record()
         };
         let reads = |transactions, since| SlotReads {
             transactions,
             since,
-            system: left.reads.system.clone(),
+            system: final_record.reads.system.clone(),
         };
-        let since = left.reads.since;
-        for (transactions, since, of_left, of_running) in [
+        let since = final_record.reads.since;
+        for (transactions, since, expected_for_final, expected_for_running) in [
             (12, since, true, false),
-            // Made anew.
+            // The slot was recreated.
             (0, since, true, true),
-            // Read by another relay, which writes nothing.
+            // Another relay, which writes no record, read the slot.
             (13, since, false, false),
-            // The server crashed, or is another one.
+            // The server crashed or was replaced.
             (0, since + 1, true, false),
             (3, since + 1, false, false),
         ] {
-            let now = reads(transactions, since);
-            assert_eq!(left.left_at(&now).is_some(), of_left, "{now:?}");
-            assert_eq!(running.left_at(&now).is_some(), of_running, "{now:?}");
+            let current_reads = reads(transactions, since);
+            assert_eq!(
+                final_record.left_at(&current_reads).is_some(),
+                expected_for_final,
+                "{current_reads:?}"
+            );
+            assert_eq!(
+                running_record.left_at(&current_reads).is_some(),
+                expected_for_running,
+                "{current_reads:?}"
+            );
         }
-        let other = SlotReads {
+        let other_cluster = SlotReads {
             system: "1".to_owned(),
             ..reads(0, since)
         };
-        assert_eq!(left.left_at(&other), None, "it has positions of its own");
+        assert_eq!(
+            final_record.left_at(&other_cluster),
+            None,
+            "positions from another cluster are not comparable"
+        );
     }
 }

@@ -1,24 +1,26 @@
+//! The initial snapshot and its temporary replication slot.
+
 use postgres_protocol::escape::escape_literal;
 
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::connect::connection::Connection;
-use crate::source::postgres::connect::login::{self, Purpose};
+use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::session::rows::RowReader;
-use crate::source::postgres::session::slot::MISS_US;
+use crate::source::postgres::session::slot::DEAD_CLIENT_DETECTION;
 use crate::source::postgres::stream::session_settings;
 use crate::source::postgres::{Database, Server, SourceError, SourceOptions};
 
-/// A replication connection that can hold a temporary slot, and ends it with itself.
+/// A replication connection that can own a temporary slot, which is dropped when it closes.
 pub struct SnapshotSession {
     connection: Connection,
     backend: i32,
 }
 
-/// The rows that are there at one point of the log, and a temporary slot that begins there.
+/// A snapshot of the data at one WAL position, with a temporary slot that starts there.
 ///
-/// The replication connection that made the slot exports its snapshot and holds both as long as
-/// it lives; another session reads under it. Only [`TemporarySlot::keep_as`] leaves a slot that
-/// outlives it: whatever ends it before leaves nothing (PostgreSQL documentation, "Streaming
+/// The replication connection that created the slot exports the snapshot and keeps both alive,
+/// while another session reads the rows. Only [`TemporarySlot::keep_as`] creates a permanent slot,
+/// so an interrupted snapshot leaves nothing behind (PostgreSQL documentation, "Streaming
 /// Replication Protocol", CREATE_REPLICATION_SLOT).
 pub struct Snapshot {
     rows: RowReader,
@@ -26,7 +28,7 @@ pub struct Snapshot {
     consistent_point: Lsn,
 }
 
-/// A slot that goes away with its connection, unless it is kept.
+/// A slot that is dropped when its connection closes, unless it is copied to a permanent slot.
 pub struct TemporarySlot {
     name: String,
     session: SnapshotSession,
@@ -36,61 +38,61 @@ impl SnapshotSession {
     /// Opens the connection.
     ///
     /// # Errors
-    /// When it cannot be opened.
+    /// Fails if the connection cannot be established.
     pub async fn open(options: &SourceOptions, server: &Server) -> Result<Self, SourceError> {
-        const DOING: &str = "setting up the session";
-        let mut connection = login::open(options, server, Purpose::Replication).await?;
+        const OPERATION: &str = "setting up the session";
+        let mut connection = login::open(options, server, SessionKind::Replication).await?;
         let settings = session_settings(connection.major_version(), None);
-        connection.execute(DOING, &settings).await?;
-        for setting in MISS_US {
-            let _ = connection.execute(DOING, setting).await;
+        connection.execute(OPERATION, &settings).await?;
+        for setting in DEAD_CLIENT_DETECTION {
+            let _ = connection.execute(OPERATION, setting).await;
         }
-        // Also the statement with which the server begins to look whether we are there.
+        // Running a statement also activates the server's client connection checks.
         let row = connection
-            .query_row(DOING, "SELECT pg_catalog.pg_backend_pid()")
+            .query_row(OPERATION, "SELECT pg_catalog.pg_backend_pid()")
             .await?;
         let backend = row.into_iter().flatten().next();
         let backend = backend.and_then(|text| text.parse().ok());
         Ok(Self {
             connection,
             backend: backend.ok_or_else(|| SourceError::Protocol {
-                doing: DOING,
-                what: "no process".to_owned(),
+                doing: OPERATION,
+                what: "no process id was returned".to_owned(),
             })?,
         })
     }
 
-    /// The server process of the connection.
+    /// Returns the connection's backend process id.
     pub fn backend(&self) -> i32 {
         self.backend
     }
 
-    /// Makes the temporary slot, lets `session` read as of its beginning, and makes sure that the
-    /// slot can be kept. Waits for transactions that are open now.
+    /// Creates the temporary slot, imports its snapshot into `session`, and verifies that the slot
+    /// can be copied later. Waits for open transactions to finish.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
+    /// Fails if the server reports an error or the connection is lost.
     pub async fn begin(mut self, session: Database) -> Result<Snapshot, SourceError> {
-        const DOING: &str = "making a temporary slot for the snapshot";
+        const OPERATION: &str = "creating a temporary slot for the snapshot";
         let name = format!("outboxd_{}", uuid::Uuid::new_v4().simple());
         let command =
             format!("CREATE_REPLICATION_SLOT {name} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT");
-        let made = self.connection.query_row(DOING, &command).await?;
-        let column = |index: usize| made.get(index).cloned().flatten().unwrap_or_default();
+        let slot_row = self.connection.query_row(OPERATION, &command).await?;
+        let column = |index: usize| slot_row.get(index).cloned().flatten().unwrap_or_default();
         let consistent_point = column(1).parse().map_err(|error| SourceError::Protocol {
-            doing: DOING,
+            doing: OPERATION,
             what: format!("{error}"),
         })?;
-        let trial = format!("{name}_trial");
-        let try_to_keep = format!(
+        let trial_slot = format!("{name}_trial");
+        let trial_sql = format!(
             "{}; SELECT pg_catalog.pg_drop_replication_slot({})",
-            copy(&name, &trial, true),
-            escape_literal(&trial)
+            copy_slot_sql(&name, &trial_slot, true),
+            escape_literal(&trial_slot)
         );
         session
             .execute(
-                "trying whether the snapshot's slot can be kept",
-                &try_to_keep,
+                "checking whether the snapshot's slot can be copied",
+                &trial_sql,
             )
             .await?;
         let major_version = self.connection.major_version();
@@ -106,54 +108,54 @@ impl SnapshotSession {
 }
 
 impl Snapshot {
-    /// Where the stream of the slot will begin: what is committed before is in the snapshot.
+    /// Returns the slot's start position. Everything committed before it is in the snapshot.
     pub fn consistent_point(&self) -> Lsn {
         self.consistent_point
     }
 
-    /// What reads the tables under the snapshot.
+    /// Returns the reader for the snapshot's rows.
     pub fn rows(&self) -> &RowReader {
         &self.rows
     }
 
-    /// Ends the reading: the slot remains, and the session that has read.
+    /// Ends the read transaction, and returns the temporary slot and the session.
     ///
     /// # Errors
-    /// A broken connection.
+    /// Fails if the connection is lost.
     pub async fn finish(self) -> Result<(TemporarySlot, Database), SourceError> {
         Ok((self.slot, self.rows.end().await?))
     }
 }
 
 impl TemporarySlot {
-    /// Leaves a permanent slot that begins where the snapshot was taken.
+    /// Creates a permanent slot that starts at the snapshot's position.
     ///
     /// # Errors
-    /// The server's refusal: no slot left, or the temporary one is gone with its connection.
+    /// Fails if no slot is free or the temporary slot was dropped with its connection.
     pub async fn keep_as(&self, slot: &SlotName, session: &Database) -> Result<(), SourceError> {
-        let copy = copy(&self.name, slot.as_str(), false);
-        session.execute("making the replication slot", &copy).await
+        let sql = copy_slot_sql(&self.name, slot.as_str(), false);
+        session.execute("creating the replication slot", &sql).await
     }
 
-    /// Lets standbys keep a copy of the slot that was left, which copying does not do by itself
-    /// (PostgreSQL documentation, `pg_copy_logical_replication_slot`). Before PostgreSQL 17 there are no
-    /// such slots.
+    /// Enables failover for the permanent slot, because copying does not set that option
+    /// (PostgreSQL documentation, `pg_copy_logical_replication_slot`). Does nothing before
+    /// PostgreSQL 17.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub async fn let_standbys_keep(&mut self, slot: &SlotName) -> Result<(), SourceError> {
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn enable_failover(&mut self, slot: &SlotName) -> Result<(), SourceError> {
         let connection = &mut self.session.connection;
         if connection.major_version() < 17 {
             return Ok(());
         }
         let command = format!("ALTER_REPLICATION_SLOT {slot} (FAILOVER true)");
         connection
-            .execute("letting standbys keep the replication slot", &command)
+            .execute("enabling failover for the replication slot", &command)
             .await
     }
 }
 
-fn copy(from: &str, to: &str, temporary: bool) -> String {
+fn copy_slot_sql(from: &str, to: &str, temporary: bool) -> String {
     format!(
         "SELECT pg_catalog.pg_copy_logical_replication_slot({}::name, {}::name, {temporary})",
         escape_literal(from),

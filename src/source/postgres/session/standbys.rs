@@ -1,29 +1,32 @@
+//! Inspection of synchronous replication and synchronised standby slots.
+
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::{Database, SourceError};
 
-/// Who waits for whom: commits for this stream, or this stream for standbys.
+/// The replication settings that make commits wait for this stream, or make this stream wait for
+/// standbys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standbys {
-    /// `synchronous_standby_names`: whose confirmation commits wait for.
+    /// `synchronous_standby_names`: the standbys that must confirm each commit.
     pub synchronous: String,
-    /// `synchronized_standby_slots` (17 and later), where the slot is one that standbys keep a copy
-    /// of: the server sends nothing of it that these have not received.
+    /// `synchronized_standby_slots` (PostgreSQL 17 and later), if this is a failover slot. The
+    /// server sends no changes until these standbys have received them.
     pub preceding: Vec<String>,
-    /// Those of them that nobody reads, or that there are not.
+    /// The slots in `preceding` that are inactive or do not exist.
     pub away: Vec<String>,
-    /// Those that lack some of the log, and up to where their standbys have it: each does for a moment.
+    /// The slots in `preceding` that are lagging, with their positions. Brief lag is normal.
     pub behind: Vec<(String, Lsn)>,
 }
 
 impl Database {
-    /// Looks who waits for whom, as seen from this slot. Cheap enough to be asked every second.
+    /// Returns the standby state for this slot. Cheap enough to call every second.
     ///
     /// # Errors
-    /// When the server cannot be asked.
+    /// Fails if the query fails.
     pub async fn standbys(&self, slot: &SlotName) -> Result<Standbys, SourceError> {
         let row = self
             .query_one(
-                "looking at the standbys",
+                "inspecting the standbys",
                 "WITH preceding AS (
                      SELECT pg_catalog.btrim(name, ' \"') AS name
                      FROM pg_catalog.unnest(pg_catalog.string_to_array(
@@ -41,27 +44,28 @@ impl Database {
                 &[&slot.as_str()],
             )
             .await?;
-        let behind: Vec<String> = row.get(3);
-        let behind = behind.iter().filter_map(|slot| {
-            let (name, has) = slot.rsplit_once(' ')?;
-            Some((name.to_owned(), has.parse().ok()?))
+        let lagging_slots: Vec<String> = row.get(3);
+        let lagging_slots = lagging_slots.iter().filter_map(|slot| {
+            let (name, position) = slot.rsplit_once(' ')?;
+            Some((name.to_owned(), position.parse().ok()?))
         });
         Ok(Standbys {
             synchronous: row.get(0),
             preceding: row.get(1),
             away: row.get(2),
-            behind: behind.collect(),
+            behind: lagging_slots.collect(),
         })
     }
 
-    /// Writes something to the log that the standbys will confirm: with nothing new they speak every
+    /// Writes a WAL record to prompt feedback from the standbys. Idle standbys report only every
     /// 10 s (`wal_receiver_status_interval`).
     ///
     /// # Errors
-    /// When the server cannot be asked.
-    pub async fn let_standbys_speak(&self) -> Result<(), SourceError> {
-        // A transaction with a number has a record of its end.
+    /// Fails if the query fails.
+    pub async fn request_standby_feedback(&self) -> Result<(), SourceError> {
+        // A transaction with an id writes a commit record.
         let sql = "SET synchronous_commit = local; SELECT pg_catalog.txid_current()";
-        self.execute("waking the standbys", sql).await
+        self.execute("requesting feedback from the standbys", sql)
+            .await
     }
 }

@@ -1,68 +1,70 @@
-//! The messages inside the CopyData frames of a running stream (PostgreSQL documentation,
-//! "Streaming Replication Protocol", START_REPLICATION). Pure: bytes in, bytes out.
+//! Parsing and encoding of the messages inside the CopyData frames of a replication stream.
+//!
+//! The module performs no I/O. See the PostgreSQL documentation, "Streaming Replication Protocol",
+//! START_REPLICATION.
 
 use bytes::{BufMut, BytesMut};
 
 use crate::model::{ConfirmedLsn, Lsn};
-use crate::source::postgres::stream::pgoutput::cursor::Cursor;
+use crate::source::postgres::stream::pgoutput::cursor::MessageCursor;
 use crate::source::postgres::stream::pgoutput::{DecodeError, Timestamp};
 
-/// What the server sends.
+/// A message from the walsender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WalMessage<'a> {
     /// One message of the output plugin.
     XLogData(XLogData<'a>),
-    /// A sign of life, with a position.
+    /// A keepalive with the server's position.
     Keepalive(Keepalive),
 }
 
 /// One message of the output plugin.
 ///
-/// The header's WAL end is left out on purpose: it does not say that everything before it was
-/// sent, so it must never become a position (rule R1).
+/// The header's WAL end field is omitted deliberately. It does not imply that everything before it
+/// was sent, so it must never be confirmed (rule R1).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct XLogData<'a> {
-    /// Where the change stands in the log, to name it in an error. Not a position to confirm:
-    /// it neither grows along the stream nor names one message.
+    /// The change's WAL position, for error messages. It must not be confirmed, because it is
+    /// neither monotonic nor unique within the stream.
     pub start: Lsn,
-    /// When the server sent it, by its clock.
+    /// The send time, according to the server's clock.
     pub send_time: Timestamp,
     /// The plugin's message, for [`decode`](crate::source::postgres::stream::pgoutput::decode).
     pub data: &'a [u8],
 }
 
-/// The server's sign of life.
+/// A primary keepalive message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Keepalive {
-    /// Everything before this was read by the server, and what concerns us was sent. May be
-    /// confirmed when nothing is in flight (rule R2).
+    /// The position up to which the server has decoded the WAL and sent all relevant changes. It
+    /// can be confirmed when nothing is in flight (rule R2).
     pub wal_end: Lsn,
-    /// When the server sent it, by its clock.
+    /// The send time, according to the server's clock.
     pub send_time: Timestamp,
-    /// Whether the server wants a status update at once, or else will end the connection.
+    /// Whether the server requires an immediate status update to keep the connection open.
     pub reply_requested: bool,
 }
 
-/// What we report: Standby status update.
+/// A standby status update.
 ///
-/// There is one position: written, flushed and applied are the same for us, namely what the
-/// broker has acknowledged (rule R1). [`ConfirmedLsn::NONE`] leaves the slot where it is.
+/// The written, flushed and applied positions are all set to the position that the broker has
+/// acknowledged (rule R1). [`ConfirmedLsn::NONE`] does not advance the slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StatusUpdate {
-    /// Everything before this may be forgotten by the server.
+    /// The position before which the server can discard WAL.
     pub confirmed: ConfirmedLsn,
-    /// The time now, by our clock.
+    /// The send time, according to the local clock.
     pub send_time: Timestamp,
-    /// Whether the server shall answer with a keepalive at once.
+    /// Whether the server should reply with a keepalive immediately.
     pub reply_requested: bool,
 }
 
 /// Parses the content of one CopyData frame.
 ///
 /// # Errors
-/// When it is neither an XLogData nor a keepalive of the documented length.
+/// Fails unless the content is an XLogData or a keepalive of the documented length.
 pub fn parse(content: &[u8]) -> Result<WalMessage<'_>, DecodeError> {
-    let (kind, mut cursor) = Cursor::new(content)?;
+    let (kind, mut cursor) = MessageCursor::new(content)?;
     match kind {
         b'w' => {
             let start = cursor.lsn()?;
@@ -80,7 +82,7 @@ pub fn parse(content: &[u8]) -> Result<WalMessage<'_>, DecodeError> {
                 send_time: cursor.timestamp()?,
                 reply_requested: cursor.u8("reply request")? != 0,
             };
-            cursor.end()?;
+            cursor.expect_end()?;
             Ok(WalMessage::Keepalive(keepalive))
         }
         _ => Err(DecodeError::UnknownKind { kind }),
@@ -88,7 +90,7 @@ pub fn parse(content: &[u8]) -> Result<WalMessage<'_>, DecodeError> {
 }
 
 impl StatusUpdate {
-    /// Appends the update as a whole CopyData frame.
+    /// Appends the update as a complete CopyData frame.
     pub fn encode(&self, out: &mut BytesMut) {
         encode_at(
             self.confirmed.lsn(),
@@ -99,7 +101,8 @@ impl StatusUpdate {
     }
 }
 
-/// [`StatusUpdate::encode`] for any position, since only the ack window makes confirmed ones.
+/// Implements [`StatusUpdate::encode`] for an arbitrary LSN, because only the ack window can create
+/// a [`ConfirmedLsn`].
 fn encode_at(position: Lsn, send_time: Timestamp, reply_requested: bool, out: &mut BytesMut) {
     /// The length field itself, the kind, three positions, the time and the reply flag.
     const FRAME_LENGTH: u32 = 4 + 1 + 3 * 8 + 8 + 1;
@@ -113,7 +116,7 @@ fn encode_at(position: Lsn, send_time: Timestamp, reply_requested: bool, out: &m
     out.put_u8(u8::from(reply_requested));
 }
 
-/// Shows the data's length, never the data: payloads must not reach a log.
+/// Prints only the data's length, because payloads must not be logged.
 impl std::fmt::Debug for XLogData<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("XLogData")
@@ -134,22 +137,22 @@ mod tests {
     const KEEPALIVE: &[u8] = b"k\0\0\0\x16\xb3\x74\xd8\x48\0\0\0\0\0\0\x03\xe8\x01";
 
     #[test]
-    fn xlog_data() {
+    fn parses_xlog_data() {
         let expected = WalMessage::XLogData(XLogData {
             start: Lsn::new(0x16_b374_d848),
             send_time: Timestamp(1000),
             data: b"Idata",
         });
         assert_eq!(parse(XLOG_DATA), Ok(expected));
-        let shown = format!("{expected:?}");
+        let output = format!("{expected:?}");
         assert!(
-            shown.contains("16/B374D848") && !shown.contains("Idata"),
-            "{shown}"
+            output.contains("16/B374D848") && !output.contains("Idata"),
+            "{output}"
         );
     }
 
     #[test]
-    fn keepalive() {
+    fn parse_keepalive_message() {
         let expected = WalMessage::Keepalive(Keepalive {
             wal_end: Lsn::new(0x16_b374_d848),
             send_time: Timestamp(1000),
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_other_kinds_and_lengths() {
+    fn rejects_unknown_kinds_and_invalid_lengths() {
         assert_eq!(parse(b""), Err(DecodeError::Empty));
         assert_eq!(parse(b"x"), Err(DecodeError::UnknownKind { kind: b'x' }));
         assert!(parse(&[KEEPALIVE, b"\0"].concat()).is_err());
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_update_reports_one_position_three_times() {
+    fn status_update_repeats_position_in_all_three_fields() {
         let mut frame = BytesMut::new();
         encode_at(Lsn::new(0x16_b374_d848), Timestamp(1000), true, &mut frame);
         let position = b"\0\0\0\x16\xb3\x74\xd8\x48";
@@ -188,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_update_without_a_position_is_appended_whole() {
+    fn status_update_without_position_appends_complete_frame() {
         let update = StatusUpdate {
             confirmed: ConfirmedLsn::NONE,
             send_time: Timestamp(0),

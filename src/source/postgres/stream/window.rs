@@ -1,3 +1,5 @@
+//! A limit on the TCP receive window for replication from a local server.
+
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -5,62 +7,61 @@ use std::pin::pin;
 use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 
-/// Keeps the receive window of a connection to a server on this host at the size it begins with,
-/// while it is read.
+/// A limiter that keeps the receive window of a local connection at its initial size during reads.
 ///
-/// What does not fit into it gathers on the server's side, where it leaves in few large packets
-/// instead of one a message, and costs the server least. Over a network a window so small would
-/// cost a round trip each time it is full.
+/// Data that does not fit accumulates on the server, which then sends a few large packets instead
+/// of one per message, minimising its overhead. Over a network, such a small window would cost a
+/// round trip each time it fills.
 ///
-/// A buffer that may not grow drops what does not fit once nobody reads, and the server sends that
-/// again ever more seldom: the stream would stand for seconds after a broker was away for some.
-/// So it may not grow only while it is read, which is when the kernel makes it larger for speed;
-/// in between it may, which the kernel then does for need alone. docs/performance.md has the figures
-/// ("How a busy stream is read").
-pub(crate) struct NarrowWindow(Socket);
+/// With a fixed-size buffer, packets are dropped once the reader stops, and the server retransmits
+/// with increasing backoff, so a short broker outage would stall the stream for several more
+/// seconds. The size is therefore locked only during reads, when the kernel would grow it for
+/// throughput. Between reads, the kernel grows it only as needed. See docs/performance.md for
+/// measurements.
+pub(crate) struct ReceiveWindowLimit(Socket);
 
-/// The kernel keeps twice as much for it, which is what a socket begins with (tcp(7), `tcp_rmem`),
-/// and the window stays larger than half a packet of loopback: a smaller one would be closed to
-/// packets that the server has made already.
-const BYTES: usize = 64 * 1024;
+/// The requested buffer size. The kernel doubles this value, which results in a socket's default
+/// initial size (tcp(7), `tcp_rmem`). The window stays larger than half a loopback packet; a
+/// smaller window would not admit packets that the server has already built.
+const RECV_BUFFER_BYTES: usize = 64 * 1024;
 
-impl NarrowWindow {
-    /// None where the server is on another host, or the kernel cannot let a buffer grow again:
-    /// Linux can since 5.14.
-    pub(crate) fn of(socket: &TcpStream) -> io::Result<Option<Self>> {
-        let is_near = socket.peer_addr()?.ip() == socket.local_addr()?.ip();
-        if !is_near || let_grow(socket).is_err() {
+impl ReceiveWindowLimit {
+    /// Returns `None` if the server is on another host or the kernel cannot unlock a buffer's size,
+    /// which requires Linux 5.14 or later.
+    pub(crate) fn new(socket: &TcpStream) -> io::Result<Option<Self>> {
+        let is_local = socket.peer_addr()?.ip() == socket.local_addr()?.ip();
+        if !is_local || unlock_buffer_size(socket).is_err() {
             return Ok(None);
         }
         SockRef::from(socket).try_clone().map(Self).map(Some)
     }
 
-    /// Completes `reading`, which reads the socket.
-    pub(crate) async fn during<T>(
+    /// Awaits the read future, limiting the buffer size while it is polled.
+    pub(crate) async fn limit_during<T>(
         &self,
-        reading: impl Future<Output = io::Result<T>>,
+        read_future: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
-        let mut reading = pin!(reading);
+        let mut read_future = pin!(read_future);
         poll_fn(|context| {
-            self.0.set_recv_buffer_size(BYTES)?;
-            let outcome = reading.as_mut().poll(context);
-            let_grow(&self.0)?;
+            self.0.set_recv_buffer_size(RECV_BUFFER_BYTES)?;
+            let outcome = read_future.as_mut().poll(context);
+            unlock_buffer_size(&self.0)?;
             outcome
         })
         .await
     }
 }
 
-/// Lets the kernel make the socket's buffers larger again, though a size was set.
+/// Re-enables automatic tuning of the socket's buffers after an explicit size was set.
 #[cfg(target_os = "linux")]
-fn let_grow(socket: &impl std::os::fd::AsFd) -> io::Result<()> {
+fn unlock_buffer_size(socket: &impl std::os::fd::AsFd) -> io::Result<()> {
     use nix::sys::socket::SetSockOpt;
 
     Ok(linux::BufferLock.set(socket, &linux::NONE)?)
 }
 
 #[cfg(not(target_os = "linux"))]
-fn let_grow(_: &impl std::os::fd::AsFd) -> io::Result<()> {
+fn unlock_buffer_size(_: &impl std::os::fd::AsFd) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -68,11 +69,11 @@ fn let_grow(_: &impl std::os::fd::AsFd) -> io::Result<()> {
 mod linux {
     use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
 
-    /// No buffer; `SOCK_RCVBUF_LOCK` is 2 (linux/socket.h).
+    /// No buffer is locked. `SOCK_RCVBUF_LOCK` is 2 (linux/socket.h).
     pub(crate) const NONE: libc::c_int = 0;
 
     sockopt_impl!(
-        /// Which buffers of a socket keep their size.
+        /// The socket option that selects the buffers whose size is locked.
         BufferLock,
         Both,
         libc::SOL_SOCKET,
@@ -92,19 +93,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_buffer_keeps_its_size_only_while_it_is_read() {
-        const RECEIVE_BUFFER: i32 = 2;
+    async fn buffer_size_is_locked_only_during_reads() {
+        const RECV_BUFFER_LOCK: i32 = 2;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let socket = TcpStream::connect(address).await.unwrap();
-        let kept = || linux::BufferLock.get(&socket).unwrap();
-        let window = NarrowWindow::of(&socket).unwrap().unwrap();
+        let locked_buffers = || linux::BufferLock.get(&socket).unwrap();
+        let window = ReceiveWindowLimit::new(&socket).unwrap().unwrap();
         let mut polls = 0;
-        let reading = poll_fn(|context| {
-            assert_eq!(kept(), RECEIVE_BUFFER);
+        let read_future = poll_fn(|context| {
+            assert_eq!(locked_buffers(), RECV_BUFFER_LOCK);
             assert_eq!(
                 SockRef::from(&socket).recv_buffer_size().unwrap(),
-                2 * BYTES
+                2 * RECV_BUFFER_BYTES
             );
             polls += 1;
             context.waker().wake_by_ref();
@@ -113,10 +114,10 @@ mod tests {
                 _ => Poll::Ready(Ok(())),
             }
         });
-        let mut reading = pin!(window.during(reading));
-        assert!(reading.as_mut().now_or_never().is_none());
-        assert_eq!(kept(), linux::NONE, "while nothing is there to read");
-        reading.await.unwrap();
-        assert_eq!(kept(), linux::NONE, "afterwards");
+        let mut read_future = pin!(window.limit_during(read_future));
+        assert!(read_future.as_mut().now_or_never().is_none());
+        assert_eq!(locked_buffers(), linux::NONE, "while waiting for data");
+        read_future.await.unwrap();
+        assert_eq!(locked_buffers(), linux::NONE, "after the read");
     }
 }

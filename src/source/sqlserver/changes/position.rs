@@ -1,68 +1,70 @@
+//! Log sequence numbers (LSNs) in the SQL Server transaction log.
+
 use std::fmt;
 use std::str::FromStr;
 
-/// A position in the log of SQL Server, such as that of a commit (`binary(10)`). Printed as Debezium does it:
-/// `00000027:00000758:0005`.
+/// A position in the SQL Server transaction log (`binary(10)`), such as a commit LSN. Displayed in
+/// Debezium's format: `00000027:00000758:0005`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition([u8; 10]);
 
 impl LogPosition {
-    /// No position: what the server answers where it has none, or may not tell it.
+    /// The zero position. The server returns it if no position exists or the user lacks privileges.
     pub const NONE: Self = Self([0; 10]);
 
-    /// Whether this is no position.
+    /// Returns whether this is the zero position.
     pub fn is_none(self) -> bool {
         self == Self::NONE
     }
 
-    /// The next one; none lies between.
+    /// Returns the immediately following position.
     #[must_use]
     pub fn next(self) -> Self {
-        Self::of_number(self.number().saturating_add(1))
+        Self::from_u128(self.to_u128().saturating_add(1))
     }
 
-    /// The one before it.
+    /// Returns the immediately preceding position.
     #[must_use]
     pub fn previous(self) -> Self {
-        Self::of_number(self.number().saturating_sub(1))
+        Self::from_u128(self.to_u128().saturating_sub(1))
     }
 
-    fn number(self) -> u128 {
+    fn to_u128(self) -> u128 {
         self.0
             .iter()
             .fold(0, |number, byte| number << 8 | u128::from(*byte))
     }
 
-    fn of_number(number: u128) -> Self {
+    fn from_u128(number: u128) -> Self {
         let mut bytes = [0; 10];
-        let all = number.to_be_bytes();
-        for (byte, from) in bytes.iter_mut().rev().zip(all.iter().rev()) {
-            *byte = *from;
+        let be_bytes = number.to_be_bytes();
+        for (byte, source_byte) in bytes.iter_mut().rev().zip(be_bytes.iter().rev()) {
+            *byte = *source_byte;
         }
         Self(bytes)
     }
 
-    /// As it stands in SQL: `0x` and its digits.
+    /// Formats the position as a SQL binary literal (`0x` followed by hex digits).
     pub fn literal(self) -> String {
-        format!("0x{:020X}", self.number())
+        format!("0x{:020X}", self.to_u128())
     }
 
-    /// Reads the digits behind `0x`, or `\x`, as PostgreSQL would write the same bytes.
-    pub(super) fn of_digits(text: &str) -> Option<Self> {
+    /// Parses hex digits prefixed with `0x`, or with `\x` as in PostgreSQL's `bytea` format.
+    pub(super) fn from_hex(text: &str) -> Option<Self> {
         let digits = text
             .strip_prefix("0x")
             .or_else(|| text.strip_prefix("\\x"))?;
-        let is_whole = digits.len() == 20 && digits.bytes().all(|it| it.is_ascii_hexdigit());
-        is_whole
+        let is_valid = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_valid
             .then(|| u128::from_str_radix(digits, 16).ok())
             .flatten()
-            .map(Self::of_number)
+            .map(Self::from_u128)
     }
 }
 
 impl fmt::Display for LogPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = self.number();
+        let number = self.to_u128();
         let (block, slot) = (number >> 16, number & 0xffff);
         write!(
             f,
@@ -79,9 +81,9 @@ impl fmt::Debug for LogPosition {
     }
 }
 
-/// The text is no position in the log of SQL Server.
+/// The error returned when a string is not a valid [`LogPosition`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a position in SQL Server's log looks like 00000027:00000758:0005")]
+#[error("expected a SQL Server transaction log position such as 00000027:00000758:0005")]
 pub struct ParseLogPositionError;
 
 impl FromStr for LogPosition {
@@ -95,7 +97,7 @@ impl FromStr for LogPosition {
         if (first.len(), second.len(), third.len()) != (8, 8, 4) {
             return Err(ParseLogPositionError);
         }
-        Self::of_digits(&format!("0x{first}{second}{third}")).ok_or(ParseLogPositionError)
+        Self::from_hex(&format!("0x{first}{second}{third}")).ok_or(ParseLogPositionError)
     }
 }
 
@@ -103,8 +105,8 @@ impl FromStr for LogPosition {
 mod tests {
     use super::*;
 
-    /// Ascending.
-    const TEXTS: [&str; 8] = [
+    /// Positions in ascending order.
+    const POSITIONS: [&str; 8] = [
         "00000000:00000000:0000",
         "0000000a:00000758:0005",
         "00000027:00000758:0005",
@@ -115,18 +117,18 @@ mod tests {
         "000000a0:00000001:0001",
     ];
 
-    fn read(text: &str) -> LogPosition {
+    fn parse(text: &str) -> LogPosition {
         text.parse().unwrap()
     }
 
     #[test]
-    fn texts_and_bytes_have_one_order() {
-        let positions = TEXTS.map(read);
+    fn positions_round_trip_and_sort_like_their_text() {
+        let positions = POSITIONS.map(parse);
         assert!(positions.is_sorted());
-        assert_eq!(positions.map(|it| it.to_string()), TEXTS);
+        assert_eq!(positions.map(|position| position.to_string()), POSITIONS);
         assert_eq!(positions[2].literal(), "0x00000027000007580005");
         assert_eq!(
-            LogPosition::of_digits("\\x00000027000007580005"),
+            LogPosition::from_hex("\\x00000027000007580005"),
             Some(positions[2])
         );
         for text in [
@@ -144,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn the_next_one_carries() {
-        for (before, behind) in [
+    fn next_and_previous_carry_between_fields() {
+        for (before, after) in [
             ("00000027:00000758:ffff", "00000027:00000759:0000"),
             ("00000027:ffffffff:ffff", "00000028:00000000:0000"),
             ("0000007f:ffffffff:ffff", "00000080:00000000:0000"),
         ] {
-            assert_eq!(read(before).next(), read(behind));
-            assert_eq!(read(behind).previous(), read(before));
+            assert_eq!(parse(before).next(), parse(after));
+            assert_eq!(parse(after).previous(), parse(before));
         }
     }
 }

@@ -1,175 +1,204 @@
+//! Builds SQL fragments for a polled table: quoted names, conditions and expressions.
+
 use crate::model::TableName;
-use crate::source::postgres::{DeliveredRows, Keep, Queue, RowCondition};
-use crate::source::postgres::{Processed, ProcessedKind};
+use crate::source::poll::{Keep, ProcessedColumn, ProcessedKind, TableMapping};
+use crate::source::sqlserver::select_expression;
+use crate::source::table::{DeliveredRows, RowCondition};
 
-/// How rows are read: those that another transaction has locked are left for later, whether or not the
-/// database keeps versions of its rows.
-pub(super) const READ: &str = "WITH (READPAST, ROWLOCK, READCOMMITTEDLOCK)";
-/// The same for rows that stay locked until the transaction ends.
-pub(super) const LOCK: &str = "WITH (UPDLOCK, READPAST, ROWLOCK, READCOMMITTEDLOCK)";
+/// Table hints that skip rows locked by another transaction, with or without row versioning.
+pub(super) const READ_HINTS: &str = "WITH (READPAST, ROWLOCK, READCOMMITTEDLOCK)";
+/// Table hints that also lock the returned rows until the transaction ends.
+pub(super) const LOCK_HINTS: &str = "WITH (UPDLOCK, READPAST, ROWLOCK, READCOMMITTEDLOCK)";
 
-/// A table's name as it enters SQL.
+/// Quotes a schema-qualified table name.
 pub fn quoted(table: &TableName) -> String {
     format!("{}.{}", bracketed(&table.schema), bracketed(&table.name))
 }
 
-/// A name as it enters SQL, whatever the session's settings are.
+/// Quotes an identifier in brackets, which works regardless of the session settings.
 pub fn bracketed(name: &str) -> String {
     format!("[{}]", name.replace(']', "]]"))
 }
 
-/// A text as it stands in SQL.
+/// Quotes a string as a Unicode literal.
 pub fn literal(text: &str) -> String {
     format!("N'{}'", text.replace('\'', "''"))
 }
 
-/// The statement for an index that has the rows to be delivered, and no others; `None` where delivered rows are
-/// gone. With the column of its own condition, without which it is not always used.
-pub fn statement_of_pending_index(queue: &Queue) -> Option<String> {
-    let processed = queue
+/// Returns the statement that creates a filtered index on pending rows, or `None` if delivered rows
+/// are deleted. The index includes the filter column, because the optimiser may otherwise ignore
+/// the index.
+pub fn pending_index_sql(mapping: &TableMapping) -> Option<String> {
+    let processed_column = mapping
         .processed
         .as_ref()
-        .filter(|_| queue.keep != Keep::NotAtAll)?;
-    let condition = match processed.kind {
+        .filter(|_| mapping.keep != Keep::NotAtAll)?;
+    let condition = match processed_column.kind {
         ProcessedKind::Time { .. } => "IS NULL",
         ProcessedKind::Flag { .. } => "= 0",
     };
-    let processed = plain(&processed.name);
+    let processed_column = requote(&processed_column.name);
     Some(format!(
-        "CREATE INDEX [IX_Outbox_Pending] ON {} ({}) INCLUDE ({processed}) WHERE {processed} {condition};",
-        quoted(&queue.relation.table),
-        plain(&queue.order)
+        "CREATE INDEX [IX_Outbox_Pending] ON {} ({}) INCLUDE ({processed_column}) WHERE {processed_column} {condition};",
+        quoted(&mapping.relation().table),
+        requote(&mapping.order)
     ))
 }
 
-/// The rows that are marked as delivered.
-pub fn delivered(queue: &Queue) -> RowCondition {
-    let condition = format!("NOT ({})", Conditions(queue).pending());
+/// Returns a condition that selects rows marked as delivered.
+pub fn delivered(mapping: &TableMapping) -> RowCondition {
+    let condition = format!("NOT ({})", SqlBuilder(mapping).pending_condition());
     RowCondition::Delivered(DeliveredRows(condition))
 }
 
-/// A name in quotes as one in brackets.
-pub(super) fn plain(escaped: &str) -> String {
-    let inner = escaped
+/// Converts a double-quoted identifier to a bracketed one.
+pub(super) fn requote(identifier: &str) -> String {
+    let inner = identifier
         .strip_prefix('"')
-        .and_then(|it| it.strip_suffix('"'));
-    bracketed(&inner.unwrap_or(escaped).replace("\"\"", "\""))
+        .and_then(|rest| rest.strip_suffix('"'));
+    bracketed(&inner.unwrap_or(identifier).replace("\"\"", "\""))
 }
 
-/// What a table's columns say of a row.
-pub(super) struct Conditions<'q>(pub(super) &'q Queue);
+/// A builder of SQL fragments for a mapped table.
+pub(super) struct SqlBuilder<'q>(pub(super) &'q TableMapping);
 
-impl Conditions<'_> {
+impl SqlBuilder<'_> {
     pub(super) fn table(&self) -> String {
-        quoted(&self.0.relation.table)
+        quoted(&self.0.relation().table)
     }
 
-    /// The column by which rows are read.
-    pub(super) fn order(&self) -> String {
-        plain(&self.0.order)
+    /// Returns the order column.
+    pub(super) fn order_column(&self) -> String {
+        requote(&self.0.order)
     }
 
-    /// The column with a row's key.
-    pub(super) fn key(&self) -> String {
-        plain(&self.0.key)
+    /// Returns the key column.
+    pub(super) fn key_column(&self) -> String {
+        requote(&self.0.key)
     }
 
-    pub(super) fn attempts(&self) -> Option<String> {
-        self.0.attempts.as_deref().map(plain)
+    pub(super) fn attempts_column(&self) -> Option<String> {
+        self.0.attempts.as_deref().map(requote)
     }
 
-    /// The column that says when a row was written.
-    pub(super) fn created(&self) -> Option<String> {
-        self.0.created.as_ref().map(|created| plain(&created.name))
+    /// Returns the creation time column.
+    pub(super) fn created_column(&self) -> Option<String> {
+        self.0
+            .created
+            .as_ref()
+            .map(|created| requote(&created.name))
     }
 
-    /// The column with the reason of the last refusal, and how much it takes.
-    pub(super) fn error(&self) -> Option<(String, usize)> {
+    /// Returns the last-error column and its maximum length.
+    pub(super) fn error_column(&self) -> Option<(String, usize)> {
         let column = self.0.error.as_ref()?;
-        Some((plain(&column.name), column.length))
+        Some((requote(&column.name), column.length))
     }
 
-    /// What is not delivered yet, dead or not. The condition of a filtered index has to stand in the statement
-    /// as it is.
-    pub(super) fn pending(&self) -> String {
+    /// Returns the condition for undelivered rows, including dead ones. It must match the filtered
+    /// index's predicate exactly for the index to be used.
+    pub(super) fn pending_condition(&self) -> String {
         match &self.0.processed {
             None => "1 = 1".to_owned(),
-            Some(Processed { name, kind }) => match (plain(name), kind) {
+            Some(ProcessedColumn { name, kind }) => match (requote(name), kind) {
                 (name, ProcessedKind::Time { .. }) => format!("{name} IS NULL"),
-                (name, ProcessedKind::Flag { may_be_null: false }) => format!("{name} = 0"),
-                (name, ProcessedKind::Flag { may_be_null: true }) => {
+                (name, ProcessedKind::Flag { is_nullable: false }) => format!("{name} = 0"),
+                (name, ProcessedKind::Flag { is_nullable: true }) => {
                     format!("({name} = 0 OR {name} IS NULL)")
                 }
             },
         }
     }
 
-    /// What was refused too often; `None` where nobody counts.
-    pub(super) fn dead(&self) -> Option<String> {
-        let attempts = self.attempts()?;
+    /// Returns the expression for a row's version: a hash of the columns that make up its event. A
+    /// hash is used because few outbox tables have a `rowversion` column.
+    pub(super) fn version_expression(&self) -> String {
+        let columns = self.0.relation().columns.iter().enumerate();
+        let columns: Vec<String> = columns
+            .filter(|(index, _)| !self.0.unused_columns.contains(index))
+            .map(|(index, column)| format!("{} AS c{index}", select_expression(column)))
+            .collect();
+        format!(
+            "CONVERT(bigint, SUBSTRING(HASHBYTES('SHA2_256', (SELECT {} FOR JSON PATH)), 1, 8))",
+            columns.join(", ")
+        )
+    }
+
+    /// Returns the condition for rows due for deletion, or `None` if rows never expire.
+    pub(super) fn expired_condition(&self) -> Option<String> {
+        match self.0.keep {
+            Keep::Days(days) => self.processed_before_condition(days),
+            Keep::Forever | Keep::NotAtAll => None,
+        }
+    }
+
+    /// Returns the condition for dead rows, or `None` if attempts are not counted.
+    pub(super) fn dead_condition(&self) -> Option<String> {
+        let attempts = self.attempts_column()?;
         Some(format!("{attempts} >= {}", self.0.max_attempts))
     }
 
-    /// What is to be delivered.
-    pub(super) fn open(&self) -> String {
-        match self.attempts() {
-            None => self.pending(),
+    /// Returns the condition for pending rows that are not dead.
+    pub(super) fn deliverable_condition(&self) -> String {
+        match self.attempts_column() {
+            None => self.pending_condition(),
             Some(attempts) => format!(
                 "{} AND COALESCE({attempts}, 0) < {}",
-                self.pending(),
+                self.pending_condition(),
                 self.0.max_attempts
             ),
         }
     }
 
-    /// What no worker of another make has leased; `None` where nobody notes that.
-    pub(super) fn free(&self) -> Option<String> {
-        let leased = self.0.leased.as_ref()?;
-        let (name, now) = (plain(&leased.name), now(leased.is_utc));
+    /// Returns the condition for rows not leased by a third-party worker, or `None` if there is no
+    /// lease column.
+    pub(super) fn unleased_condition(&self) -> Option<String> {
+        let lease_column = self.0.lease_column.as_ref()?;
+        let (name, now) = (requote(&lease_column.name), now(lease_column.is_utc));
         Some(format!("({name} IS NULL OR {name} < {now})"))
     }
 
-    /// What marks a row as delivered; `None` where it is deleted instead.
-    pub(super) fn marking(&self) -> Option<String> {
-        let Processed { name, kind } = self.0.processed.as_ref()?;
+    /// Returns the assignment that marks a row as delivered, or `None` if rows are deleted instead.
+    pub(super) fn mark_assignment(&self) -> Option<String> {
+        let ProcessedColumn { name, kind } = self.0.processed.as_ref()?;
         let value = match kind {
             ProcessedKind::Time { is_utc } => now(*is_utc),
             ProcessedKind::Flag { .. } => "1",
         };
-        let marking = format!("{} = {value}", plain(name));
-        Some(marking).filter(|_| self.0.keep != Keep::NotAtAll)
+        let assignment = format!("{} = {value}", requote(name));
+        Some(assignment).filter(|_| self.0.keep != Keep::NotAtAll)
     }
 
-    /// What is delivered since at least so many days.
-    pub(super) fn processed_before(&self, days: u32) -> Option<String> {
-        let Processed { name, kind } = self.0.processed.as_ref()?;
-        let name = plain(name);
+    /// Returns the condition for rows delivered at least `days` days ago.
+    fn processed_before_condition(&self, days: u32) -> Option<String> {
+        let ProcessedColumn { name, kind } = self.0.processed.as_ref()?;
+        let name = requote(name);
         Some(match (kind, &self.0.created) {
             (ProcessedKind::Time { is_utc }, _) => {
                 format!("{name} < DATEADD(day, -{days}, {})", now(*is_utc))
             }
-            // A flag says nothing of when.
+            // A flag has no timestamp, so use the creation time.
             (ProcessedKind::Flag { .. }, Some(created)) => format!(
                 "{name} = 1 AND {} < DATEADD(day, -{days}, {})",
-                plain(&created.name),
+                requote(&created.name),
                 now(created.is_utc)
             ),
             (ProcessedKind::Flag { .. }, None) => return None,
         })
     }
 
-    /// The milliseconds since a row was written.
-    pub(super) fn age(&self) -> Option<String> {
+    /// Returns the expression for a row's age in milliseconds.
+    pub(super) fn age_expression(&self) -> Option<String> {
         let created = self.0.created.as_ref()?;
         Some(format!(
             "DATEDIFF_BIG(millisecond, {}, {})",
-            plain(&created.name),
+            requote(&created.name),
             now(created.is_utc)
         ))
     }
 }
 
-/// The server's time, as a column without or with a zone takes it.
+/// Returns the SQL function for the current time that matches the column's time zone handling.
 fn now(is_utc: bool) -> &'static str {
     match is_utc {
         true => "SYSUTCDATETIME()",

@@ -1,18 +1,20 @@
+//! Collects statement parameters and generates their placeholders.
+
 use tiberius::ToSql;
 
-/// The values of a statement, each under the name that it has there.
+/// The parameters of a statement, named `@P1`, `@P2` and so on.
 #[derive(Default)]
 pub(super) struct Parameters(Vec<Box<dyn ToSql>>);
 
 impl Parameters {
-    /// The name of a further value.
+    /// Adds a parameter and returns its placeholder.
     pub(super) fn add(&mut self, value: impl ToSql + 'static) -> String {
         self.0.push(Box::new(value));
         format!("@P{}", self.0.len())
     }
 
-    /// The names of further values, with commas between them.
-    pub(super) fn list<V: ToSql + 'static>(
+    /// Adds parameters and returns their comma-separated placeholders.
+    pub(super) fn add_list<V: ToSql + 'static>(
         &mut self,
         values: impl IntoIterator<Item = V>,
     ) -> String {
@@ -20,15 +22,16 @@ impl Parameters {
         names.join(", ")
     }
 
-    /// The same for a list of any length. A statement has at most 2,100 parameters, so a long one is written out.
-    pub(super) fn any_list<V: ToSql + 'static>(
+    /// Adds a list of any length. Long lists are inlined as literals, because a statement can have
+    /// at most 2,100 parameters.
+    pub(super) fn add_or_inline_list<V: ToSql + 'static>(
         &mut self,
         values: impl ExactSizeIterator<Item = V>,
         literal: impl Fn(V) -> String,
     ) -> String {
-        const MOST: usize = 500;
-        match values.len() <= MOST {
-            true => self.list(values),
+        const MAX_LIST_PARAMETERS: usize = 500;
+        match values.len() <= MAX_LIST_PARAMETERS {
+            true => self.add_list(values),
             false => values.map(literal).collect::<Vec<_>>().join(", "),
         }
     }
@@ -37,7 +40,7 @@ impl Parameters {
         self.0.len()
     }
 
-    /// Forgets all but the first ones.
+    /// Keeps only the first `len` parameters.
     pub(super) fn truncate(&mut self, len: usize) {
         self.0.truncate(len);
     }

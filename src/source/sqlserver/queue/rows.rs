@@ -1,175 +1,228 @@
+//! Reads pending rows, marks them as delivered and records failed attempts.
+
 use super::Database;
-use super::conditions::{Conditions, LOCK, READ, literal};
+use super::assignment::assignment_condition;
+use super::conditions::{LOCK_HINTS, READ_HINTS, SqlBuilder, literal};
 use super::parameters::Parameters;
-use super::share::condition;
-use crate::source::postgres::{Queue, QueuedRow, Share, StoredRow, Taken, Taking, Wanted};
-use crate::source::sqlserver::{SqlServerError, reading, texts};
+use crate::source::poll::numbered::{NumberedRow, QueryResult, QueuedRow, RowCollector, RowQuery};
+use crate::source::poll::{Share, TableMapping};
+use crate::source::sqlserver::{SqlServerError, row_to_text, select_expression};
+use crate::source::table::StoredRow;
 
-const READING: &str = "reading the outbox table's rows";
-const MARKING: &str = "marking delivered rows of the outbox table";
-const REFUSING: &str = "noting that a row was refused";
+const READING: &str = "reading rows from the outbox table";
+const MARKING: &str = "marking delivered rows in the outbox table";
+const RECORDING_FAILURE: &str = "recording a failed delivery attempt";
 
-/// Statements name this many rows, so that the server has few plans to keep; more row locks at once could
-/// become a lock on the table.
-const MARKED_AT_ONCE: [usize; 4] = [1, 10, 100, 500];
+/// The batch sizes for marking rows. Fixed sizes limit the number of cached plans, and larger
+/// batches could escalate to a table lock.
+const MARK_BATCH_SIZES: [usize; 4] = [1, 10, 100, 500];
 
 impl Database {
-    /// Reads the next rows.
+    /// Reads the next batch of pending rows.
     ///
     /// # Errors
-    /// The server's refusal, or a broken connection.
+    /// Fails if the server rejects the statement or the connection is lost.
     pub async fn take(
         &self,
-        queue: &Queue,
-        share: &Share,
-        wanted: Wanted<'_>,
-    ) -> Result<Taken, SqlServerError> {
-        let is = Conditions(queue);
-        let (order, key) = (is.order(), is.key());
-        let mut values = Parameters::default();
-        let top = values.add(i64::try_from(wanted.rows).unwrap_or(i64::MAX));
-        let mut conditions = vec![is.open()];
-        if wanted.after > i64::MIN {
-            conditions.push(format!("{order} > {}", values.add(wanted.after)));
+        mapping: &TableMapping,
+        assignment: &Share,
+        request: RowQuery<'_>,
+    ) -> Result<QueryResult, SqlServerError> {
+        let builder = SqlBuilder(mapping);
+        let (order, key) = (builder.order_column(), builder.key_column());
+        let mut parameters = Parameters::default();
+        let top = parameters.add(i64::try_from(request.rows).unwrap_or(i64::MAX));
+        let mut conditions = vec![builder.deliverable_condition()];
+        if request.after > i64::MIN {
+            conditions.push(format!("{order} > {}", parameters.add(request.after)));
         }
-        conditions.extend(condition(share, &key, &order));
-        conditions.extend(is.free().filter(|_| share.locks_rows()));
-        if !wanted.without_keys.is_empty() {
-            let keys = wanted.without_keys.iter().map(|key| (*key).to_owned());
-            let keys = values.any_list(keys, |key| literal(&key));
+        conditions.extend(assignment_condition(assignment, &key, &order));
+        conditions.extend(
+            builder
+                .unleased_condition()
+                .filter(|_| assignment.locks_rows()),
+        );
+        if !request.without_keys.is_empty() {
+            let keys = request.without_keys.iter().map(|key| (*key).to_owned());
+            let keys = parameters.add_or_inline_list(keys, |key| literal(&key));
             conditions.push(format!("({key} IS NULL OR {key} NOT IN ({keys}))"));
         }
-        if !wanted.without.is_empty() {
-            let numbers =
-                values.any_list(wanted.without.iter().copied(), |number| number.to_string());
+        if !request.without.is_empty() {
+            let numbers = parameters
+                .add_or_inline_list(request.without.iter().copied(), |number| number.to_string());
             conditions.push(format!("{order} NOT IN ({numbers})"));
         }
-        for &(first, last) in &wanted.known {
-            let (first, last) = (values.add(first), values.add(last));
+        for &(first, last) in &request.known {
+            let (first, last) = (parameters.add(first), parameters.add(last));
             conditions.push(format!("({order} < {first} OR {order} > {last})"));
         }
-        let columns: Vec<String> = queue.relation.columns.iter().map(reading).collect();
-        let (columns, table, conditions) =
-            (columns.join(", "), is.table(), conditions.join(" AND "));
+        let columns: Vec<String> = mapping
+            .relation()
+            .columns
+            .iter()
+            .map(select_expression)
+            .collect();
+        let columns = format!("{}, {}", columns.join(", "), builder.version_expression());
+        let (table, conditions) = (builder.table(), conditions.join(" AND "));
         let read = async |columns: &str, hints: &str, order_index: usize| {
             let sql = format!(
                 "SELECT TOP ({top}) {columns} FROM {table} {hints} WHERE {conditions} ORDER BY {order}"
             );
-            let mut taking = Taking::new(&wanted, order_index);
-            let add = |row| taking.add(StoredRow::of_texts(texts(row)));
+            let mut collector = RowCollector::new(&request, order_index);
+            let add = |row| collector.add(StoredRow::from_texts(row_to_text(row)));
             self.session
-                .each(READING, &sql, &values.values(), add)
+                .for_each_row(READING, &sql, &parameters.values(), add)
                 .await?;
-            taking.end().ok_or_else(|| SqlServerError::Protocol {
+            collector.finish().ok_or_else(|| SqlServerError::Protocol {
                 server: self.server().to_owned(),
                 doing: READING,
-                what: "a row without its number".to_owned(),
+                what: "a row has no value in its order column".to_owned(),
             })
         };
-        if share.locks_rows() {
-            // Within another one it would take a second commit to end both.
+        if assignment.locks_rows() {
+            // A nested transaction would need a second commit.
             let begin = "IF @@TRANCOUNT = 0 BEGIN TRANSACTION";
             self.session.batch(READING, begin).await?;
-            return read(&columns, LOCK, queue.order_index).await;
+            return read(&columns, LOCK_HINTS, mapping.order_index).await;
         }
-        // A scan is no snapshot: it can pass over the first row of a transaction, and meet the second one after the
-        // commit. But whatever precedes a row that one scan has met is there for the next scan.
-        let met = read(&order, READ, 0).await?;
-        if met.rows.is_empty() {
-            return Ok(met);
+        // A scan is not a snapshot: it can skip a transaction's first row and then, after the
+        // commit, return its second row. However, every row that precedes a row seen by one scan is
+        // visible to the next scan, so the table is scanned twice. The first scan does not need row
+        // versions.
+        let first_scan = read(&format!("{order}, 0"), READ_HINTS, 0).await?;
+        if first_scan.rows.is_empty() {
+            return Ok(first_scan);
         }
-        let (met, mut taken) = (met.rows, read(&columns, READ, queue.order_index).await?);
+        let (first_scan, mut batch) = (
+            first_scan.rows,
+            read(&columns, READ_HINTS, mapping.order_index).await?,
+        );
         let is_new = |row: &QueuedRow| {
-            met.binary_search_by_key(&row.number, |it| it.number)
+            first_scan
+                .binary_search_by_key(&row.number, |scanned_row| scanned_row.number)
                 .is_err()
         };
-        if let Some(first) = taken.rows.iter().position(is_new) {
-            taken.rows.truncate(first);
-            // Rows that were only added behind the others come with the next poll.
-            taken.is_full |= first < met.len();
+        if let Some(first) = batch.rows.iter().position(is_new) {
+            batch.rows.truncate(first);
+            // Rows that were merely appended after the others are left for the next poll.
+            batch.is_full |= first < first_scan.len();
         }
-        Ok(taken)
+        Ok(batch)
     }
 
-    /// Marks rows as delivered, or deletes them. Says how many there were: others may have been marked or
-    /// deleted by somebody else.
-    ///
-    /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub async fn settle(&self, queue: &Queue, numbers: &mut [i64]) -> Result<u64, SqlServerError> {
-        numbers.sort_unstable();
-        let is = Conditions(queue);
-        let (table, order, pending) = (is.table(), is.order(), is.pending());
-        let change = match is.marking() {
-            Some(marking) => format!("UPDATE {table} WITH (ROWLOCK) SET {marking}"),
+    /// Marks these row versions as delivered, or deletes them. Returns the number of affected rows;
+    /// the rest were changed, marked or deleted by another session.
+    pub(crate) async fn mark(
+        &self,
+        mapping: &TableMapping,
+        rows: &mut [NumberedRow],
+    ) -> Result<u64, SqlServerError> {
+        rows.sort_unstable();
+        let builder = SqlBuilder(mapping);
+        let table = builder.table();
+        let statement = match builder.mark_assignment() {
+            Some(assignment) => format!("UPDATE {table} WITH (ROWLOCK) SET {assignment}"),
             None => format!("DELETE FROM {table} WITH (ROWLOCK)"),
         };
-        let [.., most] = MARKED_AT_ONCE;
-        let mut settled = 0;
-        for numbers in numbers.chunks(most) {
-            let mut sizes = MARKED_AT_ONCE.into_iter();
-            let size = sizes.find(|size| *size >= numbers.len()).unwrap_or(most);
-            // What is named twice is marked once.
-            let last = numbers.last().copied().into_iter().cycle();
-            let padded = numbers.iter().copied().chain(last).take(size);
-            let mut values = Parameters::default();
-            let list = values.list(padded);
-            let sql =
-                format!("{change} WHERE {order} IN ({list}) AND {pending}; SELECT @@ROWCOUNT");
-            settled += self.count(MARKING, &sql, &values).await?;
+        let [.., max_size] = MARK_BATCH_SIZES;
+        let mut marked_count = 0;
+        for rows in rows.chunks(max_size) {
+            let mut sizes = MARK_BATCH_SIZES.into_iter();
+            let size = sizes.find(|size| *size >= rows.len()).unwrap_or(max_size);
+            // Pad the batch by repeating the last row; duplicates are marked only once.
+            let last = rows.last().into_iter().cycle();
+            let padded_rows: Vec<NumberedRow> =
+                rows.iter().chain(last).take(size).copied().collect();
+            let mut parameters = Parameters::default();
+            let predicate = pending_versions_condition(&builder, &padded_rows, &mut parameters);
+            let sql = format!("{statement} WHERE {predicate}; SELECT @@ROWCOUNT");
+            marked_count += self.query_count(MARKING, &sql, &parameters).await?;
         }
-        Ok(settled)
+        Ok(marked_count)
     }
 
-    /// Lets go of rows that were locked when they were taken.
+    /// Releases the row locks acquired when the rows were read.
     ///
     /// # Errors
-    /// A broken connection.
+    /// Fails if the connection is lost.
     pub async fn release_rows(&self) -> Result<(), SqlServerError> {
         let commit = "IF @@TRANCOUNT > 0 COMMIT TRANSACTION";
         self.session.batch(MARKING, commit).await.map(drop)
     }
 
-    /// Notes that a row was refused. Says how often by now, where that is counted.
-    ///
-    /// # Errors
-    /// The server's refusal, or a broken connection.
-    pub async fn refuse(
+    /// Records a failed attempt for this row version. Returns the new attempt count, or `None` if
+    /// attempts are not counted or the row has changed.
+    pub(crate) async fn record_rejection(
         &self,
-        queue: &Queue,
-        number: i64,
+        mapping: &TableMapping,
+        row: NumberedRow,
         reason: &str,
     ) -> Result<Option<i32>, SqlServerError> {
-        let is = Conditions(queue);
-        let Some(attempts) = is.attempts() else {
+        let builder = SqlBuilder(mapping);
+        let Some(attempts) = builder.attempts_column() else {
             return Ok(None);
         };
-        let mut values = Parameters::default();
-        let number = values.add(number);
+        let mut parameters = Parameters::default();
+        let number = parameters.add(row.number);
         let mut changes = format!("{attempts} = COALESCE({attempts}, 0) + 1");
-        if let Some((error, length)) = is.error() {
+        if let Some((error, length)) = builder.error_column() {
             let reason: String = reason.chars().take(length).collect();
-            changes.push_str(&format!(", {error} = {}", values.add(reason)));
+            changes.push_str(&format!(", {error} = {}", parameters.add(reason)));
         }
-        let (table, order) = (is.table(), is.order());
+        let (table, order) = (builder.table(), builder.order_column());
+        let predicate = pending_versions_condition(&builder, &[row], &mut parameters);
         let sql = format!(
-            "UPDATE {table} WITH (ROWLOCK) SET {changes} WHERE {order} = {number} AND {}; SELECT {attempts} FROM {table} WHERE {order} = {number}",
-            is.pending()
+            "UPDATE {table} WITH (ROWLOCK) SET {changes} WHERE {predicate}; IF @@ROWCOUNT > 0 SELECT {attempts} FROM {table} WHERE {order} = {number}"
         );
-        let attempts = self.count(REFUSING, &sql, &values).await?;
-        Ok(i32::try_from(attempts).ok())
+        let attempts = self
+            .query_count(RECORDING_FAILURE, &sql, &parameters)
+            .await?;
+        Ok(i32::try_from(attempts)
+            .ok()
+            .filter(|attempts| *attempts > 0))
     }
 
-    /// The number that a statement's last result is.
-    pub(super) async fn count(
+    /// Runs a statement and returns the number in its last result row.
+    pub(super) async fn query_count(
         &self,
-        doing: &'static str,
+        operation: &'static str,
         sql: &str,
-        values: &Parameters,
+        parameters: &Parameters,
     ) -> Result<u64, SqlServerError> {
-        let results = self.session.query(doing, sql, &values.values()).await?;
-        let row = results.into_iter().flatten().next_back().map(texts);
+        let results = self
+            .session
+            .query(operation, sql, &parameters.values())
+            .await?;
+        let row = results.into_iter().flatten().next_back().map(row_to_text);
         let text = row.and_then(|row| row.into_iter().next().flatten());
         Ok(text.and_then(|text| text.parse().ok()).unwrap_or_default())
     }
+}
+
+/// Returns the condition that matches these row versions while they are pending.
+fn pending_versions_condition(
+    builder: &SqlBuilder<'_>,
+    rows: &[NumberedRow],
+    parameters: &mut Parameters,
+) -> String {
+    let numbers = parameters.add_list(rows.iter().map(|row| row.number));
+    let pending_condition = format!(
+        "{} IN ({numbers}) AND {}",
+        builder.order_column(),
+        builder.pending_condition()
+    );
+    let versions: Option<Vec<i64>> = rows.iter().map(|row| row.version).collect();
+    let Some(versions) = versions else {
+        return pending_condition;
+    };
+    // The version hash covers the row number, so the two lists need not be paired. With a plain
+    // `IN` list, the server would recompute the hash for each element.
+    let versions = versions
+        .into_iter()
+        .map(|version| format!("({})", parameters.add(version)));
+    format!(
+        "{pending_condition} AND {} IN (SELECT version FROM (VALUES {}) AS sent (version))",
+        builder.version_expression(),
+        versions.collect::<Vec<_>>().join(", ")
+    )
 }

@@ -1,24 +1,24 @@
-//! What became of the events of a run.
+//! The result of a chaos run.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use super::world::Effect;
-use super::{Bench, Gaps};
-use crate::support::missing;
-use crate::support::second_slot::Log;
+use super::testbed::Effect;
+use super::{ChaosRun, GapMode};
+use crate::support::missing_events;
+use crate::support::second_slot::CommitLog;
 use crate::support::topic::Record;
-use crate::support::workload::Verdict;
+use crate::support::workload::Anomalies;
 
-/// What the topic holds, by how it came there.
-pub struct Sent {
+/// The records in the topic, split by how they were delivered.
+pub struct Deliveries {
     pub streamed: Vec<Record>,
-    /// The ids of what the stream never brought, and a replay did.
+    /// The IDs of events that were delivered only by a replay.
     pub replayed: HashSet<String>,
 }
 
-impl Sent {
-    pub fn of(records: Vec<Record>) -> Self {
+impl Deliveries {
+    pub fn from_records(records: Vec<Record>) -> Self {
         let has_position = |record: &Record| record.header("__outboxd.position.lsn").is_some();
         let (streamed, others): (Vec<_>, Vec<_>) = records.into_iter().partition(has_position);
         let mut replayed: HashSet<String> = others.iter().map(Record::id).collect();
@@ -28,14 +28,14 @@ impl Sent {
         Self { streamed, replayed }
     }
 
-    /// What the stream had to bring of these.
+    /// Removes the replayed IDs, leaving those that the stream must have delivered.
     pub fn without_replayed(&self, mut written: HashSet<String>) -> HashSet<String> {
         written.retain(|id| !self.replayed.contains(id));
         written
     }
 
-    /// The same of the log.
-    pub fn log_without_replayed(&self, mut log: Log) -> Log {
+    /// Removes the replayed IDs from the decoded WAL.
+    pub fn log_without_replayed(&self, mut log: CommitLog) -> CommitLog {
         for transaction in &mut log.transactions {
             transaction.events.retain(|id| !self.replayed.contains(id));
         }
@@ -44,71 +44,79 @@ impl Sent {
 }
 
 pub struct Outcome {
-    pub bench: Bench,
+    pub chaos_run: ChaosRun,
     pub faults: Vec<(String, Effect)>,
-    pub by_numbers: Verdict,
-    pub by_the_log: Verdict,
-    /// Samples in which a position was confirmed too early.
-    pub too_early: usize,
+    pub sequence_verdict: Anomalies,
+    pub wal_verdict: Anomalies,
+    /// The number of samples in which an LSN was confirmed prematurely.
+    pub premature_samples: usize,
     pub samples: usize,
     pub events: usize,
-    pub events_by_the_log: usize,
-    /// Those that only came because somebody did as outboxd said.
+    pub wal_events: usize,
+    /// The number of events delivered only by the replay commands that outboxd suggested.
     pub replayed: usize,
     pub transactions: usize,
-    pub lasted: Duration,
-    /// How long it took after the last fault until everything was confirmed.
-    pub caught_up: Duration,
-    pub endings: BTreeMap<String, usize>,
+    pub duration: Duration,
+    /// The time from the last fault until all events were confirmed.
+    pub catch_up_time: Duration,
+    pub exit_counts: BTreeMap<String, usize>,
     pub exit_code: i32,
-    /// What outboxd said.
+    /// The outboxd log.
     pub log: String,
 }
 
 impl Outcome {
-    pub fn effective(&self) -> usize {
+    pub fn effective_faults(&self) -> usize {
         self.faults
             .iter()
             .filter(|(_, effect)| effect.is_ok())
             .count()
     }
 
-    /// What is wrong; duplicates are not.
-    pub fn wrong(&self) -> Vec<String> {
-        let mut wrong = Vec::new();
-        for (oracle, verdict) in [("numbers", &self.by_numbers), ("log", &self.by_the_log)] {
-            for (what, count) in [
+    /// Returns the violations found. Duplicates are allowed.
+    pub fn violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
+        for (oracle, verdict) in [
+            ("sequence", &self.sequence_verdict),
+            ("WAL", &self.wal_verdict),
+        ] {
+            for (problem, count) in [
                 ("missing", verdict.missing),
-                ("invented", verdict.invented),
+                ("unexpected", verdict.unexpected),
                 ("out of order", verdict.out_of_order),
             ] {
                 if count > 0 {
-                    wrong.push(format!("{count} events {what} (by the {oracle})"));
+                    violations.push(format!("{count} events {problem} ({oracle} oracle)"));
                 }
             }
         }
-        if self.too_early > 0 {
-            wrong.push(format!("{} positions confirmed too early", self.too_early));
-        }
-        let said = missing::said(&self.log);
-        if self.replayed > said.most {
-            let unsaid = self.replayed - said.most;
-            wrong.push(format!("{unsaid} events missing without a word"));
-        }
-        if said.exactly > self.replayed {
-            let too_many = said.exactly - self.replayed;
-            wrong.push(format!("{too_many} events said to be missing that came"));
-        }
-        if self.bench.gaps == Gaps::Never && self.log.contains("was left at") {
-            wrong.push("the slot said to be moved, which nobody did".to_owned());
-        }
-        if self.events != self.events_by_the_log {
-            wrong.push(format!(
-                "{} events in the table, {} in the log",
-                self.events, self.events_by_the_log
+        if self.premature_samples > 0 {
+            violations.push(format!(
+                "{} LSNs confirmed prematurely",
+                self.premature_samples
             ));
         }
-        wrong
+        let reported = missing_events::parse_missing_counts(&self.log);
+        if self.replayed > reported.max {
+            let unreported = self.replayed - reported.max;
+            violations.push(format!("{unreported} missing events were not reported"));
+        }
+        if reported.min > self.replayed {
+            let overreported = reported.min - self.replayed;
+            violations.push(format!(
+                "{overreported} events were reported missing but were delivered"
+            ));
+        }
+        if self.chaos_run.gaps == GapMode::Never && self.log.contains("was left at") {
+            violations.push("outboxd reported a slot move that did not happen".to_owned());
+        }
+        if self.events != self.wal_events {
+            violations.push(format!(
+                "{} events in the table, {} in the WAL",
+                self.events, self.wal_events
+            ));
+        }
+        violations
     }
 
     pub fn print(&self) {
@@ -123,28 +131,32 @@ impl Outcome {
             println!("{kind:<40} {tried:>5} {effective:>7}");
         }
         println!(
-            "outboxd ended {:?}, and at last with {}",
-            self.endings, self.exit_code
+            "outboxd exits: {:?}; final exit code: {}",
+            self.exit_counts, self.exit_code
         );
         println!(
-            "seed {}: {} faults in {:.0?}, {} events of {} transactions, missing {}, invented {}, out of order {}, confirmed too early {} of {} samples, duplicates {}, restarts {}, replayed {}, caught up in {:.1?}; again: {}",
-            self.bench.seed,
-            self.effective(),
-            self.lasted,
+            "seed {}: {} faults in {:.0?}, {} events in {} transactions, missing {}, unexpected {}, \
+             out of order {}, confirmed prematurely in {} of {} samples, duplicates {}, restarts {}, \
+             replayed {}, caught up in {:.1?}; to reproduce: {}",
+            self.chaos_run.seed,
+            self.effective_faults(),
+            self.duration,
             self.events,
             self.transactions,
-            self.by_numbers.missing.max(self.by_the_log.missing),
-            self.by_numbers.invented.max(self.by_the_log.invented),
-            self.by_numbers
+            self.sequence_verdict.missing.max(self.wal_verdict.missing),
+            self.sequence_verdict
+                .unexpected
+                .max(self.wal_verdict.unexpected),
+            self.sequence_verdict
                 .out_of_order
-                .max(self.by_the_log.out_of_order),
-            self.too_early,
+                .max(self.wal_verdict.out_of_order),
+            self.premature_samples,
             self.samples,
-            self.by_numbers.duplicates,
-            self.endings.values().sum::<usize>(),
+            self.sequence_verdict.duplicates,
+            self.exit_counts.values().sum::<usize>(),
             self.replayed,
-            self.caught_up,
-            self.bench
+            self.catch_up_time,
+            self.chaos_run
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Looks all the time whether the server was told a position that Kafka does not bear out.
+//! Samples the confirmed LSN to detect confirmations that are ahead of Kafka.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,24 +11,23 @@ use tokio::task::JoinHandle;
 use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
 
-use crate::support::database::{TestDatabase, connect_again};
-use crate::support::second_slot::Log;
+use crate::support::database::{TestDatabase, connect_with_retry};
+use crate::support::second_slot::CommitLog;
 use crate::support::topic::Record;
 
-const PAUSE: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// At some moment the server had this confirmed position, and a moment later the partitions held
-/// this much that is acknowledged.
+/// The slot's confirmed LSN, and the high watermarks of the partitions read just afterwards.
 #[derive(Debug, Clone)]
 pub struct Sample {
     pub confirmed: u64,
-    /// The end offset of each partition, in their order, as far as it could be had.
-    pub ends: Vec<Option<i64>>,
+    /// The end offset of each partition, in partition order, or `None` if it was unavailable.
+    pub end_offsets: Vec<Option<i64>>,
 }
 
 pub struct Sampler {
     stop: Arc<AtomicBool>,
-    sampling: JoinHandle<Vec<Sample>>,
+    task: JoinHandle<Vec<Sample>>,
 }
 
 impl Sampler {
@@ -37,8 +36,8 @@ impl Sampler {
         let consumer = ClientConfig::new()
             .set("bootstrap.servers", &database.services.kafka)
             .create()
-            .expect("a client");
-        let work = Work {
+            .expect("failed to create the Kafka consumer");
+        let worker = Worker {
             port: database.services.pg_port,
             name: database.name.clone(),
             topic: topic.to_owned(),
@@ -46,17 +45,17 @@ impl Sampler {
             consumer,
             stop: Arc::clone(&stop),
         };
-        let sampling = tokio::spawn(work.run());
-        Self { stop, sampling }
+        let task = tokio::spawn(worker.run());
+        Self { stop, task }
     }
 
-    pub async fn end(self) -> Vec<Sample> {
+    pub async fn stop(self) -> Vec<Sample> {
         self.stop.store(true, Ordering::Relaxed);
-        self.sampling.await.expect("the sampler works")
+        self.task.await.expect("the sampler should not panic")
     }
 }
 
-struct Work {
+struct Worker {
     port: u16,
     name: String,
     topic: String,
@@ -65,69 +64,76 @@ struct Work {
     stop: Arc<AtomicBool>,
 }
 
-impl Work {
+impl Worker {
     async fn run(self) -> Vec<Sample> {
         let mut samples: Vec<Sample> = Vec::new();
         while !self.stop.load(Ordering::Relaxed) {
-            let session = connect_again(self.port, &self.name).await;
-            // Until the session ends, as with a server that is restarted.
-            while let Some(confirmed) = self.confirmed(&session).await
+            let session = connect_with_retry(self.port, &self.name).await;
+            // Sample until the session is closed, for example by a server restart.
+            while let Some(confirmed) = self.query_confirmed_lsn(&session).await
                 && !self.stop.load(Ordering::Relaxed)
             {
                 let is_new = samples
                     .last()
                     .is_none_or(|last| last.confirmed != confirmed);
                 if is_new {
-                    let ends = tokio::task::block_in_place(|| self.ends());
-                    samples.push(Sample { confirmed, ends });
+                    let end_offsets = tokio::task::block_in_place(|| self.fetch_end_offsets());
+                    samples.push(Sample {
+                        confirmed,
+                        end_offsets,
+                    });
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
             }
         }
         samples
     }
 
-    async fn confirmed(&self, session: &Client) -> Option<u64> {
+    async fn query_confirmed_lsn(&self, session: &Client) -> Option<u64> {
         let sql = "SELECT coalesce(confirmed_flush_lsn, '0/0') FROM pg_replication_slots WHERE slot_name = $1";
         let row = session.query_one(sql, &[&self.name]).await.ok()?;
         Some(row.get::<_, PgLsn>(0).into())
     }
 
-    /// All at once, since each takes the client its time. None where no leader answers: a later
-    /// end would prove less.
-    fn ends(&self) -> Vec<Option<i64>> {
+    /// Fetches the end offsets in parallel, because each request is slow. Returns `None` for a
+    /// partition whose leader does not respond: an offset fetched later would be weaker evidence.
+    fn fetch_end_offsets(&self) -> Vec<Option<i64>> {
         let end = |partition| {
-            let waits = Duration::from_millis(500);
-            let marks = self
+            let timeout = Duration::from_millis(500);
+            let watermarks = self
                 .consumer
-                .fetch_watermarks(&self.topic, partition, waits);
-            Some(marks.ok()?.1)
+                .fetch_watermarks(&self.topic, partition, timeout);
+            Some(watermarks.ok()?.1)
         };
         std::thread::scope(|scope| {
-            let asking: Vec<_> = (0..self.partitions)
+            let threads: Vec<_> = (0..self.partitions)
                 .map(|partition| scope.spawn(move || end(partition)))
                 .collect();
-            asking
+            threads
                 .into_iter()
-                .map(|one| one.join().expect("an answer or none"))
+                .map(|thread| thread.join().expect("the fetch thread should not panic"))
                 .collect()
         })
     }
 }
 
-/// In how many samples a position was confirmed although an event before it was not in Kafka yet.
-pub fn confirmed_too_early(samples: &[Sample], log: &Log, records: &[Record]) -> usize {
+/// Counts the samples in which the confirmed LSN had passed an event that was not yet in Kafka.
+pub fn count_premature_confirmations(
+    samples: &[Sample],
+    log: &CommitLog,
+    records: &[Record],
+) -> usize {
     let mut first_copies: HashMap<String, (usize, i64)> = HashMap::new();
     for record in records {
-        let partition = usize::try_from(record.partition).expect("a partition");
+        let partition =
+            usize::try_from(record.partition).expect("partition should be non-negative");
         first_copies
             .entry(record.id())
             .or_insert((partition, record.offset));
     }
-    // After each transaction: how much every partition holds at least, if nothing was confirmed
-    // too early.
-    let mut needed = vec![0; samples.first().map_or(0, |sample| sample.ends.len())];
-    let mut after = Vec::with_capacity(log.transactions.len());
+    // For each transaction, the end offset that each partition must reach before it is confirmed.
+    let mut needed = vec![0; samples.first().map_or(0, |sample| sample.end_offsets.len())];
+    let mut required_offsets = Vec::with_capacity(log.transactions.len());
     for transaction in &log.transactions {
         for event in &transaction.events {
             match first_copies.get(event) {
@@ -137,15 +143,16 @@ pub fn confirmed_too_early(samples: &[Sample], log: &Log, records: &[Record]) ->
                 None => needed.fill(i64::MAX),
             }
         }
-        after.push(needed.clone());
+        required_offsets.push(needed.clone());
     }
     let is_early = |sample: &&Sample| {
         let transactions = &log.transactions;
-        let confirmed = transactions.partition_point(|one| one.end <= sample.confirmed);
-        let needed = confirmed.checked_sub(1).map(|last| &after[last]);
+        let confirmed =
+            transactions.partition_point(|transaction| transaction.end_lsn <= sample.confirmed);
+        let needed = confirmed.checked_sub(1).map(|last| &required_offsets[last]);
         needed.is_some_and(|needed| {
-            let mut partitions = needed.iter().zip(&sample.ends);
-            partitions.any(|(need, end)| end.is_some_and(|end| *need > end))
+            let mut partitions = needed.iter().zip(&sample.end_offsets);
+            partitions.any(|(required, end)| end.is_some_and(|end| *required > end))
         })
     };
     samples.iter().filter(is_early).count()

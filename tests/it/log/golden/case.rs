@@ -1,51 +1,51 @@
-//! A recorded case, done again.
+//! Runs a recorded case against outboxd.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use super::compare::{Expected, Found, Outcome};
+use super::compare::{Actual, Expected, Outcome};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
-/// What the recorder's Connect worker had, where a case names no converters of its own.
+/// The recorder's Connect worker settings, which apply if a case specifies no converters.
 pub const WORKER: &str = "key.converter=org.apache.kafka.connect.json.JsonConverter\n\
                       value.converter=org.apache.kafka.connect.json.JsonConverter\n";
 const REPLACEMENT: &str = "transforms.outbox.route.topic.replacement";
 
-/// A case with what Debezium made of it.
+/// A test case and the records that Debezium produced for it.
 pub struct Case {
     recording: Value,
 }
 
 impl Case {
     pub fn load(name: &str) -> Self {
-        let recordings = super::folder().join("recordings");
-        Self::of_file(&recordings.join(format!("{name}.json")))
+        let recordings = super::golden_dir().join("recordings");
+        Self::from_file(&recordings.join(format!("{name}.json")))
     }
 
-    pub fn of_file(file: &Path) -> Self {
+    pub fn from_file(file: &Path) -> Self {
         let text = std::fs::read(file).unwrap_or_else(|error| panic!("{file:?}: {error}"));
         Self {
-            recording: serde_json::from_slice(&text).expect("JSON"),
+            recording: serde_json::from_slice(&text).expect("the recording should be valid JSON"),
         }
     }
 
-    /// Whether the converters were the worker's, see [`WORKER`].
-    pub fn names_no_converter(&self) -> bool {
+    /// Returns whether the case uses the worker's converters; see [`WORKER`].
+    pub fn uses_worker_converters(&self) -> bool {
         let connector = &self.recording["connector"];
         ["key.converter", "value.converter"]
             .iter()
             .all(|converter| connector[converter].is_null())
     }
 
-    /// Leaves the records of other topics out.
-    pub fn keep_topics(&mut self, kept: impl Fn(&str) -> bool) {
+    /// Retains only the records whose topic matches the predicate.
+    pub fn retain_topics(&mut self, predicate: impl Fn(&str) -> bool) {
         let records = self.recording["records"].as_array_mut().expect("records");
-        records.retain(|record| record["topic"].as_str().is_some_and(&kept));
+        records.retain(|record| record["topic"].as_str().is_some_and(&predicate));
     }
 
     pub fn description(&self) -> &str {
@@ -53,12 +53,12 @@ impl Case {
     }
 
     pub fn recorded(&self) -> Expected {
-        Expected::of_recording(&self.recording)
+        Expected::from_recording(&self.recording)
     }
 
-    /// Whether a prefix before the replacement makes all its topics its own: not where the
-    /// regular expression need not match, or a further transform looks at the topic.
-    pub fn has_topics_of_its_own(&self) -> bool {
+    /// Returns whether prefixing the topic replacement isolates all of the case's topics. It does
+    /// not if the regular expression might not match or if a later transform inspects the topic.
+    pub fn has_isolated_topics(&self) -> bool {
         let connector = &self.recording["connector"];
         let regex = connector["transforms.outbox.route.topic.regex"].as_str();
         let transforms = connector["transforms"].as_str();
@@ -66,10 +66,10 @@ impl Case {
             && matches!(regex, None | Some("(?<routedByValue>.*)" | "(.*)"))
     }
 
-    /// Does it all with outboxd; what is in Kafka then.
-    pub async fn run(&self) -> Found {
+    /// Runs the case with outboxd and returns the records in Kafka.
+    pub async fn run(&self) -> Actual {
         let database = TestDatabase::empty(Services::shared()).await;
-        let prefix = match self.has_topics_of_its_own() {
+        let prefix = match self.has_isolated_topics() {
             true => format!("{}.", database.name),
             false => String::new(),
         };
@@ -77,27 +77,31 @@ impl Case {
         self.run_with(&setup, &database, &prefix).await
     }
 
-    /// The same with a configuration of one's own, which puts the prefix before all topics.
-    pub async fn run_with(&self, setup: &Setup, database: &TestDatabase, prefix: &str) -> Found {
+    /// Runs the case with a custom configuration, which must add `prefix` to every topic.
+    pub async fn run_with(&self, setup: &Setup, database: &TestDatabase, prefix: &str) -> Actual {
         let kafka = database.services.kafka.clone();
         for statement in self.statements("setup") {
             self.execute(database, statement).await;
         }
         if let Some(topics) = self.recording["topics"].as_object() {
             for (name, partitions) in topics {
-                let partitions = partitions.as_i64().expect("a number").try_into().unwrap();
+                let partitions = partitions
+                    .as_i64()
+                    .expect("the partition count should be a number")
+                    .try_into()
+                    .unwrap();
                 topic::create(&kafka, &format!("{prefix}{name}"), partitions).await;
             }
         }
-        let before = self.ends(&kafka, prefix);
-        let started = now();
+        let before = self.record_counts(&kafka, prefix);
+        let started = now_millis();
         let mut outboxd = setup.spawn();
-        let mut outcome = eventually("it streams or fails", async || {
+        let mut outcome = eventually("outboxd starts streaming or fails", async || {
             outboxd
                 .log()
                 .contains("Streaming ")
                 .then_some(Outcome::Ok)
-                .or(failed(&mut outboxd))
+                .or(check_for_failure(&mut outboxd))
         })
         .await;
         if outcome == Outcome::Ok {
@@ -105,13 +109,17 @@ impl Case {
                 self.execute(database, statement).await;
             }
             let end = database.wal_end().await;
-            outcome = eventually("it is over", async || match failed(&mut outboxd) {
-                Some(failed) => Some(failed),
-                None => database.confirmed(&end).await.then_some(Outcome::Ok),
-            })
-            .await;
+            outcome =
+                eventually(
+                    "outboxd confirms all events or fails",
+                    async || match check_for_failure(&mut outboxd) {
+                        Some(failure) => Some(failure),
+                        None => database.is_confirmed(&end).await.then_some(Outcome::Ok),
+                    },
+                )
+                .await;
         }
-        let took = started..=now();
+        let time_range = started..=now_millis();
         let mut records = Vec::new();
         for name in self.topics(&kafka, prefix) {
             let skip = before
@@ -127,43 +135,51 @@ impl Case {
         records.sort_by(|a, b| {
             (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset))
         });
-        Found {
+        Actual {
             outcome,
             records,
-            took,
+            time_range,
             log: outboxd.log(),
         }
     }
 
-    /// Its topics that there are: all with its prefix, or, without one, those recorded.
+    /// Returns the existing topics that have the prefix, or the recorded topics if it is empty.
     fn topics(&self, kafka: &str, prefix: &str) -> Vec<String> {
         let recorded = self.recorded().topics();
-        let is_ours = |name: &String| match prefix {
+        let belongs_to_case = |name: &String| match prefix {
             "" => recorded.contains(name),
             prefix => name.starts_with(prefix),
         };
-        topic::all(kafka).into_iter().filter(is_ours).collect()
+        topic::list(kafka)
+            .into_iter()
+            .filter(belongs_to_case)
+            .collect()
     }
 
-    /// Where its topics end now.
-    fn ends(&self, kafka: &str, prefix: &str) -> Vec<(String, usize)> {
+    /// Returns the current record count of each of the case's topics.
+    fn record_counts(&self, kafka: &str, prefix: &str) -> Vec<(String, usize)> {
         let topics = self.topics(kafka, prefix);
         let end = |name: String| {
             let end = topic::count(kafka, &name);
-            (name, usize::try_from(end).expect("a count"))
+            (
+                name,
+                usize::try_from(end).expect("the count should be non-negative"),
+            )
         };
         topics.into_iter().map(end).collect()
     }
 
     fn setup(&self, database: &TestDatabase, prefix: &str) -> Setup {
-        let mut setup = Setup::bare(database);
+        let mut setup = Setup::minimal(database);
         setup.worker = Some(WORKER.to_owned());
-        let connector = self.recording["connector"].as_object().expect("settings");
+        let connector = self.recording["connector"]
+            .as_object()
+            .expect("the connector should be an object");
         for (key, value) in connector {
-            let value = value.as_str().expect("a setting");
+            let value = value.as_str().expect("each setting should be a string");
             match key.as_str() {
                 "slot.name" => {}
-                // One that is missing on purpose stays so.
+                // Keep the name of a publication that is deliberately missing.
                 "publication.name" if connector["publication.autocreate.mode"] != "disabled" => {}
                 _ => setup.set(key, value),
             }
@@ -175,20 +191,25 @@ impl Case {
     }
 
     fn statements(&self, key: &str) -> &[Value] {
-        self.recording[key].as_array().expect("a list")
+        self.recording[key]
+            .as_array()
+            .expect("statements should be an array")
     }
 
-    /// A statement, or a list of them in one transaction. What failed at the recording has to
-    /// fail again.
+    /// Executes a statement, or a list of statements in one transaction. Only errors that also
+    /// occurred during the recording are accepted.
     async fn execute(&self, database: &TestDatabase, statement: &Value) {
         let sql = match statement {
             Value::Array(list) => {
                 let list: Vec<&str> = list.iter().filter_map(Value::as_str).collect();
                 format!("BEGIN;\n{};\nCOMMIT", list.join(";\n"))
             }
-            text => text.as_str().expect("a statement").to_owned(),
+            text => text
+                .as_str()
+                .expect("each statement should be a string")
+                .to_owned(),
         };
-        let Err(error) = database.sql.batch_execute(&sql).await else {
+        let Err(error) = database.client.batch_execute(&sql).await else {
             return;
         };
         let message = error.as_db_error().map(|error| error.message().to_owned());
@@ -204,15 +225,18 @@ impl Case {
     }
 }
 
-fn failed(outboxd: &mut Outboxd) -> Option<Outcome> {
-    let has_failed = outboxd.has_ended().is_some() || outboxd.log().contains("Failed.");
+fn check_for_failure(outboxd: &mut Outboxd) -> Option<Outcome> {
+    let has_failed = outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.");
     has_failed.then_some(Outcome::Failed)
 }
 
-/// Milliseconds since 1970.
-fn now() -> i64 {
-    let since = SystemTime::now()
+/// Returns the current Unix time in milliseconds.
+fn now_millis() -> i64 {
+    let elapsed = SystemTime::now()
         .duration_since(UNIX_EPOCH)
-        .expect("after 1970");
-    since.as_millis().try_into().expect("a few centuries")
+        .expect("the clock should be after 1970");
+    elapsed
+        .as_millis()
+        .try_into()
+        .expect("the timestamp should fit in an i64")
 }

@@ -1,4 +1,4 @@
-//! What was recorded beside what was found.
+//! Compares actual records with recorded ones.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,33 +10,33 @@ use sha2::{Digest, Sha256};
 
 use crate::support::topic::Record;
 
-/// How a case ends.
+/// The final status of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Ok,
     Failed,
 }
 
-/// What outboxd made of a case.
-pub struct Found {
+/// The output of outboxd for a case.
+pub struct Actual {
     pub outcome: Outcome,
-    /// By topic, partition and offset.
+    /// The records, sorted by topic, partition and offset.
     pub records: Vec<Record>,
-    /// From start to end, in milliseconds since 1970.
-    pub took: RangeInclusive<i64>,
+    /// The start and end of the run, as Unix time in milliseconds.
+    pub time_range: RangeInclusive<i64>,
     pub log: String,
 }
 
-/// What is to be found.
+/// The expected output of a case.
 pub struct Expected {
     outcome: Outcome,
     records: Vec<Value>,
-    /// Whether partitions were chosen, and so count.
-    partitions: bool,
+    /// Whether the case sets partition counts, in which case partitions are compared too.
+    has_partitions: bool,
 }
 
-/// An entry of `differences.json`: what outboxd does instead, with records as in a recording but
-/// with `key_text`, `value_text` and the headers' `text` as the only form of their bytes.
+/// An entry of `differences.json`, which describes outboxd's output where it differs. Records use
+/// the recording format, but with bytes only in `key_text`, `value_text` and each header's `text`.
 #[derive(Clone)]
 pub struct Difference {
     pub reason: String,
@@ -44,11 +44,13 @@ pub struct Difference {
 }
 
 pub fn differences() -> BTreeMap<String, Difference> {
-    let text = std::fs::read(super::folder().join("differences.json")).expect("differences.json");
-    let all: BTreeMap<String, Value> = serde_json::from_slice(&text).expect("JSON");
+    let text =
+        std::fs::read(super::golden_dir().join("differences.json")).expect("differences.json");
+    let all: BTreeMap<String, Value> =
+        serde_json::from_slice(&text).expect("differences.json should be valid JSON");
     all.into_iter()
         .map(|(name, entry)| {
-            let reason = entry["reason"].as_str().expect("a reason").to_owned();
+            let reason = entry["reason"].as_str().expect("missing reason").to_owned();
             (name, Difference { reason, entry })
         })
         .collect()
@@ -56,52 +58,56 @@ pub fn differences() -> BTreeMap<String, Difference> {
 
 impl Difference {
     pub fn expected(&self) -> Expected {
-        Expected::of_recording(&self.entry)
+        Expected::from_recording(&self.entry)
     }
 }
 
 impl Expected {
-    pub fn of_recording(recording: &Value) -> Self {
+    pub fn from_recording(recording: &Value) -> Self {
         Self {
-            outcome: match recording["outcome"].as_str().expect("an outcome") {
+            outcome: match recording["outcome"].as_str().expect("missing outcome") {
                 "ok" => Outcome::Ok,
                 _ => Outcome::Failed,
             },
-            records: recording["records"].as_array().expect("records").clone(),
-            partitions: recording["topics"]
+            records: recording["records"]
+                .as_array()
+                .expect("missing records")
+                .clone(),
+            has_partitions: recording["topics"]
                 .as_object()
                 .is_some_and(|topics| !topics.is_empty()),
         }
     }
 
     pub fn topics(&self) -> Vec<String> {
-        let mut topics: Vec<String> = self.records.iter().map(topic_of).collect();
+        let mut topics: Vec<String> = self.records.iter().map(record_topic).collect();
         topics.dedup();
         topics
     }
 }
 
-/// In which way the found is not the expected; `None` if it is.
-pub fn difference(expected: &Expected, found: &Found) -> Option<String> {
+/// Returns a diff of the expected and actual output, or `None` if they match.
+pub fn difference(expected: &Expected, actual: &Actual) -> Option<String> {
     let mut lines = Vec::new();
-    if expected.outcome != found.outcome {
+    if expected.outcome != actual.outcome {
         lines.push(format!(
             "- outcome {:?}\n+ outcome {:?}",
-            expected.outcome, found.outcome
+            expected.outcome, actual.outcome
         ));
     }
-    let count = expected.records.len().max(found.records.len());
+    let count = expected.records.len().max(actual.records.len());
     for index in 0..count {
-        let wanted = expected.records.get(index);
-        let record = found.records.get(index);
-        let wanted_lines = wanted.map_or_else(Vec::new, |wanted| {
-            show_expected(expected, wanted, record, found)
+        let recorded = expected.records.get(index);
+        let record = actual.records.get(index);
+        let recorded_lines = recorded.map_or_else(Vec::new, |recorded| {
+            format_expected(expected, recorded, record, actual)
         });
-        let record_lines = record.map_or_else(Vec::new, |record| show(expected, wanted, record));
-        for at in 0..wanted_lines.len().max(record_lines.len()) {
-            let (wanted, record) = (wanted_lines.get(at), record_lines.get(at));
-            if wanted != record {
-                lines.extend(wanted.map(|line| format!("- {index}: {line}")));
+        let record_lines =
+            record.map_or_else(Vec::new, |record| format_record(expected, recorded, record));
+        for line_index in 0..recorded_lines.len().max(record_lines.len()) {
+            let (recorded, record) = (recorded_lines.get(line_index), record_lines.get(line_index));
+            if recorded != record {
+                lines.extend(recorded.map(|line| format!("- {index}: {line}")));
                 lines.extend(record.map(|line| format!("+ {index}: {line}")));
             }
         }
@@ -109,96 +115,102 @@ pub fn difference(expected: &Expected, found: &Found) -> Option<String> {
     if lines.is_empty() {
         return None;
     }
-    if expected.outcome != found.outcome {
-        let log: Vec<&str> = found.log.lines().collect();
-        let end = log[log.len().saturating_sub(4)..].join("\n");
-        lines.push(format!("log: {end}"));
+    if expected.outcome != actual.outcome {
+        let log: Vec<&str> = actual.log.lines().collect();
+        let tail = log[log.len().saturating_sub(4)..].join("\n");
+        lines.push(format!("log: {tail}"));
     }
     Some(lines.join("\n"))
 }
 
-fn topic_of(record: &Value) -> String {
-    record["topic"].as_str().expect("a topic").to_owned()
+fn record_topic(record: &Value) -> String {
+    record["topic"].as_str().expect("missing topic").to_owned()
 }
 
-/// A line for each part that is compared.
-fn show(expected: &Expected, wanted: Option<&Value>, record: &Record) -> Vec<String> {
+/// Formats a record with one line for each compared field.
+fn format_record(expected: &Expected, recorded: Option<&Value>, record: &Record) -> Vec<String> {
     let mut lines = vec![format!("topic {}", record.topic)];
-    if expected.partitions {
+    if expected.has_partitions {
         lines.push(format!("partition {}", record.partition));
     }
-    let is_wall_clock = wanted.is_none_or(|wanted| wanted["timestamp"]["wall_clock"] == true);
+    let is_wall_clock = recorded.is_none_or(|recorded| recorded["timestamp"]["wall_clock"] == true);
     lines.push(match record.timestamp {
         Some(time) if !is_wall_clock => format!("timestamp {time}"),
-        _ => "timestamp of the run".to_owned(),
+        _ => "timestamp within the run".to_owned(),
     });
     lines.push(format!("key {}", bytes(record.key.as_deref())));
     lines.push(format!("value {}", bytes(record.value.as_deref())));
     for (index, (name, value)) in record.headers.iter().enumerate() {
-        let varies = wanted.is_some_and(|wanted| wanted["headers"][index]["varies"] == true);
+        let varies = recorded.is_some_and(|recorded| recorded["headers"][index]["varies"] == true);
         lines.push(match varies && value.is_some() {
-            true => format!("header {name} of the run"),
+            true => format!("header {name} (varies by run)"),
             false => format!("header {name} {}", bytes(value.as_deref())),
         });
     }
     lines
 }
 
-fn show_expected(
+fn format_expected(
     expected: &Expected,
-    wanted: &Value,
+    recorded: &Value,
     record: Option<&Record>,
-    found: &Found,
+    actual: &Actual,
 ) -> Vec<String> {
-    let mut lines = vec![format!("topic {}", topic_of(wanted))];
-    if expected.partitions {
-        lines.push(format!("partition {}", wanted["partition"]));
+    let mut lines = vec![format!("topic {}", record_topic(recorded))];
+    if expected.has_partitions {
+        lines.push(format!("partition {}", recorded["partition"]));
     }
-    lines.push(if wanted["timestamp"]["wall_clock"] == true {
+    lines.push(if recorded["timestamp"]["wall_clock"] == true {
         let time = record.and_then(|record| record.timestamp);
-        match time.filter(|time| !found.took.contains(time)) {
-            Some(time) => format!("timestamp of the run, not {time}"),
-            None => "timestamp of the run".to_owned(),
+        match time.filter(|time| !actual.time_range.contains(time)) {
+            Some(time) => format!("timestamp within the run, not {time}"),
+            None => "timestamp within the run".to_owned(),
         }
     } else {
-        format!("timestamp {}", wanted["timestamp"]["value"])
+        format!("timestamp {}", recorded["timestamp"]["value"])
     });
-    let found_bytes = |of: fn(&Record) -> Option<&Vec<u8>>| record.and_then(of).map(Vec::as_slice);
+    let actual_bytes =
+        |field: fn(&Record) -> Option<&Vec<u8>>| record.and_then(field).map(Vec::as_slice);
     lines.push(format!(
         "key {}",
-        expected_bytes(wanted, "key", "key_text", found_bytes(|r| r.key.as_ref()))
+        expected_bytes(
+            recorded,
+            "key",
+            "key_text",
+            actual_bytes(|r| r.key.as_ref())
+        )
     ));
     lines.push(format!(
         "value {}",
         expected_bytes(
-            wanted,
+            recorded,
             "value",
             "value_text",
-            found_bytes(|r| r.value.as_ref())
+            actual_bytes(|r| r.value.as_ref())
         )
     ));
-    for header in wanted["headers"].as_array().expect("headers") {
-        let name = header["key"].as_str().expect("a name");
+    for header in recorded["headers"].as_array().expect("missing headers") {
+        let name = header["key"].as_str().expect("missing header name");
         let value = expected_bytes(header, "value", "text", None);
         lines.push(match header["varies"] == true {
-            true => format!("header {name} of the run"),
+            true => format!("header {name} (varies by run)"),
             false => format!("header {name} {value}"),
         });
     }
     lines
 }
 
-/// The bytes as [`bytes`] shows them, from base64 or, in `differences.json`, from text. Long ones
-/// are recorded by their length and digest: if those are the found ones', it is shown as they are.
-fn expected_bytes(part: &Value, name: &str, text: &str, found: Option<&[u8]>) -> String {
+/// Formats expected bytes like [`bytes`], from base64 or, in `differences.json`, from text. Long
+/// values are recorded as a length and digest; if those match, the actual bytes are formatted.
+fn expected_bytes(part: &Value, name: &str, text: &str, actual: Option<&[u8]>) -> String {
     match part.get(name) {
         Some(Value::String(base64)) => bytes(Some(&STANDARD.decode(base64).expect("base64"))),
-        Some(digest @ Value::Object(_)) => match found {
-            Some(found)
-                if digest["length"] == found.len()
-                    && digest["sha256"] == hex(&Sha256::digest(found)) =>
+        Some(digest @ Value::Object(_)) => match actual {
+            Some(actual)
+                if digest["length"] == actual.len()
+                    && digest["sha256"] == hex(&Sha256::digest(actual)) =>
             {
-                bytes(Some(found))
+                bytes(Some(actual))
             }
             _ => format!("{digest}"),
         },

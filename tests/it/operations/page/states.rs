@@ -1,7 +1,7 @@
-//! The page in the states in which somebody looks at it: each brought about on real servers, and what
-//! outboxd answered in it shown by one browser at the end.
+//! Tests of the status page in the states in which an operator is likely to open it.
 //!
-//! `OUTBOXD_TEST_PICTURES=FOLDER` takes a picture of each as it comes.
+//! Each state is produced on real servers. The responses are recorded and rendered in a single
+//! browser run at the end. Set `OUTBOXD_TEST_PICTURES=FOLDER` to save screenshots of each state.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,11 +12,11 @@ use axum::response::{Html, IntoResponse as _};
 use axum::routing::get;
 use serde_json::{Value, json};
 
-use super::{browse, picture};
+use super::{browse, save_screenshots};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::services::{OwnKafka, OwnPostgres, Services};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
 
 const PAGE: &str = include_str!("../../../../src/ops/page.html");
 
@@ -25,91 +25,100 @@ async fn overview(outboxd: &Outboxd) -> Value {
     serde_json::from_str(&overview).expect("JSON")
 }
 
-/// Serves the page with what `answer` gives for its data, which is told how often this page has asked
-/// before; where.
-async fn serve(answer: impl Fn(usize) -> Option<Value> + Clone + Send + Sync + 'static) -> String {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let opened = Arc::clone(&asked);
+/// Serves the page with overview data from a callback and returns the address. The callback
+/// receives the number of earlier requests since the page was loaded.
+async fn serve(respond: impl Fn(usize) -> Option<Value> + Clone + Send + Sync + 'static) -> String {
+    let request_count = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&request_count);
     let page = async move || {
-        opened.store(0, Ordering::Relaxed);
+        counter.store(0, Ordering::Relaxed);
         Html(PAGE)
     };
-    let answered = async move || match answer(asked.fetch_add(1, Ordering::Relaxed)) {
-        Some(overview) => {
-            let kind = [(header::CONTENT_TYPE, "application/json")];
-            (kind, overview.to_string()).into_response()
-        }
-        // As a proxy says it whose server is gone.
-        None => (StatusCode::BAD_GATEWAY, "Bad Gateway").into_response(),
-    };
+    let overview_handler =
+        async move || match respond(request_count.fetch_add(1, Ordering::Relaxed)) {
+            Some(overview) => {
+                let headers = [(header::CONTENT_TYPE, "application/json")];
+                (headers, overview.to_string()).into_response()
+            }
+            // Respond like a proxy whose backend is unavailable.
+            None => (StatusCode::BAD_GATEWAY, "Bad Gateway").into_response(),
+        };
     let router = Router::new()
         .route("/", get(page))
-        .route("/overview", get(answered));
+        .route("/overview", get(overview_handler));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
     let listener = listener.expect("a free port");
-    let address = listener.local_addr().expect("its number").to_string();
+    let address = listener.local_addr().expect("a local address").to_string();
     tokio::spawn(async move { axum::serve(listener, router).await });
     address
 }
 
-/// What outboxd answered in each state, as a connector of that name.
+/// The overview recorded in each state, stored as a connector named after that state.
 #[derive(Default)]
-struct Album {
+struct StateSnapshots {
     connectors: Vec<Value>,
-    /// Words that the page has to show of each.
-    words: Vec<(&'static str, Vec<String>)>,
+    /// The text fragments that the page must show for each state.
+    fragments: Vec<(&'static str, Vec<String>)>,
 }
 
-impl Album {
-    /// Waits until the first connector is as `is_there` says, and keeps it.
-    async fn take(
+impl StateSnapshots {
+    /// Waits until the first connector satisfies the predicate, and records its overview.
+    async fn capture(
         &mut self,
         state: &'static str,
         outboxd: &Outboxd,
-        words: &[&str],
-        is_there: impl Fn(&Value) -> bool,
+        fragments: &[&str],
+        is_reached: impl Fn(&Value) -> bool,
     ) {
         let mut last = Value::Null;
-        let mut connector = eventually(&format!("{state}: {words:?}"), async || {
+        let mut connector = eventually(&format!("{state}: {fragments:?}"), async || {
             let connector = overview(outboxd).await["connectors"][0].take();
             if connector["headline"] != last {
                 last = connector["headline"].clone();
                 println!("{state}: {last} {}", connector["reason"]);
             }
-            is_there(&connector).then_some(connector)
+            is_reached(&connector).then_some(connector)
         })
         .await;
         connector["connector"] = json!(state);
         self.connectors.push(connector);
-        let words = words.iter().map(|word| (*word).to_owned());
-        self.words.push((state, words.collect()));
-        picture(&outboxd.listens_at().await, state);
+        let fragments = fragments.iter().map(|fragment| (*fragment).to_owned());
+        self.fragments.push((state, fragments.collect()));
+        save_screenshots(&outboxd.wait_for_http_address().await, state);
     }
 
-    /// Shows all of them in one page.
-    async fn show(self, now: Value) {
+    /// Renders all snapshots on one page and asserts that each shows its expected text.
+    async fn assert_rendered(self, now: Value) {
         let all =
             json!({"version": "", "now": now, "up_seconds": 1, "connectors": self.connectors});
         let address = serve(move |_| Some(all.clone())).await;
         let dom = browse(&address, &["--dump-dom"]);
-        for (state, words) in &self.words {
-            let begin = format!("data-connector=\"{state}\"");
-            let (_, section) = dom.split_once(&begin).expect("it is on the page");
-            let section = section.split("<section").next().expect("its part");
-            for word in words {
-                assert!(section.contains(word), "{state} lacks '{word}': {section}");
+        for (state, fragments) in &self.fragments {
+            let marker = format!("data-connector=\"{state}\"");
+            let (_, section) = dom
+                .split_once(&marker)
+                .expect("the connector is on the page");
+            let section = section
+                .split("<section")
+                .next()
+                .expect("the connector's section");
+            for fragment in fragments {
+                assert!(
+                    section.contains(fragment),
+                    "{state} lacks '{fragment}': {section}"
+                );
             }
-            assert!(!section.contains(">-"), "a size below nothing: {section}");
+            assert!(!section.contains(">-"), "negative size: {section}");
         }
     }
 }
 
-fn says(key: &'static str, word: &'static str) -> impl Fn(&Value) -> bool {
-    move |connector| connector[key].to_string().contains(word)
+fn field_contains(key: &'static str, fragment: &'static str) -> impl Fn(&Value) -> bool {
+    move |connector| connector[key].to_string().contains(fragment)
 }
 
-/// Five megabytes of log that no event is in.
-async fn write_log(database: &TestDatabase) {
+/// Writes 5 MB of WAL without events.
+async fn write_wal(database: &TestDatabase) {
     for _ in 0..5 {
         let message = "SELECT pg_logical_emit_message(true, 'x', repeat('x', 1000000))";
         database.execute(message).await;
@@ -117,194 +126,222 @@ async fn write_log(database: &TestDatabase) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_state_is_called_what_it_is() {
-    let kafka = OwnKafka::start_to_halt();
-    let postgres = OwnPostgres::start_with(&[
+async fn page_labels_every_state_correctly() {
+    let kafka = DedicatedKafka::start_suspendable();
+    let postgres = DedicatedPostgres::start_with(&[
         "max_wal_size=32MB",
         "min_wal_size=32MB",
         "max_slot_wal_keep_size=-1",
     ]);
     let services = Services::shared().with_postgres(&postgres);
     let mut database = TestDatabase::with_outbox(services.with_kafka(&kafka)).await;
-    let mut album = Album::default();
+    let mut snapshots = StateSnapshots::default();
 
-    // Somebody has a transaction open when it starts for the first time.
-    let open = database.session().await;
+    // Another session has an open transaction during the first startup.
+    let open = database.open_session().await;
     let begin = "CREATE TABLE other (n int); BEGIN; INSERT INTO other VALUES (1)";
-    open.batch_execute(begin).await.expect("it begins");
+    open.batch_execute(begin).await.expect("BEGIN succeeds");
     database
         .execute("CREATE ROLE relay SUPERUSER LOGIN PASSWORD 'postgres'")
         .await;
-    let mut setup = Setup::of(&database);
+    let mut setup = Setup::new(&database);
     setup.set("database.user", "relay");
     setup.set("outboxd.ready.max.unacknowledged.ms", "500");
     let mut outboxd = setup.spawn();
-    let words = [">not delivering<", "waits for", "pg_terminate_backend"];
-    album
-        .take("first-start", &outboxd, &words, says("reason", "waits for"))
+    let fragments = [">not delivering<", "is blocked by", "pg_terminate_backend"];
+    snapshots
+        .capture(
+            "first-start",
+            &outboxd,
+            &fragments,
+            field_contains("reason", "is blocked by"),
+        )
         .await;
-    open.batch_execute("COMMIT").await.expect("it ends");
-    outboxd.says("Streaming ").await;
+    open.batch_execute("COMMIT").await.expect("COMMIT succeeds");
+    outboxd.wait_for_log("Streaming ").await;
 
     let mut second = setup.spawn();
-    let stands_by = says("state", "standby");
-    album
-        .take("stand-by", &second, &[">stand-by<"], stands_by)
+    let is_standby = field_contains("state", "standby");
+    snapshots
+        .capture("stand-by", &second, &[">stand-by<"], is_standby)
         .await;
     assert_eq!(second.stop().await, 0, "{}", second.log());
 
-    // A transaction is open again, and much is written meanwhile.
+    // A lot of WAL is written while another transaction is open.
     open.batch_execute("BEGIN; INSERT INTO other VALUES (2)")
         .await
-        .expect("it begins");
+        .expect("BEGIN succeeds");
     for _ in 0..14 {
-        write_log(&database).await;
+        write_wal(&database).await;
     }
-    database.all_confirmed().await;
-    let words = [">delivering<", "disk can fill", "xact_start", ">no limit<"];
-    album
-        .take(
+    database.wait_until_confirmed().await;
+    let fragments = [
+        ">delivering<",
+        "disk may fill up",
+        "xact_start",
+        ">no limit<",
+    ];
+    snapshots
+        .capture(
             "disk-filling",
             &outboxd,
-            &words,
-            says("notes", "disk can fill"),
+            &fragments,
+            field_contains("notes", "disk may fill up"),
         )
         .await;
-    open.batch_execute("COMMIT").await.expect("it ends");
+    open.batch_execute("COMMIT").await.expect("COMMIT succeeds");
 
-    kafka.halt();
-    database.event("CLM-1", "{}").await;
-    let words = [">not delivering<", ", still<"];
-    let is_long = |connector: &Value| {
-        says("state", "degraded")(connector) && connector["interruptions"][0]["now"] == true
+    kafka.suspend();
+    database.insert_event("CLM-1", "{}").await;
+    let fragments = [">not delivering<", ", ongoing<"];
+    let is_ongoing_outage = |connector: &Value| {
+        field_contains("state", "degraded")(connector)
+            && connector["interruptions"][0]["now"] == true
     };
-    album.take("broker-down", &outboxd, &words, is_long).await;
-    kafka.go_on();
-    database.all_confirmed().await;
+    snapshots
+        .capture("broker-down", &outboxd, &fragments, is_ongoing_outage)
+        .await;
+    kafka.resume();
+    database.wait_until_confirmed().await;
 
     let publication = &database.name;
-    let change = |what: &str| format!("ALTER PUBLICATION {publication} {what} TABLE outbox");
+    let change = |action: &str| format!("ALTER PUBLICATION {publication} {action} TABLE outbox");
     database.execute(&change("DROP")).await;
-    let words = [">failed<", "public.outbox", "ADD TABLE"];
-    album
-        .take(
+    let fragments = [">failed<", "public.outbox", "ADD TABLE"];
+    snapshots
+        .capture(
             "publication-without-table",
             &outboxd,
-            &words,
-            says("state", "failed"),
+            &fragments,
+            field_contains("state", "failed"),
         )
         .await;
     database.execute(&change("ADD")).await;
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
 
     let sessions = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'relay'";
     database
         .execute(&format!("ALTER ROLE relay PASSWORD 'changed'; {sessions}"))
         .await;
-    let words = [">not delivering<", "database.password", "ago<", ">was "];
-    let is_refused = |connector: &Value| {
-        says("reason", "28P01")(connector) && connector["slot"]["is_old"] == true
+    let fragments = [">not delivering<", "database.password", "ago<", ">was "];
+    let is_rejected = |connector: &Value| {
+        field_contains("reason", "28P01")(connector) && connector["slot"]["is_old"] == true
     };
-    album
-        .take("wrong-password", &outboxd, &words, is_refused)
+    snapshots
+        .capture("wrong-password", &outboxd, &fragments, is_rejected)
         .await;
     database
         .execute("ALTER ROLE relay PASSWORD 'postgres'")
         .await;
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
 
     postgres.stop("fast");
-    let words = [">not delivering<", "has not said anything", "ago<", ">was "];
-    album
-        .take(
+    let fragments = [
+        ">not delivering<",
+        "has not reported the slot's state",
+        "ago<",
+        ">was ",
+    ];
+    snapshots
+        .capture(
             "postgres-down",
             &outboxd,
-            &words,
-            says("notes", "has not said"),
+            &fragments,
+            field_contains("notes", "has not reported"),
         )
         .await;
-    // Nobody may take that for a second reader.
+    // A stale value must not be mistaken for a second reader.
     let active = outboxd.metric("outboxd_slot_active").await;
     assert!(active.is_some_and(f64::is_nan), "{active:?}");
-    postgres.start_again(&["max_slot_wal_keep_size=64MB", "max_wal_size=32MB"]);
+    postgres.restart(&["max_slot_wal_keep_size=64MB", "max_wal_size=32MB"]);
     database.reconnect().await;
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
 
-    outboxd.order("pause").await;
+    outboxd.send_control("pause").await;
     for _ in 0..6 {
-        write_log(&database).await;
+        write_wal(&database).await;
     }
-    let words = [">paused<", "After ", "gives the slot up"];
-    album
-        .take("paused", &outboxd, &words, says("notes", "After "))
-        .await;
-    eventually("the slot is lost", async || {
-        write_log(&database).await;
-        database.execute("SELECT pg_switch_wal(); CHECKPOINT").await;
-        (database.slot("wal_status").await.as_deref() == Some("lost")).then_some(())
-    })
-    .await;
-    let words = [
-        ">slot lost<",
-        "may be missing",
-        "it is paused",
-        ">it is lost<",
-    ];
-    album
-        .take(
-            "lost-while-paused",
+    let fragments = [">paused<", "If another ", "will invalidate the slot"];
+    snapshots
+        .capture(
+            "paused",
             &outboxd,
-            &words,
-            says("headline", "slot lost"),
+            &fragments,
+            field_contains("notes", "If another "),
         )
         .await;
-    outboxd.order("resume").await;
-    let words = [">slot lost<", "pg_drop_replication_slot", ">it is lost<"];
-    album
-        .take("slot-lost", &outboxd, &words, says("state", "failed"))
+    eventually("the slot is lost", async || {
+        write_wal(&database).await;
+        database.execute("SELECT pg_switch_wal(); CHECKPOINT").await;
+        (database.slot_column("wal_status").await.as_deref() == Some("lost")).then_some(())
+    })
+    .await;
+    let fragments = [
+        ">slot lost<",
+        "may be missing",
+        "paused; resume with",
+        ">invalidated<",
+    ];
+    snapshots
+        .capture(
+            "lost-while-paused",
+            &outboxd,
+            &fragments,
+            field_contains("headline", "slot lost"),
+        )
+        .await;
+    outboxd.send_control("resume").await;
+    let fragments = [">slot lost<", "pg_drop_replication_slot", ">invalidated<"];
+    snapshots
+        .capture(
+            "slot-lost",
+            &outboxd,
+            &fragments,
+            field_contains("state", "failed"),
+        )
         .await;
     let now = overview(&outboxd).await["now"].take();
-    album.show(now).await;
+    snapshots.assert_rendered(now).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_three_fails_and_then_all_are_gone() {
+async fn page_shows_failed_connector_and_then_unreachable_instance() {
     let databases = [
         TestDatabase::with_outbox(Services::shared()).await,
         TestDatabase::with_outbox(Services::shared()).await,
         TestDatabase::with_outbox(Services::shared()).await,
     ];
-    let mut setup = Setup::of(&databases[0]);
-    setup.others = vec![
-        ("orders".to_owned(), Setup::of(&databases[1]).connector),
-        ("payments".to_owned(), Setup::of(&databases[2]).connector),
+    let mut setup = Setup::new(&databases[0]);
+    setup.other_connectors = vec![
+        ("orders".to_owned(), Setup::new(&databases[1]).connector),
+        ("payments".to_owned(), Setup::new(&databases[2]).connector),
     ];
     let outboxd = setup.spawn();
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
     let poison = "INSERT INTO outbox VALUES (gen_random_uuid(), '*', 'CLM-1', 't', '{}')";
     databases[1].execute(poison).await;
-    outboxd.ready_becomes(503).await;
-    let address = outboxd.listens_at().await;
+    outboxd.wait_for_ready_status(503).await;
+    let address = outboxd.wait_for_http_address().await;
     let dom = browse(&address, &["--dump-dom"]);
     assert!(dom.contains("1 of 3 connectors not delivering"), "{dom}");
     assert_eq!(dom.matches(">delivering<").count(), 2, "{dom}");
-    assert!(dom.contains("outboxd skip"), "the remedy is shown: {dom}");
-    picture(&address, "one-of-three-failed");
+    assert!(dom.contains("outboxd skip"), "the fix is shown: {dom}");
+    save_screenshots(&address, "one-of-three-failed");
 
-    // It answers an open page once, and is killed.
-    let answer = overview(&outboxd).await;
+    // The instance serves one request from an open page and is then killed.
+    let response = overview(&outboxd).await;
     let process = Arc::new(Mutex::new(Some(outboxd)));
-    let address = serve(move |before| {
-        if before > 0 {
-            process.lock().expect("nobody panics").take();
+    let address = serve(move |earlier_requests| {
+        if earlier_requests > 0 {
+            process.lock().expect("the mutex is not poisoned").take();
         }
-        (before == 0).then(|| answer.clone())
+        (earlier_requests == 0).then(|| response.clone())
     })
     .await;
     let dom = browse(&address, &["--dump-dom"]);
     assert_eq!(dom.matches("class=\"state gone\"").count(), 3, "{dom}");
     assert!(!dom.contains(">delivering<"), "{dom}");
-    let said = dom.contains("no answer since") && dom.contains("✗ outboxd");
-    assert!(said, "{dom}");
-    picture(&address, "outboxd-gone");
+    let shows_outage = dom.contains("no response since") && dom.contains("✗ outboxd");
+    assert!(shows_outage, "{dom}");
+    save_screenshots(&address, "outboxd-gone");
 }

@@ -1,48 +1,58 @@
-use super::{READY, delivers, keys, setup};
+//! Tests of the runbooks for broker problems.
+
+use super::{READY, keys, setup, wait_for_delivery};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::runbook::Runbook;
-use crate::support::services::{OwnKafka, Services};
+use crate::support::runbook::RunbookRunner;
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
-/// The position that the reason names.
-fn position(said: &str) -> String {
-    let (_, rest) = said.split_once("that commits at ").expect(said);
+/// Extracts the commit LSN from an error message.
+fn parse_commit_lsn(body: &str) -> String {
+    let (_, rest) = body.split_once("that commits at ").expect(body);
     let end = rest.find(|c: char| !c.is_ascii_hexdigit() && c != '/');
     rest[..end.unwrap_or(rest.len())].to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_that_cannot_be_sent() {
+async fn poison_event_runbook_restores_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = database.services.kafka.clone();
-    topic::create_small(&kafka, &format!("{}.claim.events", database.name), "3000").await;
+    topic::create_with_max_message_bytes(
+        &kafka,
+        &format!("{}.claim.events", database.name),
+        "3000",
+    )
+    .await;
     let mut setup = setup(&database);
     let large = format!(r#"{{"text": "{}"}}"#, "x".repeat(5000));
     let mut outboxd = setup.start().await;
-    let mut runbook = Runbook::open("poison-event", &database, &setup);
-    runbook.about(&outboxd).await;
-    let id = database.event("CLM-1", &large).await.to_string();
-    outboxd.says("Failed.").await;
-    runbook.with("ID", &id);
-    runbook.follow_and_see("outboxd peek", &[&id, "xxxxx", "was not delivered"]);
-    runbook.follow("max.message.bytes");
-    delivers(&outboxd, &database).await;
+    let mut runbook = RunbookRunner::open("poison-event", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    let id = database.insert_event("CLM-1", &large).await.to_string();
+    outboxd.wait_for_log("Connector failed.").await;
+    runbook.set_variable("ID", &id);
+    runbook.run_next_until(
+        "outboxd peek",
+        &[&id, "xxxxx", "could not deliver a record"],
+    );
+    runbook.run_next("max.message.bytes");
+    wait_for_delivery(&outboxd, &database).await;
 
-    // One that no topic can take.
-    let empty =
+    // This event cannot be routed to a valid topic.
+    let insert_poison =
         "INSERT INTO outbox VALUES (gen_random_uuid(), '*', 'CLM-2', 't', '{}') RETURNING id::text";
-    let id = database.ask(empty).await.expect("an id");
-    let said = eventually("it is named", async || {
-        let (_, said) = outboxd.get("/health/ready").await;
-        said.contains(&id).then_some(said)
+    let id = database.query_text(insert_poison).await.expect("an id");
+    let body = eventually("readiness reports the event", async || {
+        let (_, body) = outboxd.get("/health/ready").await;
+        body.contains(&id).then_some(body)
     })
     .await;
-    runbook.with("LSN", &position(&said));
-    runbook.with("ID", &id);
-    runbook.follow_and_see("outboxd skip", &["Skipped the event", &id]);
-    database.event("CLM-3", "{}").await;
-    delivers(&outboxd, &database).await;
+    runbook.set_variable("LSN", &parse_commit_lsn(&body));
+    runbook.set_variable("ID", &id);
+    runbook.run_next_until("outboxd skip", &["Skipped event", &id]);
+    database.insert_event("CLM-3", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
     assert_eq!(keys(&database), ["CLM-1", "CLM-3"]);
     assert_eq!(outboxd.stop().await, 0);
 
@@ -50,18 +60,18 @@ async fn an_event_that_cannot_be_sent() {
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead);
     let outboxd = setup.start().await;
-    runbook.about(&outboxd).await;
-    let id = database.ask(empty).await.expect("an id");
-    delivers(&outboxd, &database).await;
-    runbook.with("DEAD_LETTERS", &dead);
-    runbook.follow_and_see("DEAD_LETTERS", &["__outboxd.error.reason", &id]);
-    runbook.follow("outboxd health");
-    runbook.ends();
+    runbook.set_instance(&outboxd).await;
+    let id = database.query_text(insert_poison).await.expect("an id");
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.set_variable("DEAD_LETTERS", &dead);
+    runbook.run_next_until("DEAD_LETTERS", &["__outboxd.error.reason", &id]);
+    runbook.run_next("outboxd health");
+    runbook.assert_finished();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_missing() {
-    let kafka = OwnKafka::start_with(&[
+async fn missing_topic_runbook_restores_delivery() {
+    let kafka = DedicatedKafka::start_with(&[
         "--prop",
         "auto.create.topics.enable=false",
         "--prop",
@@ -72,52 +82,52 @@ async fn a_topic_that_is_missing() {
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
-    let mut runbook = Runbook::open("topic-missing", &database, &setup);
-    runbook.about(&outboxd).await;
-    runbook.with("KAFKA_USER", "*");
-    database.event("CLM-1", "{}").await;
+    let mut runbook = RunbookRunner::open("topic-missing", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    runbook.set_variable("KAFKA_USER", "*");
+    database.insert_event("CLM-1", "{}").await;
     let topic = format!("{}.claim.events", database.name);
-    eventually("the topic is named", async || {
-        let (_, said) = outboxd.get("/health/ready").await;
-        said.contains("create the topic").then_some(())
+    eventually("readiness reports the missing topic", async || {
+        let (_, body) = outboxd.get("/health/ready").await;
+        body.contains("create the topic").then_some(())
     })
     .await;
-    runbook.follow_and_see("--list", &[&topic]);
-    runbook.follow("--create");
-    // Its rights were given to somebody else.
+    runbook.run_next_until("--list", &[&topic]);
+    runbook.run_next("--create");
+    // An ACL that only allows reading revokes the implicit write permission.
     let readers = ["--allow-principal", "User:*", "--operation", "Read"];
-    kafka.tool(
+    kafka.run_tool(
         "acls",
         &[&["--add", "--topic", &topic][..], &readers].concat(),
     );
-    runbook.follow("kafka-acls.sh");
-    let streams = || outboxd.log().matches("Streaming ").count();
-    let before = streams();
-    runbook.follow("/restart");
-    eventually("it starts again", async || {
-        (streams() > before).then_some(())
+    runbook.run_next("kafka-acls.sh");
+    let stream_count = || outboxd.log().matches("Streaming ").count();
+    let before = stream_count();
+    runbook.run_next("/restart");
+    eventually("streaming restarts", async || {
+        (stream_count() > before).then_some(())
     })
     .await;
-    delivers(&outboxd, &database).await;
-    runbook.follow("outboxd health");
-    runbook.ends();
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next("outboxd health");
+    runbook.assert_finished();
     assert_eq!(topic::partitions(&kafka.address(), &topic), 6);
     assert_eq!(keys(&database), ["CLM-1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_throttles() {
-    let kafka = OwnKafka::start();
+async fn throttling_and_broker_outage_runbooks_restore_delivery() {
+    let kafka = DedicatedKafka::start();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = setup(&database);
     setup.set("producer.override.statistics.interval.ms", "500");
     let quota = ["--alter", "--add-config", "producer_byte_rate=20000"];
-    let everybody = ["--entity-type", "clients", "--entity-default"];
-    kafka.tool("configs", &[quota.as_slice(), &everybody].concat());
+    let all_clients = ["--entity-type", "clients", "--entity-default"];
+    kafka.run_tool("configs", &[quota.as_slice(), &all_clients].concat());
     let outboxd = setup.start().await;
-    let mut runbook = Runbook::open("throttling", &database, &setup);
-    runbook.about(&outboxd).await;
-    let throttles = async || {
+    let mut runbook = RunbookRunner::open("throttling", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    let is_throttling = async || {
         let (_, metrics) = outboxd.get("/metrics").await;
         let mut values = metrics.lines().filter_map(|line| {
             let line = line.strip_prefix("outboxd_broker_throttle_seconds")?;
@@ -127,31 +137,31 @@ async fn a_broker_that_throttles() {
     };
     eventually("the broker throttles", async || {
         let payload = format!(r#"{{"text": "{}"}}"#, "x".repeat(20_000));
-        database.event("CLM-1", &payload).await;
-        throttles().await.then_some(())
+        database.insert_event("CLM-1", &payload).await;
+        is_throttling().await.then_some(())
     })
     .await;
-    let seen = [
+    let expected = [
         "outboxd_broker_throttle_seconds",
         "producer_byte_rate=20000",
     ];
-    runbook.follow_and_see("--describe", &seen);
-    runbook.follow("--delete-config");
-    delivers(&outboxd, &database).await;
-    runbook.follow_and_see("outboxd status", &["0 events", READY]);
-    runbook.ends();
+    runbook.run_next_until("--describe", &expected);
+    runbook.run_next("--delete-config");
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next_until("outboxd status", &["0 events", READY]);
+    runbook.assert_finished();
 
-    // And then it goes away.
+    // Next, the broker becomes unavailable.
     kafka.stop(true);
-    database.event("CLM-2", "{}").await;
-    let mut runbook = Runbook::open("broker-away", &database, &setup);
-    runbook.about(&outboxd).await;
-    let said = outboxd.ready_becomes(503).await;
-    assert!(said.contains(r#""runbook":"broker-away""#), "{said}");
-    runbook.follow_and_see("/health/ready", &["broker-away", "read by         outboxd"]);
-    kafka.start_again();
-    runbook.follow("--list");
-    delivers(&outboxd, &database).await;
-    runbook.follow_and_see("outboxd health", &["0 events"]);
-    runbook.ends();
+    database.insert_event("CLM-2", "{}").await;
+    let mut runbook = RunbookRunner::open("broker-away", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    let body = outboxd.wait_for_ready_status(503).await;
+    assert!(body.contains(r#""runbook":"broker-away""#), "{body}");
+    runbook.run_next_until("/health/ready", &["broker-away", "read by         outboxd"]);
+    kafka.restart();
+    runbook.run_next("--list");
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.run_next_until("outboxd health", &["0 events"]);
+    runbook.assert_finished();
 }

@@ -1,68 +1,74 @@
-use crate::sqlserver::changes::Captured;
+//! Tests of the runbooks for polled tables and SQL Server change tables.
+
+use crate::sqlserver::cdc::CdcFixture;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::polled::Polled;
-use crate::support::runbook::Runbook;
+use crate::support::polled::PolledOutbox;
+use crate::support::runbook::RunbookRunner;
 use crate::support::services::Services;
 
-/// No topic can be called *.
-const REFUSED: &str =
+/// Inserts an event that is rejected, because `*` is invalid in a topic name.
+const INSERT_POISON: &str =
     "INSERT INTO outbox VALUES (gen_random_uuid(), '*', 'CLM-1', 't', '{}') RETURNING id::text";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_of_a_polled_table_that_wait_or_are_dead() {
-    let polled = Polled::outbox(Services::shared()).await;
+async fn polling_runbooks_handle_pending_and_dead_rows() {
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
     let database = &polled.database;
-    let mut setup = polled.instance("single").with_own_kafka();
+    let mut setup = polled.instance_setup("single").with_bootstrap_override();
     setup.set("outboxd.poll.max.attempts", "1");
     setup.set("outboxd.poll.refused", "skip");
     let outboxd = setup.spawn();
-    outboxd.ready_becomes(200).await;
-    let mended = database.ask(REFUSED).await.expect("an id");
-    let discarded = database.ask(REFUSED).await.expect("an id");
-    let are_so = async |condition: &str, rows: usize| {
+    outboxd.wait_for_ready_status(200).await;
+    let fixed = database.query_text(INSERT_POISON).await.expect("an id");
+    let discarded = database.query_text(INSERT_POISON).await.expect("an id");
+    let wait_for_rows = async |condition: &str, rows: usize| {
         eventually(condition, async || {
             (polled.count(condition).await == rows).then_some(())
         })
         .await;
     };
-    are_so("attempts = 1", 2).await;
+    wait_for_rows("attempts = 1", 2).await;
 
-    let mut dead = Runbook::open("dead-rows", database, &setup);
-    dead.with("ID", &discarded);
-    dead.follow_and_see("dead list", &[&mended, &discarded]);
-    let mend = format!("UPDATE outbox SET aggregate_type = 'claim' WHERE id = '{mended}'");
-    database.execute(&mend).await;
-    dead.follow("dead retry");
-    are_so("attempts = 0 AND processed_on_utc IS NOT NULL", 1).await;
-    are_so("attempts = 1", 1).await;
-    dead.follow("dead discard");
-    are_so("last_error LIKE 'discarded:%'", 1).await;
-    dead.follow("outboxd status");
-    dead.ends();
+    let mut dead = RunbookRunner::open("dead-rows", database, &setup);
+    dead.set_variable("ID", &discarded);
+    dead.run_next_until("dead list", &[&fixed, &discarded]);
+    let fix = format!("UPDATE outbox SET aggregate_type = 'claim' WHERE id = '{fixed}'");
+    database.execute(&fix).await;
+    dead.run_next("dead retry");
+    wait_for_rows("attempts = 0 AND processed_on_utc IS NOT NULL", 1).await;
+    wait_for_rows("attempts = 1", 1).await;
+    dead.run_next("dead discard");
+    wait_for_rows("last_error LIKE 'discarded:%'", 1).await;
+    dead.run_next("outboxd status");
+    dead.assert_finished();
 
-    let mut behind = Runbook::open("polling-behind", database, &setup);
-    behind.about(&outboxd).await;
-    behind.follow_and_see("outboxd status", &["errors: 0", "outboxd_table_read"]);
-    behind.follow("pg_stat_activity");
-    behind.ends();
+    let mut behind = RunbookRunner::open("polling-behind", database, &setup);
+    behind.set_instance(&outboxd).await;
+    behind.run_next_until("outboxd status", &["errors: 0", "outboxd_table_read"]);
+    behind.run_next("pg_stat_activity");
+    behind.assert_finished();
 
-    let mut cleanup = Runbook::open("no-cleanup", database, &setup);
-    cleanup.follow_and_see("count(*)", &["errors: 0"]);
-    cleanup.ends();
+    let mut cleanup = RunbookRunner::open("no-cleanup", database, &setup);
+    cleanup.run_next_until("count(*)", &["errors: 0"]);
+    cleanup.assert_finished();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_that_wait_in_sql_server() {
-    let mut captured = Captured::with_changes();
+async fn change_tables_runbook_shows_pending_changes() {
+    let mut captured = CdcFixture::with_changes();
     captured.submit(0..2);
-    let setup = captured.setup.with_own_kafka();
+    let setup = captured.setup.with_bootstrap_override();
     let outboxd = setup.spawn();
-    outboxd.ready_becomes(200).await;
+    outboxd.wait_for_ready_status(200).await;
     let database = TestDatabase::empty(Services::shared()).await;
-    let mut runbook = Runbook::open("change-tables", &database, &setup);
-    runbook.about(&outboxd).await;
-    let seen = ["still to send", "errors: 0", "outboxd_changes_lag_seconds"];
-    runbook.follow_and_see("outboxd status", &seen);
-    runbook.ends();
+    let mut runbook = RunbookRunner::open("change-tables", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    let expected = [
+        "pending         ",
+        "errors: 0",
+        "outboxd_changes_lag_seconds",
+    ];
+    runbook.run_next_until("outboxd status", &expected);
+    runbook.assert_finished();
 }

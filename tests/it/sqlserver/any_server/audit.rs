@@ -1,11 +1,11 @@
-//! `audit`, `find` and `replay` for a table that is polled.
+//! `audit`, `find` and `replay` with a polled table.
 
 use crate::sqlserver::server::TestServer;
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_marked_and_never_sent_is_found_and_sent() {
+async fn audit_finds_and_sends_missing_events() {
     let server = TestServer::with_messages().await;
     let topic = format!("claims-{}", uuid::Uuid::new_v4());
     let mut setup = server.setup();
@@ -14,41 +14,45 @@ async fn what_was_marked_and_never_sent_is_found_and_sent() {
     let write = async || server.write("CLM-1", "ClaimSubmitted").await.id;
     let (lost, delivered) = (write().await, write().await);
     let discard = ["--id", &lost, "--reason", "by mistake"];
-    setup.order(&["dead", "discard"], &discard).expect(0, &[]);
+    setup
+        .run_subcommand(&["dead", "discard"], &discard)
+        .assert_exit(0, &[]);
     let mut outboxd = setup.spawn();
-    server.all_marked().await;
-    let (code, said) = outboxd
+    server.wait_until_all_marked().await;
+    let (code, body) = outboxd
         .get(&format!("/connectors/test/events?id={delivered}"))
         .await;
-    assert!(code == 200 && said.contains(&topic), "{said}");
+    assert!(code == 200 && body.contains(&topic), "{body}");
     assert_eq!(outboxd.stop().await, 0);
-    let waiting = write().await;
+    let pending = write().await;
 
-    let counts = "delivered      1\nwaiting        1\nmissing        1\n";
-    setup.tell("audit", &["--all"]).expect(1, &[counts, &lost]);
-    for (id, code, words) in [
+    let counts = "delivered      1\npending        1\nmissing        1\n";
+    setup
+        .run_command("audit", &["--all"])
+        .assert_exit(1, &[counts, &lost]);
+    for (id, code, expected) in [
         (&delivered, 0, "partition 0, offset 0"),
-        (&waiting, 0, "waits to be delivered"),
-        (&lost, 1, "is in no topic"),
+        (&pending, 0, "is pending"),
+        (&lost, 1, "is not in any topic"),
     ] {
         setup
-            .tell("find", &[&id.to_lowercase()])
-            .expect(code, &[id, words]);
+            .run_command("find", &[&id.to_lowercase()])
+            .assert_exit(code, &[id, expected]);
     }
     setup
-        .tell("audit", &["--all", "--send"])
-        .expect(0, &["1 event sent"]);
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(0, &["1 event sent"]);
     setup
-        .tell("audit", &["--all"])
-        .expect(0, &["missing        0\n"]);
-    let again = ["--aggregate", "CLM-1", "--except", &lost, "--apply"];
+        .run_command("audit", &["--all"])
+        .assert_exit(0, &["missing        0\n"]);
+    let replay_args = ["--aggregate", "CLM-1", "--except", &lost, "--apply"];
     setup
-        .tell("replay", &again)
-        .expect(0, &["2 events sent again"]);
+        .run_command("replay", &replay_args)
+        .assert_exit(0, &["2 events sent again"]);
     let records = topic::read_all(&Services::shared().kafka, &topic);
     let ids: Vec<String> = records.iter().map(Record::id).collect();
-    assert_eq!(ids, [&*delivered, &lost, &delivered, &waiting]);
+    assert_eq!(ids, [&*delivered, &lost, &delivered, &pending]);
     assert_eq!(records[0].value, records[2].value);
-    assert!(!server.messages().await[2].2, "replay marks nothing");
-    server.knew_every_statement();
+    assert!(!server.messages().await[2].2, "replay should not mark rows");
+    server.assert_no_unknown_statements();
 }

@@ -1,48 +1,56 @@
-//! What people ask of a table that is polled in SQL Server.
+//! CLI commands on a polled SQL Server table.
 
-use crate::sqlserver::polling_from;
+use crate::sqlserver::configure_polling;
 use crate::sqlserver::server::TestServer;
-use crate::sqlserver_model::application::DROP_INDEX;
-use crate::support::service_bus::ServiceBus;
+use crate::sqlserver_mock::application::DROP_INDEX;
+use crate::support::service_bus::MockServiceBus;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_says_what_is_wrong_and_the_other_commands_show_rows() {
+async fn check_reports_problems_and_other_commands_show_rows() {
     let server = TestServer::with_messages().await;
-    let bus = ServiceBus::start(&["--topic", "claim-events"]);
-    let setup = polling_from(server.setup(), "single", &bus);
+    let bus = MockServiceBus::start(&["--topic", "claim-events"]);
+    let setup = configure_polling(server.setup(), "single", &bus);
     let written = server.write("CLM-1", "ClaimSubmitted").await;
     let can_be_polled = [
-        "can be polled: its rows are read by",
-        "1 row waits",
-        "have up to 1 KB",
+        "can be polled: its rows are read in order of",
+        "1 pending row",
+        "are up to 1 KB",
         "LOCK_ESCALATION",
     ];
-    setup.tell("check", &[]).expect(0, &can_be_polled);
     setup
-        .tell("status", &[])
-        .expect(0, &["still to send   1 rows"]);
-    let peeked = setup.tell("peek", &[]);
-    peeked.expect(0, &[&written.id, "CLM-1", "ClaimSubmitted"]);
+        .run_command("check", &[])
+        .assert_exit(0, &can_be_polled);
+    setup
+        .run_command("status", &[])
+        .assert_exit(0, &["pending         1 rows"]);
+    let peeked = setup.run_command("peek", &[]);
+    peeked.assert_exit(0, &[&written.id, "CLM-1", "ClaimSubmitted"]);
 
     let page_locks = "ALTER INDEX ALL ON [dbo].[OutboxMessages] SET (ALLOW_ROW_LOCKS = OFF);";
-    for (spoil, mend) in [(DROP_INDEX, "CREATE INDEX"), (page_locks, "ALTER INDEX")] {
-        server.run(spoil).await;
-        let said = setup.tell("check", &[]);
-        assert!(said.output.contains("errors: 0"), "{said}");
-        let remedy = said.remedy();
-        assert!(remedy.contains(mend), "{said}");
-        server.run(&remedy).await;
-        let said = setup.tell("check", &[]);
-        said.expect(0, &can_be_polled);
-        assert!(said.remedy().is_empty(), "{said}");
+    for (breaking_sql, expected_fix) in [(DROP_INDEX, "CREATE INDEX"), (page_locks, "ALTER INDEX")]
+    {
+        server.run(breaking_sql).await;
+        let output = setup.run_command("check", &[]);
+        assert!(output.stdout.contains("errors: 0"), "{output}");
+        let fix = output.suggested_sql();
+        assert!(fix.contains(expected_fix), "{output}");
+        server.run(&fix).await;
+        let output = setup.run_command("check", &[]);
+        output.assert_exit(0, &can_be_polled);
+        assert!(output.suggested_sql().is_empty(), "{output}");
     }
 
-    setup.order(&["dead", "list"], &[]).expect(0, &[]);
-    let discarded = setup.order(
+    setup
+        .run_subcommand(&["dead", "list"], &[])
+        .assert_exit(0, &[]);
+    let discarded = setup.run_subcommand(
         &["dead", "discard"],
         &["--id", &written.id, "--reason", "a test"],
     );
-    discarded.expect(0, &["1 row is discarded"]);
-    assert!(server.messages().await[0].2, "it is marked");
-    server.knew_every_statement();
+    discarded.assert_exit(0, &["1 row discarded"]);
+    assert!(
+        server.messages().await[0].2,
+        "the discarded row should be marked"
+    );
+    server.assert_no_unknown_statements();
 }

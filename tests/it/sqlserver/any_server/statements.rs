@@ -1,19 +1,24 @@
-//! Each statement by itself, as the source sends it.
+//! Tests of the individual SQL statements that the source executes.
 
-use outboxd::source::postgres::{DeadSelection, Keep, Share, Sharing, Wanted};
+#![expect(
+    deprecated,
+    reason = "marking by number runs the same requests as marking by version"
+)]
+
+use outboxd::source::postgres::{DeadSelection, Keep, RowQuery, Share, Sharing};
 use outboxd::source::sqlserver::Database;
 
-use crate::sqlserver::queue::{numbers, queue, take};
+use crate::sqlserver::queue::{queue, read_batch, row_numbers};
 use crate::sqlserver::server::TestServer;
-use crate::sqlserver_model::application::{ADD_LEASES, LEASE};
+use crate::sqlserver_mock::application::{ADD_LEASE_COLUMN, LEASE_ALL_ROWS};
 
 async fn connect(server: &TestServer) -> Database {
     let database = Database::connect(&server.options()).await;
-    database.expect("a login")
+    database.expect("the connection succeeds")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_are_read_without_those_of_open_transactions_and_marked_once() {
+async fn reads_skip_uncommitted_rows_and_rows_are_marked_once() {
     let server = TestServer::with_messages().await;
     let database = connect(&server).await;
     let queue = queue(&database, Keep::Days(7)).await;
@@ -25,46 +30,46 @@ async fn rows_are_read_without_those_of_open_transactions_and_marked_once() {
     let late = server.begin().await;
     let first = late.write("CLM-1", "ClaimSubmitted").await;
     let second = server.write("CLM-2", "ClaimSubmitted").await;
-    let taken = take(&database, &queue, &share, &[]).await.unwrap();
-    assert_eq!(numbers(&taken), [second.number]);
-    let row = taken.rows[0].row();
+    let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
+    assert_eq!(row_numbers(&batch), [second.number]);
+    let row = batch.rows[0].row();
     assert_eq!(
         row.text(1).unwrap(),
         Some(second.id.as_str()),
-        "in upper case"
+        "the id should be in upper case"
     );
     assert_eq!(row.text(4).unwrap(), Some("CLM-2"));
     late.commit().await;
-    let taken = take(&database, &queue, &share, &[second.number])
+    let batch = read_batch(&database, &queue, &share, &[second.number])
         .await
         .unwrap();
     assert_eq!(
-        numbers(&taken),
+        row_numbers(&batch),
         [first.number],
-        "what commits late is read too"
+        "a late commit should also be read"
     );
 
     let mut both = [second.number, first.number];
     assert_eq!(database.settle(&queue, &mut both).await.unwrap(), 2);
     assert_eq!(database.settle(&queue, &mut both).await.unwrap(), 0);
-    let taken = take(&database, &queue, &share, &[]).await.unwrap();
-    assert!(taken.rows.is_empty());
+    let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
+    assert!(batch.rows.is_empty());
     assert_eq!(
         database.clean_up(&queue, i64::MIN).await.unwrap(),
         (None, 0)
     );
-    server.knew_every_statement();
+    server.assert_no_unknown_statements();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_row_is_listed_and_tried_again_or_left_out() {
+async fn dead_row_can_be_listed_retried_and_discarded() {
     let server = TestServer::with_messages().await;
     let database = connect(&server).await;
     let queue = queue(&database, Keep::Days(7)).await;
     let written = server.write("CLM-1", "ClaimSubmitted").await;
     for attempts in [1, 2] {
-        let refused = database.refuse(&queue, written.number, "too large");
-        assert_eq!(refused.await.unwrap(), Some(attempts));
+        let rejection = database.refuse(&queue, written.number, "too large");
+        assert_eq!(rejection.await.unwrap(), Some(attempts));
     }
     assert_eq!(database.dead_keys(&queue, 10).await.unwrap(), ["CLM-1"]);
     let backlog = database.backlog(&queue).await.unwrap();
@@ -87,90 +92,100 @@ async fn a_dead_row_is_listed_and_tried_again_or_left_out() {
         1
     );
     assert_eq!(database.backlog(&queue).await.unwrap().pending, 1);
-    let one = DeadSelection::Ids(vec![written.id.to_lowercase()]);
-    let discarded = database.discard(&queue, "MessageId", &one, "a test");
+    let by_id = DeadSelection::Ids(vec![written.id.to_lowercase()]);
+    let discarded = database.discard(&queue, "MessageId", &by_id, "a test");
     assert_eq!(discarded.await.unwrap().len(), 1);
     assert_eq!(database.backlog(&queue).await.unwrap().pending, 0);
-    server.knew_every_statement();
+    server.assert_no_unknown_statements();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_share_the_keys_and_a_lock_ends_with_its_session() {
+async fn instances_share_keys_and_disconnect_releases_locks() {
     let server = TestServer::with_messages().await;
-    let (one, other) = (connect(&server).await, connect(&server).await);
-    let queue = queue(&one, Keep::NotAtAll).await;
+    let (first_db, second_db) = (connect(&server).await, connect(&server).await);
+    let queue = queue(&first_db, Keep::NotAtAll).await;
     let table = queue.relation().id;
     for claim in 0..50 {
         server
             .write(&format!("CLM-{claim}"), "ClaimSubmitted")
             .await;
     }
-    let mut first = one.join(table, Sharing::Keys).await.unwrap();
-    one.take_share(&mut first).await.unwrap();
+    let mut first = first_db.join(table, Sharing::Keys).await.unwrap();
+    first_db.take_share(&mut first).await.unwrap();
     assert_eq!(
-        numbers(&take(&one, &queue, &first, &[]).await.unwrap()).len(),
+        row_numbers(&read_batch(&first_db, &queue, &first, &[]).await.unwrap()).len(),
         50
     );
-    let mut second = other.join(table, Sharing::Keys).await.unwrap();
-    let surplus = one.take_share(&mut first).await.unwrap();
-    one.give_back(&mut first, surplus).await.unwrap();
-    other.take_share(&mut second).await.unwrap();
+    let mut second = second_db.join(table, Sharing::Keys).await.unwrap();
+    let surplus = first_db.take_share(&mut first).await.unwrap();
+    first_db.release_parts(&mut first, surplus).await.unwrap();
+    second_db.take_share(&mut second).await.unwrap();
     assert_eq!((first.size(), second.size()), (32, 32));
-    let mut all = numbers(&take(&one, &queue, &first, &[]).await.unwrap());
-    let others = numbers(&take(&other, &queue, &second, &[]).await.unwrap());
+    let mut all = row_numbers(&read_batch(&first_db, &queue, &first, &[]).await.unwrap());
+    let others = row_numbers(&read_batch(&second_db, &queue, &second, &[]).await.unwrap());
     assert!(!all.is_empty() && !others.is_empty());
     all.extend(others);
     all.sort_unstable();
     assert_eq!(
         all,
         (1..=50).collect::<Vec<_>>(),
-        "each row is somebody's, and nobody else's"
+        "each row should belong to exactly one instance"
     );
 
-    let third = connect(&server).await;
-    let mut whole = third.join(table, Sharing::One).await.unwrap();
-    drop(one);
-    crate::support::eventually("the other takes over", async || {
-        third.take_share(&mut whole).await.unwrap();
-        assert!(whole.is_empty(), "who wants all keys waits");
-        other.take_share(&mut second).await.unwrap();
+    let third_db = connect(&server).await;
+    let mut exclusive_share = third_db.join(table, Sharing::One).await.unwrap();
+    drop(first_db);
+    crate::support::eventually("the second instance takes over", async || {
+        third_db.take_share(&mut exclusive_share).await.unwrap();
+        assert!(
+            exclusive_share.is_empty(),
+            "an instance that needs all keys should wait"
+        );
+        second_db.take_share(&mut second).await.unwrap();
         (second.size() == 64).then_some(())
     })
     .await;
-    let mut some = vec![1, 2, 3];
-    assert_eq!(other.settle(&queue, &mut some).await.unwrap(), 3, "deleted");
+    let mut row_ids = vec![1, 2, 3];
+    assert_eq!(
+        second_db.settle(&queue, &mut row_ids).await.unwrap(),
+        3,
+        "the rows should be deleted"
+    );
     assert_eq!(server.messages().await.len(), 47);
-    server.knew_every_statement();
+    server.assert_no_unknown_statements();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_another_has_leased_or_locked_are_left_to_it() {
+async fn leased_or_locked_rows_are_skipped() {
     let server = TestServer::with_messages().await;
-    server.run(ADD_LEASES).await;
+    server.run(ADD_LEASE_COLUMN).await;
     let database = connect(&server).await;
     let queue = queue(&database, Keep::Days(7)).await;
     let table = queue.relation().id;
     let share = database.join(table, Sharing::Rows).await.unwrap();
     server.write("CLM-1", "ClaimSubmitted").await;
-    server.run(&LEASE.replace("{}", "1")).await;
-    let taken = take(&database, &queue, &share, &[]).await.unwrap();
-    assert!(taken.rows.is_empty(), "it is leased");
+    server.run(&LEASE_ALL_ROWS.replace("{}", "1")).await;
+    let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
+    assert!(batch.rows.is_empty(), "a leased row should be skipped");
     database.release_rows().await.unwrap();
-    server.run(&LEASE.replace("{}", "-1")).await;
-    let taken = take(&database, &queue, &share, &[]).await.unwrap();
-    assert_eq!(numbers(&taken), [1], "the lease is over");
+    server.run(&LEASE_ALL_ROWS.replace("{}", "-1")).await;
+    let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
+    assert_eq!(row_numbers(&batch), [1], "the lease should have expired");
 
-    let other = connect(&server).await;
-    let taken = take(&other, &queue, &share, &[]).await.unwrap();
-    assert!(taken.rows.is_empty(), "another instance has it");
+    let second_db = connect(&server).await;
+    let batch = read_batch(&second_db, &queue, &share, &[]).await.unwrap();
+    assert!(
+        batch.rows.is_empty(),
+        "a row locked by another instance should be skipped"
+    );
     database.release_rows().await.unwrap();
-    let taken = take(&other, &queue, &share, &[]).await.unwrap();
-    assert_eq!(numbers(&taken), [1]);
-    server.knew_every_statement();
+    let batch = read_batch(&second_db, &queue, &share, &[]).await.unwrap();
+    assert_eq!(row_numbers(&batch), [1]);
+    server.assert_no_unknown_statements();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_is_held_back_than_a_statement_has_parameters() {
+async fn exclusion_lists_can_exceed_parameter_limit() {
     let server = TestServer::with_messages().await;
     let database = connect(&server).await;
     let queue = queue(&database, Keep::Days(7)).await;
@@ -178,14 +193,14 @@ async fn more_is_held_back_than_a_statement_has_parameters() {
         server.write(claim, "ClaimSubmitted").await;
     }
     let keys: Vec<String> = (0..3000).map(|number| format!("O'Neil-{number}")).collect();
-    let wanted = Wanted {
+    let request = RowQuery {
         without_keys: keys.iter().map(String::as_str).collect(),
         without: (3..3000).collect(),
-        ..Wanted::first(100)
+        ..RowQuery::first(100)
     };
-    let share = Share::of_nobody(queue.relation().id);
+    let share = Share::unclaimed(queue.relation().id);
     assert_eq!(
-        numbers(&database.take(&queue, &share, wanted).await.unwrap()),
+        row_numbers(&database.take(&queue, &share, request).await.unwrap()),
         [2]
     );
 }

@@ -1,97 +1,104 @@
-use crate::config::environment::Environment;
-use crate::config::environment::file::Line;
-use crate::config::forms::document::{Remark, Value};
-use crate::config::forms::expression::{self, braced};
+//! Variable interpolation as implemented by Docker Compose.
 
-/// What `$NAME`, `${NAME}`, `${NAME:-default}` and their like stand for: variables of the
-/// environment, else those of the file `.env` beside.
+use crate::config::environment::Environment;
+use crate::config::environment::file::EnvLine;
+use crate::config::forms::document::{Diagnostic, Value};
+use crate::config::forms::expression::{self, split_braced};
+
+/// Expands `$NAME`, `${NAME}`, `${NAME:-default}` and similar expressions. Variables come from the
+/// environment, falling back to the `.env` file next to the Compose file.
 pub(super) struct Interpolation<'a> {
     environment: &'a Environment,
-    beside: &'a [Line],
+    dotenv: &'a [EnvLine],
 }
 
-/// A text with its expressions replaced, and whether anything came from outside of it.
-type Replaced = (String, bool);
+/// The expanded text, and whether it includes an external value.
+type InterpolatedText = (String, bool);
 
 impl<'a> Interpolation<'a> {
-    pub(super) fn new(environment: &'a Environment, beside: &'a [Line]) -> Self {
+    pub(super) fn new(environment: &'a Environment, dotenv: &'a [EnvLine]) -> Self {
         Self {
             environment,
-            beside,
+            dotenv,
         }
     }
 
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
-        let beside = || {
-            let line = self.beside.iter().rfind(|line| line.name == name)?;
+        let dotenv = || {
+            let line = self.dotenv.iter().rfind(|line| line.name == name)?;
             line.value.as_deref()
         };
-        self.environment.get(name).or_else(beside)
+        self.environment.get(name).or_else(dotenv)
     }
 
-    pub(super) fn value(&self, text: &str, line: usize) -> Result<Value, Remark> {
-        let (text, is_from_outside) = self.replaced(text, line)?;
-        Ok(match is_from_outside {
-            true => Value::Provided(text),
+    pub(super) fn value(&self, text: &str, line: usize) -> Result<Value, Diagnostic> {
+        let (text, is_external) = self.expand(text, line)?;
+        Ok(match is_external {
+            true => Value::External(text),
             false => Value::Text(text),
         })
     }
 
-    pub(super) fn text(&self, text: &str, line: usize) -> Result<String, Remark> {
-        Ok(self.replaced(text, line)?.0)
+    pub(super) fn text(&self, text: &str, line: usize) -> Result<String, Diagnostic> {
+        Ok(self.expand(text, line)?.0)
     }
 
-    fn replaced(&self, text: &str, line: usize) -> Result<Replaced, Remark> {
-        let mut is_from_outside = false;
-        let text = expression::replaced(text, |behind| {
-            let (inside, behind) = match behind.starts_with('{') {
-                true => braced(behind).ok_or_else(|| invalid(line))?,
-                false => behind.split_at(name_length(behind)),
+    fn expand(&self, text: &str, line: usize) -> Result<InterpolatedText, Diagnostic> {
+        let mut is_external = false;
+        let text = expression::expand(text, |after| {
+            let (inner, after) = match after.starts_with('{') {
+                true => split_braced(after).ok_or_else(|| invalid_expression(line))?,
+                false => after.split_at(name_length(after)),
             };
-            let (name, alternative) = inside.split_at(name_length(inside));
+            let (name, modifier) = inner.split_at(name_length(inner));
             if name.is_empty() {
-                return Err(invalid(line));
+                return Err(invalid_expression(line));
             }
-            let (text, from_outside) = self.expression(name, alternative, line)?;
-            is_from_outside |= from_outside;
-            Ok(Some((text, behind)))
+            let (text, is_external_value) = self.evaluate(name, modifier, line)?;
+            is_external |= is_external_value;
+            Ok(Some((text, after)))
         })?;
-        Ok((text, is_from_outside))
+        Ok((text, is_external))
     }
 
-    fn expression(&self, name: &str, alternative: &str, line: usize) -> Result<Replaced, Remark> {
+    fn evaluate(
+        &self,
+        name: &str,
+        modifier: &str,
+        line: usize,
+    ) -> Result<InterpolatedText, Diagnostic> {
         let value = self.variable(name);
-        let (operator, value) = match alternative.strip_prefix(':') {
+        let (operator, value) = match modifier.strip_prefix(':') {
             Some(operator) => (operator, value.filter(|value| !value.is_empty())),
-            None => (alternative, value),
+            None => (modifier, value),
         };
-        let given = |value: &str| Ok((value.to_owned(), true));
+        let external = |value: &str| Ok((value.to_owned(), true));
         match (operator.split_at_checked(1), value) {
-            (None, value) => given(value.unwrap_or_default()),
-            (Some(("-", default)), None) => self.replaced(default, line),
-            (Some(("-" | "?", _)), Some(value)) => given(value),
+            (None, value) => external(value.unwrap_or_default()),
+            (Some(("-", default)), None) => self.expand(default, line),
+            (Some(("-" | "?", _)), Some(value)) => external(value),
             (Some(("?", _)), None) => {
-                let what = format!("the variable {name}, which it needs, is not set");
-                Err(Remark::new(line, what, "set it"))
+                let message = format!("the required variable {name} is not set");
+                Err(Diagnostic::new(line, message, "set the variable"))
             }
-            (Some(("+", instead)), Some(_)) => self.replaced(instead, line),
+            (Some(("+", replacement)), Some(_)) => self.expand(replacement, line),
             (Some(("+", _)), None) => Ok((String::new(), false)),
-            _ => Err(invalid(line)),
+            _ => Err(invalid_expression(line)),
         }
     }
 }
 
-fn invalid(line: usize) -> Remark {
-    let what = "a $ is followed by no name of a variable, which docker compose refuses";
-    Remark::new(line, what, "write $$ for a $")
+fn invalid_expression(line: usize) -> Diagnostic {
+    let message = "invalid Compose interpolation: $ is not followed by a variable name";
+    Diagnostic::new(line, message, "use $$ for a literal $")
 }
 
-/// How many bytes of the beginning are a variable's name.
+/// Returns the length in bytes of the variable name at the start of `text`.
 fn name_length(text: &str) -> usize {
-    let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
     match text.starts_with(|c: char| c.is_ascii_digit()) {
         true => 0,
-        false => text.find(|c| !is_part(c)).unwrap_or(text.len()),
+        false => text.find(|c| !is_name_char(c)).unwrap_or(text.len()),
     }
 }
 
@@ -101,10 +108,10 @@ mod tests {
     use crate::config::environment::file;
 
     #[test]
-    fn expressions_are_what_compose_makes_of_them() {
+    fn interpolation_matches_docker_compose() {
         let environment = Environment::from([("A", "a"), ("EMPTY", ""), ("BOTH", "process")]);
-        let beside = file::parse("BOTH=file\nB=b").unwrap();
-        let interpolation = Interpolation::new(&environment, &beside);
+        let dotenv = file::parse("BOTH=file\nB=b").unwrap();
+        let interpolation = Interpolation::new(&environment, &dotenv);
         for (text, expected) in [
             ("x", Some(("x", false))),
             ("$A-${B}", Some(("a-b", true))),
@@ -123,9 +130,9 @@ mod tests {
             ("${A", None),
             ("100$", None),
         ] {
-            let found = interpolation.replaced(text, 1).ok();
-            let expected = expected.map(|(text, outside)| (text.to_owned(), outside));
-            assert_eq!(found, expected, "{text}");
+            let actual = interpolation.expand(text, 1).ok();
+            let expected = expected.map(|(text, is_external)| (text.to_owned(), is_external));
+            assert_eq!(actual, expected, "{text}");
         }
     }
 }

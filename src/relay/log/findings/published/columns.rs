@@ -1,32 +1,38 @@
+//! Findings about required columns that the publication omits.
+
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::Config;
-use crate::relay::log::findings::alteration::{is_made_by_run, is_ours_alone, republish, set};
-use crate::relay::log::findings::finding::{Finding, advice, sql};
-use crate::relay::log::findings::table::needed;
+use crate::model::{Finding, advice, sql};
+use crate::relay::log::findings::alteration::{
+    has_only_outboxes, is_created_on_startup, republish, set_option,
+};
+use crate::relay::log::findings::table::required_columns;
 use crate::source::postgres::{
     Generated, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, StreamFacts,
     publication_creation,
 };
 
-/// Columns that the options name, and that the table has and the stream has not.
-pub(super) fn withheld_columns(
+/// Reports configured columns that exist in the table but are not published.
+pub(super) fn check_unpublished_columns(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
     config: &Config,
 ) -> Vec<Finding> {
-    let withheld = |(name, option): (&str, &'static str)| {
+    let check_column = |(name, option): (&str, &'static str)| {
         let mut columns = outbox.columns.iter();
         let column = columns.find(|column| column.column.name == name && !column.published)?;
-        Some(withheld_column(column, option, outbox, stream, config))
+        Some(unpublished_column_finding(
+            column, option, outbox, stream, config,
+        ))
     };
-    needed(&config.router)
+    required_columns(&config.router)
         .into_iter()
-        .filter_map(withheld)
+        .filter_map(check_column)
         .collect()
 }
 
-fn withheld_column(
+fn unpublished_column_finding(
     column: &OutboxColumn,
     option: &str,
     outbox: &OutboxFacts,
@@ -34,72 +40,77 @@ fn withheld_column(
     config: &Config,
 ) -> Finding {
     let (table, publication) = (&outbox.table.name, &config.source.publication);
-    let named = format!(
-        "Column '{}' of table {table}, which {option} names,",
+    let subject = format!(
+        "Column '{}' of table {table}, specified by {option},",
         column.column.name
     );
     match &column.generated {
         None => Finding::error(
-            format!("{named} is not in the column list of publication {publication}."),
-            sql(publish_needed(outbox, stream, config)),
+            format!("{subject} is not in the column list of publication {publication}."),
+            sql(publish_required_columns(outbox, stream, config)),
         ),
         Some(Generated::Publishable) => Finding::error(
             format!(
-                "{named} is a generated column, and publication {publication} does not publish those."
+                "{subject} is a generated column, and publication {publication} does not publish generated columns."
             ),
-            sql(publish_needed(outbox, stream, config)),
+            sql(publish_required_columns(outbox, stream, config)),
         ),
         Some(Generated::Virtual { stored }) => Finding::error(
             format!(
-                "{named} is a virtual generated column: it is computed when it is read, and the log does not have it."
+                "{subject} is a virtual generated column: it is computed on read and is not written to the WAL."
             ),
             sql(format!(
-                "ALTER TABLE {} DROP COLUMN {}, ADD COLUMN {stored};  -- writes the whole table anew\n{}",
+                "ALTER TABLE {} DROP COLUMN {}, ADD COLUMN {stored};  -- rewrites the whole table\n{}",
                 outbox.table.quoted(),
                 escape_identifier(&column.column.name),
-                publish_needed(outbox, stream, config)
+                publish_required_columns(outbox, stream, config)
             )),
         ),
         Some(Generated::Unpublishable) => Finding::error(
             format!(
-                "{named} is a generated column, which PostgreSQL publishes from version 18 on only."
+                "{subject} is a generated column, which PostgreSQL publishes only in version 18 and later."
             ),
             advice(
-                "let the application write that column, or a trigger (ALTER TABLE … ALTER COLUMN … DROP EXPRESSION makes it an ordinary one), or let the option name another one",
+                "populate the column from the application or a trigger (ALTER TABLE … ALTER COLUMN … DROP \
+                 EXPRESSION converts it to a regular column), or set the option to a different column",
             ),
         ),
     }
 }
 
-/// Publishes every column that the options name.
-fn publish_needed(outbox: &OutboxFacts, stream: &StreamFacts, config: &Config) -> String {
-    const GENERATED: &str = "publish_generated_columns = stored";
+/// Returns the SQL that publishes every configured column.
+fn publish_required_columns(outbox: &OutboxFacts, stream: &StreamFacts, config: &Config) -> String {
+    const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
     let source = &config.source;
     let Some(publication) = &stream.publication else {
-        let setting = set(source, GENERATED);
-        return match is_made_by_run(stream, source) {
+        let setting = set_option(source, PUBLISH_GENERATED);
+        return match is_created_on_startup(stream, source) {
             true => format!(
                 "{}\n{setting}",
                 publication_creation(source, &stream.tables)
             ),
-            // Its creation is printed already.
+            // Another finding already contains the CREATE PUBLICATION statement.
             false => setting,
         };
     };
     let tables = publication.published_as(outbox).unwrap_or_default();
-    let listed = tables.iter().find(|table| table.has_column_list);
-    match (listed, tables.first()) {
-        (Some(listed), _) => complete(listed, outbox, publication, config),
-        (None, Some(table)) if !publication.all_tables && !is_ours_alone(publication, stream) => {
-            complete(table, outbox, publication, config)
+    let table_with_list = tables.iter().find(|table| table.has_column_list);
+    match (table_with_list, tables.first()) {
+        (Some(table_with_list), _) => {
+            extend_column_list(table_with_list, outbox, publication, config)
         }
-        _ => set(source, GENERATED),
+        (None, Some(table))
+            if !publication.all_tables && !has_only_outboxes(publication, stream) =>
+        {
+            extend_column_list(table, outbox, publication, config)
+        }
+        _ => set_option(source, PUBLISH_GENERATED),
     }
 }
 
-/// Publishes of a table, besides the columns that it publishes, those that are needed: by the
-/// options, and by the application's own statements.
-pub(super) fn complete(
+/// Returns the SQL that extends a table's column list with the columns required by the router
+/// options and by the application's own statements.
+pub(super) fn extend_column_list(
     table: &PublishedTable,
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
@@ -107,16 +118,18 @@ pub(super) fn complete(
 ) -> String {
     let (source, row_filter) = (&config.source, table.row_filter.as_deref());
     match &outbox.identity {
-        // Beside REPLICA IDENTITY FULL no column list will do.
-        None if endangered(publication).is_some() => {
+        // REPLICA IDENTITY FULL is incompatible with any column list.
+        None if affected_statements(publication).is_some() => {
             republish(source, &table.name, None, row_filter)
         }
         identity => {
-            let needed = needed(&config.router).into_iter().map(|(name, _)| name);
+            let router_columns = required_columns(&config.router)
+                .into_iter()
+                .map(|(name, _)| name);
             let identity = identity.iter().flatten().map(String::as_str);
             let mut columns = table.columns.clone().unwrap_or_default();
-            for column in needed.chain(identity) {
-                if !columns.iter().any(|listed| listed == column) {
+            for column in router_columns.chain(identity) {
+                if !columns.iter().any(|name| name == column) {
                     columns.push(column.to_owned());
                 }
             }
@@ -125,9 +138,9 @@ pub(super) fn complete(
     }
 }
 
-/// The statements of the application that a publication can make fail (PostgreSQL documentation,
-/// "CREATE PUBLICATION").
-pub(super) fn endangered(publication: &PublicationFacts) -> Option<&'static str> {
+/// Returns the application statements that the publication can cause to fail (PostgreSQL
+/// documentation, "CREATE PUBLICATION").
+pub(super) fn affected_statements(publication: &PublicationFacts) -> Option<&'static str> {
     match (publication.updates, publication.deletes) {
         (false, false) => None,
         (true, false) => Some("UPDATE"),

@@ -1,53 +1,59 @@
-use super::columns::{complete, endangered};
+//! Findings about the replica identity of a published outbox table.
+
+use super::columns::{affected_statements, extend_column_list};
 use crate::config::Config;
-use crate::relay::log::findings::alteration::{is_ours_alone, set};
-use crate::relay::log::findings::finding::{Finding, sql};
+use crate::model::{Finding, sql};
+use crate::relay::log::findings::alteration::{has_only_outboxes, set_option};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
 
-pub(super) fn no_identity(
+pub(super) fn check_missing_identity(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     stream: &StreamFacts,
     config: &Config,
 ) -> Option<Finding> {
-    let statements = endangered(publication)?;
+    let statements = affected_statements(publication)?;
     let table = outbox.table.quoted();
     Some(Finding::warning(
         format!(
-            "Table {} has no replica identity, and publication {} publishes {statements}: the application's own {statements} on it fails.",
+            "Table {} has no replica identity, and publication {} publishes {statements}, so the application's own \
+             {statements} statements on the table will fail.",
             outbox.table.name, config.source.publication
         ),
         sql(match outbox.primary_key {
             true => format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"),
-            false if is_ours_alone(publication, stream) => {
-                set(&config.source, "publish = 'insert'")
+            false if has_only_outboxes(publication, stream) => {
+                set_option(&config.source, "publish = 'insert'")
             }
             false => format!("ALTER TABLE {table} REPLICA IDENTITY FULL;"),
         }),
     ))
 }
 
-/// A column list without the columns by which the log names a row.
-pub(super) fn identity_is_cut(
+/// Reports a column list that does not cover the table's replica identity.
+pub(super) fn check_identity_columns(
     table: &PublishedTable,
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     config: &Config,
 ) -> Option<Finding> {
-    let statements = endangered(publication).filter(|_| table.has_column_list)?;
-    let listed = table.columns.as_deref().unwrap_or_default();
-    let why = match &outbox.identity {
+    let statements = affected_statements(publication).filter(|_| table.has_column_list)?;
+    let published_columns = table.columns.as_deref().unwrap_or_default();
+    let reason = match &outbox.identity {
         None => "although its replica identity is FULL".to_owned(),
         Some(identity) => {
-            let column = identity.iter().find(|column| !listed.contains(column))?;
+            let column = identity
+                .iter()
+                .find(|column| !published_columns.contains(column))?;
             format!("without column '{column}' of its replica identity")
         }
     };
     Some(Finding::warning(
         format!(
-            "Publication {} publishes of table {} only some columns, {why}: the application's own {statements} on it fails.",
+            "Publication {} publishes only some columns of table {}, {reason}, so the application's own {statements} \
+             statements on the table will fail.",
             config.source.publication, table.name
         ),
-        sql(complete(table, outbox, publication, config)),
+        sql(extend_column_list(table, outbox, publication, config)),
     ))
 }

@@ -1,61 +1,66 @@
+//! Counts the events that are pending in a replication slot.
+
 use postgres_protocol::escape::escape_identifier;
 
 use super::StreamFacts;
-use crate::source::postgres::{Database, SourceError, SourceOptions};
+use crate::model::RelationId;
+use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, SourceOptions};
 
-/// Reading ahead of a slot decodes its log, so no more than this many bytes of it.
+/// Maximum slot lag to inspect, because peeking decodes the WAL.
 const MAX_LAG_BYTES: u64 = 64 * 1024 * 1024;
-/// And no more than this many changes, checked by the server after each transaction.
+/// Maximum number of changes to decode. The server checks it after each transaction.
 const MAX_CHANGES: i32 = 10_000;
 
-const DOING: &str = "looking into the replication slot";
+const OPERATION: &str = "inspecting the replication slot";
 
-/// How many events a slot has still to deliver.
+/// The number of events that a slot has not delivered yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Pending {
-    /// Exactly this many.
+    /// An exact count.
     Rows(u64),
-    /// This many or more: looking ended there.
+    /// A lower bound, because counting stopped at the limit.
     AtLeast(u64),
-    /// It cannot be told; the reason.
+    /// The count is unavailable for the given reason.
     Unknown(String),
 }
 
 impl Database {
-    /// Counts what a slot that nobody reads has still to deliver. Reads a temporary copy of it: whoever
-    /// reads the slot itself keeps others from it, and makes the server forget since when nobody did.
+    /// Counts the pending events of an inactive slot. Uses a temporary copy, because reading the
+    /// slot itself would lock out other consumers and reset its inactivity timestamp.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// Fails if the server reports an error.
     pub async fn pending(
         &self,
         stream: &StreamFacts,
         options: &SourceOptions,
     ) -> Result<Pending, SourceError> {
-        if let Some(known) = without_looking(stream) {
-            return Ok(known);
+        if let Some(result) = pending_from_catalog(stream) {
+            return Ok(result);
         }
-        // It can wait for a standby (`synchronized_standby_slots`), and would go on without us.
-        self.execute(DOING, "SET statement_timeout = '10s'").await?;
+        // The query can wait for a standby (`synchronized_standby_slots`) and would keep running
+        // after the client disconnects.
+        self.execute(OPERATION, "SET statement_timeout = '10s'")
+            .await?;
         let copy = format!("outboxd_status_{}", uuid::Uuid::new_v4().simple());
         let sql = "SELECT pg_catalog.pg_copy_logical_replication_slot($1::text::name, $2::text::name, true)";
-        let copied = self
-            .query(DOING, sql, &[&options.slot.as_str(), &copy])
+        let copy_result = self
+            .query(OPERATION, sql, &[&options.slot.as_str(), &copy])
             .await;
-        match copied {
+        match copy_result {
             Err(error) if error.sqlstate() == Some("53400") => {
-                let why = "the server has no replication slot left for a copy of it (max_replication_slots)";
-                return Ok(Pending::Unknown(why.to_owned()));
+                let reason = "the server has no free replication slot for a temporary copy (max_replication_slots)";
+                return Ok(Pending::Unknown(reason.to_owned()));
             }
-            copied => copied?,
+            copy_result => copy_result?,
         };
-        let pending = self.pending_of(&copy, stream, options).await;
+        let pending = self.count_pending_in_slot(&copy, stream, options).await;
         let sql = "SELECT pg_catalog.pg_drop_replication_slot($1::text::name)";
-        self.query(DOING, sql, &[&copy]).await?;
+        self.query(OPERATION, sql, &[&copy]).await?;
         pending
     }
 
-    async fn pending_of(
+    async fn count_pending_in_slot(
         &self,
         slot: &str,
         stream: &StreamFacts,
@@ -68,11 +73,11 @@ impl Database {
         };
         let rows = self
             .query(
-                DOING,
-                // Of each message the kind, and of an Insert the relation it is about
-                // (PostgreSQL documentation, "Logical Replication Message Formats").
-                // With a logical decoding message goes its prefix, behind flags and position.
-                // No backslashes: what they mean is a setting (`standard_conforming_strings`).
+                OPERATION,
+                // Selects each message's type, plus the relation id of an Insert or the prefix of a
+                // logical decoding message, which follows the flags and LSN (PostgreSQL
+                // documentation, "Logical Replication Message Formats"). Backslashes are avoided
+                // because their meaning depends on `standard_conforming_strings`.
                 "SELECT CASE get_byte(data, 0)
                         WHEN ascii('M') THEN decode('4d', 'hex') || substring(data FROM 11
                             FOR position(decode('00', 'hex') IN substring(data FROM 11)) - 1)
@@ -86,18 +91,42 @@ impl Database {
             .await;
         let rows = match rows {
             Err(error) if error.sqlstate() == Some("57014") => {
-                let why = "the server did not look into the slot within 10 s";
-                return Ok(Pending::Unknown(why.to_owned()));
+                let reason = "the server did not finish reading the slot within 10 s";
+                return Ok(Pending::Unknown(reason.to_owned()));
             }
             rows => rows?,
         };
         let (mut inserts, mut changes) = (0_u64, 0_u64);
+        let mut outboxes = KnownOutboxes::from_outboxes(&stream.tables);
+        let mut other_inserts = Vec::new();
         for row in &rows {
-            let head: &[u8] = row.get(0);
+            let message_head: &[u8] = row.get(0);
             let count = u64::try_from(row.get::<_, i64>(1)).unwrap_or_default();
             changes += count;
-            if is_insert_of(head, stream) || is_event_message(head, options)? {
-                inserts += count;
+            match parse_insert_relation(message_head) {
+                Some(table) if outboxes.ids().any(|outbox| outbox == table) => inserts += count,
+                Some(table) => other_inserts.push((table, count)),
+                None if is_event_message(message_head, options)? => inserts += count,
+                None => {}
+            }
+        }
+        if !other_inserts.is_empty() {
+            let tables = outboxes
+                .ids()
+                .chain(other_inserts.iter().map(|(table, _)| *table));
+            let tables: Vec<RelationId> = tables.collect();
+            let histories = self.histories(&tables, &options.slot, None).await?;
+            for (table, count) in other_inserts {
+                match outboxes.resolve_by_id(table, &options.tables, &histories)? {
+                    Lineage::Outbox(_) => inserts += count,
+                    Lineage::Ambiguous(outbox) => {
+                        let reason = format!(
+                            "the slot contains rows from a table that may be {outbox} under another name"
+                        );
+                        return Ok(Pending::Unknown(reason));
+                    }
+                    Lineage::ByName => {}
+                }
             }
         }
         Ok(if changes < u64::from(MAX_CHANGES.unsigned_abs()) {
@@ -108,45 +137,42 @@ impl Database {
     }
 }
 
-/// What can be told by the slot's row alone; `None` when its log has to be looked into.
-fn without_looking(stream: &StreamFacts) -> Option<Pending> {
-    let unknown = |why: &str| Some(Pending::Unknown(why.to_owned()));
+/// Derives the result from the slot's catalog row. Returns `None` if the WAL must be decoded.
+fn pending_from_catalog(stream: &StreamFacts) -> Option<Pending> {
+    let unknown = |reason: &str| Some(Pending::Unknown(reason.to_owned()));
     let Some(slot) = &stream.slot else {
-        return unknown("there is no slot");
+        return unknown("the slot does not exist");
     };
-    let ours =
+    let is_compatible =
         slot.plugin.as_deref() == Some("pgoutput") && slot.database == Some(slot.here.clone());
-    if !ours || slot.is_lost() {
+    if !is_compatible || slot.is_lost() {
         return unknown("the slot cannot be read");
     }
     match slot.confirmed_lag_bytes() {
-        // The reader has confirmed to the end of the log.
+        // The consumer has confirmed up to the end of the WAL.
         Some(0) => Some(Pending::Rows(0)),
         None => unknown("the slot is not ready"),
         Some(_) if slot.active => unknown("the slot is being read"),
-        Some(lag) if lag > MAX_LAG_BYTES => unknown("the log since then is too long to look into"),
+        Some(lag) if lag > MAX_LAG_BYTES => unknown("the slot lag is too large to inspect"),
         Some(_) if stream.publication.is_none() => unknown("the publication is missing"),
         Some(_) => None,
     }
 }
 
-/// Whether it is a logical decoding message, and its prefix one of those that are read.
-fn is_event_message(head: &[u8], options: &SourceOptions) -> Result<bool, SourceError> {
-    match (head, &options.messages) {
+/// Returns whether this is a logical decoding message whose prefix matches the filter.
+fn is_event_message(message_head: &[u8], options: &SourceOptions) -> Result<bool, SourceError> {
+    match (message_head, &options.messages) {
         ([b'M', prefix @ ..], Some(filter)) => {
             let prefix = String::from_utf8_lossy(prefix);
-            let includes = filter.includes(&prefix);
-            includes.map_err(|error| SourceError::unmatchable_prefix(&prefix, &error))
+            let is_included = filter.includes(&prefix);
+            is_included.map_err(|error| SourceError::prefix_match_failed(&prefix, &error))
         }
         _ => Ok(false),
     }
 }
 
-/// Whether a message's first five bytes begin an Insert into one of the outbox tables.
-fn is_insert_of(head: &[u8], stream: &StreamFacts) -> bool {
-    let [b'I', id @ ..] = head else {
-        return false;
-    };
-    let ids = || stream.tables.iter().map(|outbox| outbox.table.id.0);
-    <[u8; 4]>::try_from(id).is_ok_and(|id| ids().any(|known| known == u32::from_be_bytes(id)))
+/// Returns the relation id from the first five bytes of an Insert message.
+fn parse_insert_relation(message_head: &[u8]) -> Option<RelationId> {
+    let id = message_head.strip_prefix(b"I")?.try_into().ok()?;
+    Some(RelationId(u32::from_be_bytes(id)))
 }

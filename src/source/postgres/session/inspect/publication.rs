@@ -1,72 +1,77 @@
+//! Inspection of a publication and its tables.
+
+use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
 
-use super::{Generated, OutboxFacts};
 use crate::model::{SlotName, TableName};
-use crate::source::postgres::{Database, SourceError, SourceOptions};
+use crate::source::postgres::{
+    Database, DeliveredRows, RowCondition, SourceError, SourceOptions, quoted,
+};
+use crate::source::table::{Generated, OutboxFacts};
 
-/// A publication: what it publishes of which tables.
+/// A publication's settings and tables.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PublicationFacts {
-    /// It is FOR ALL TABLES.
+    /// Whether the publication is FOR ALL TABLES.
     pub all_tables: bool,
-    /// It publishes INSERT.
+    /// Whether INSERT is published.
     pub inserts: bool,
-    /// It publishes UPDATE.
+    /// Whether UPDATE is published.
     pub updates: bool,
-    /// It publishes DELETE.
+    /// Whether DELETE is published.
     pub deletes: bool,
-    /// It publishes TRUNCATE.
+    /// Whether TRUNCATE is published.
     pub truncates: bool,
-    /// It publishes stored generated columns of tables without a column list (PostgreSQL 18 and
-    /// later, `publish_generated_columns`).
+    /// Whether stored generated columns are published for tables without a column list
+    /// (`publish_generated_columns`, PostgreSQL 18 and later).
     pub generated_columns: bool,
-    /// A partition's rows are published as its root's (`publish_via_partition_root`).
+    /// Whether partition rows are published under the root table (`publish_via_partition_root`).
     pub via_root: bool,
-    /// Whether the role may alter it.
+    /// Whether the role can alter the publication.
     pub may_alter: bool,
-    /// Its comment, where [`slot_mark`] may stand.
+    /// The publication's comment, which may contain a [`slot_mark`].
     pub comment: Option<String>,
-    /// Whether it was there, as it is now, before every position the slot can still read from.
-    /// `false` means only that it may be younger: the catalog does not say when it was made.
-    /// `None` without a slot, and where nothing can be told.
+    /// Whether the publication, in its current form, predates every position that the slot can
+    /// read. `false` means only that it may be newer, because the catalog does not record when it
+    /// was created. `None` if there is no slot or the result cannot be determined.
     pub older_than_slot: Option<bool>,
-    /// The tables, each under the name its rows are published as.
+    /// The published tables, listed under the names that appear in the stream.
     pub tables: Vec<PublishedTable>,
 }
 
-/// What a publication has of one table.
+/// A table's entry in a publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishedTable {
     pub name: TableName,
-    /// The columns it publishes; `None` where the version cannot choose (14).
+    /// The published columns, or `None` on PostgreSQL 14, which has no column lists.
     pub columns: Option<Vec<String>>,
-    /// Whether they were chosen, by a column list.
+    /// Whether the entry has an explicit column list.
     pub has_column_list: bool,
-    /// The condition that rows have to meet (`WHERE`), if any.
+    /// The row filter (`WHERE`), if any.
     pub row_filter: Option<String>,
-    /// The columns that the condition looks at.
+    /// The columns that the row filter references.
     pub filter_columns: Vec<String>,
 }
 
-/// What stands in the publication's comment once the slot is in use (rule R8). A slot that is
-/// marked so and missing was lost; it was not forgotten to be made.
+/// Returns the marker added to the publication's comment once the slot is in use (rule R8). It
+/// distinguishes a lost slot from one that was never created.
 pub fn slot_mark(slot: &SlotName) -> String {
     format!("outboxd slot={slot}")
 }
 
 impl PublicationFacts {
-    /// Whether the comment says that this slot is in use.
+    /// Returns whether the comment marks this slot as in use.
     pub fn marks(&self, slot: &SlotName) -> bool {
-        let mark = slot_mark(slot);
+        let marker = slot_mark(slot);
         self.comment.iter().any(|comment| {
             comment
                 .split([';', '\n'])
-                .any(|part| part.trim() == mark.as_str())
+                .any(|part| part.trim() == marker.as_str())
         })
     }
 
-    /// The published tables under whose names an outbox's rows come; `None` when not all of
-    /// its rows do.
+    /// Returns the publication entries that cover an outbox's rows, or `None` if some of its rows
+    /// are not published.
     pub fn published_as(&self, outbox: &OutboxFacts) -> Option<Vec<&PublishedTable>> {
         match self.table(&outbox.table.name) {
             Some(table) => Some(vec![table]),
@@ -79,14 +84,33 @@ impl PublicationFacts {
         }
     }
 
-    /// Those whose rows it does not publish, or not all of them, and could.
-    pub fn lacks<'o>(&self, outboxes: &'o [OutboxFacts]) -> Vec<&'o OutboxFacts> {
-        let lacking =
-            |outbox: &&OutboxFacts| outbox.table.logged && self.published_as(outbox).is_none();
-        outboxes.iter().filter(lacking).collect()
+    /// Returns the condition equivalent to an outbox's row filters, or `None` if there are none.
+    /// Code that reads the table instead of the stream must apply it.
+    pub(crate) fn row_filter(&self, outbox: &OutboxFacts) -> Option<RowCondition> {
+        let condition = match self.table(&outbox.table.name) {
+            Some(table) => format!("({})", table.row_filter.as_ref()?),
+            // Each partition has its own filter.
+            None => {
+                let cases = outbox.partitions.iter().filter_map(|partition| {
+                    let filter = self.table(&partition.name)?.row_filter.as_ref()?;
+                    let name = escape_literal(&quoted(&partition.name));
+                    Some(format!("WHEN {name}::pg_catalog.regclass THEN ({filter}) "))
+                });
+                let cases = Some(cases.collect::<String>()).filter(|sql| !sql.is_empty())?;
+                format!("CASE tableoid {cases}ELSE true END")
+            }
+        };
+        Some(RowCondition::Delivered(DeliveredRows(condition)))
     }
 
-    /// Whether it publishes rows under this table's name.
+    /// Returns the logged outbox tables that are not fully published.
+    pub fn lacks<'o>(&self, outboxes: &'o [OutboxFacts]) -> Vec<&'o OutboxFacts> {
+        let is_missing =
+            |outbox: &&OutboxFacts| outbox.table.logged && self.published_as(outbox).is_none();
+        outboxes.iter().filter(is_missing).collect()
+    }
+
+    /// Returns whether rows are published under this table name.
     pub fn has(&self, name: &TableName) -> bool {
         self.table(name).is_some()
     }
@@ -96,14 +120,14 @@ impl PublicationFacts {
     }
 }
 
-/// Notes which columns of an outbox the stream has; where the table is not in the publication yet,
-/// which it would have.
+/// Sets the `published` flag of each outbox column. For a table that is not in the publication yet,
+/// the flag shows whether the column would be published.
 pub(super) fn mark_published(outbox: &mut OutboxFacts, publication: Option<&PublicationFacts>) {
     let tables = publication.and_then(|publication| publication.published_as(outbox));
-    // Those of PostgreSQL 14 are not listed: it has all that are not generated.
+    // PostgreSQL 14 lists no columns; it publishes all columns that are not generated.
     let lists: Option<Vec<&Vec<String>>> =
         tables.map(|tables| tables.iter().filter_map(|t| t.columns.as_ref()).collect());
-    let with_generated = publication.is_some_and(|publication| publication.generated_columns);
+    let publishes_generated = publication.is_some_and(|publication| publication.generated_columns);
     for column in &mut outbox.columns {
         let name = &column.column.name;
         let is_listed = lists
@@ -111,15 +135,15 @@ pub(super) fn mark_published(outbox: &mut OutboxFacts, publication: Option<&Publ
             .map(|lists| lists.iter().all(|list| list.contains(name)));
         column.published = match &column.generated {
             None => is_listed.unwrap_or(true),
-            Some(Generated::Publishable) => is_listed.unwrap_or(with_generated),
+            Some(Generated::Publishable) => is_listed.unwrap_or(publishes_generated),
             Some(Generated::Unpublishable | Generated::Virtual { .. }) => false,
         };
     }
 }
 
-/// A row of `pg_publication_tables`; columns and row filters since 15.
+/// A row of `pg_publication_tables`. Columns and row filters were added in PostgreSQL 15.
 #[derive(Deserialize)]
-struct Listed {
+struct PublicationTableRow {
     schemaname: String,
     tablename: String,
     attnames: Option<Vec<String>>,
@@ -132,14 +156,15 @@ impl Database {
         options: &SourceOptions,
         role: Option<&str>,
     ) -> Result<Option<PublicationFacts>, SourceError> {
-        const DOING: &str = "looking up the publication";
+        const OPERATION: &str = "looking up the publication";
         let publication = &options.publication;
         let rows = self
             .query(
-                DOING,
-                // A transaction before the slot's catalog_xmin has committed for every snapshot
-                // the slot can still need. Beside others a slot begins with that of the oldest
-                // (`GetOldestSafeDecodingTransactionId`), and one behind it says nothing.
+                OPERATION,
+                // A transaction older than the slot's catalog_xmin is visible to every snapshot
+                // that the slot can need. If other slots exist, a new slot inherits the oldest
+                // catalog_xmin (`GetOldestSafeDecodingTransactionId`), so a newer transaction is
+                // inconclusive.
                 "SELECT p.puballtables, p.pubinsert, p.pubupdate, p.pubdelete, p.pubviaroot,
                         coalesce(pg_catalog.pg_has_role(r.oid, p.pubowner, 'USAGE'), false),
                         pg_catalog.obj_description(p.oid, 'pg_publication'),
@@ -159,10 +184,10 @@ impl Database {
         let Some(row) = rows.first() else {
             return Ok(None);
         };
-        let listed = self
+        let table_rows = self
             .query(
-                DOING,
-                // What a row filter looks at stands in its expression alone, as it is stored.
+                OPERATION,
+                // The columns that a row filter references appear only in its stored expression.
                 "SELECT to_jsonb(t)::text,
                         to_jsonb(r) ->> 'prattrs' IS NOT NULL,
                         ARRAY(SELECT DISTINCT a.attname::text
@@ -177,22 +202,22 @@ impl Database {
                 &[&publication.as_str()],
             )
             .await?;
-        let tables = listed
+        let tables = table_rows
             .iter()
             .map(|row| {
-                let listed: Listed =
+                let table_rows: PublicationTableRow =
                     serde_json::from_str(row.get(0)).map_err(|error| SourceError::Protocol {
-                        doing: DOING,
+                        doing: OPERATION,
                         what: error.to_string(),
                     })?;
                 Ok(PublishedTable {
                     name: TableName {
-                        schema: listed.schemaname,
-                        name: listed.tablename,
+                        schema: table_rows.schemaname,
+                        name: table_rows.tablename,
                     },
-                    columns: listed.attnames,
+                    columns: table_rows.attnames,
                     has_column_list: row.get(1),
-                    row_filter: listed.rowfilter,
+                    row_filter: table_rows.rowfilter,
                     filter_columns: row.get(2),
                 })
             })
@@ -218,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_stands_beside_words_of_others_and_names_one_slot() {
+    fn slot_marker_matches_exactly_within_a_longer_comment() {
         let slot = SlotName::new("claims").unwrap();
         let marks = |comment: &str| {
             PublicationFacts {

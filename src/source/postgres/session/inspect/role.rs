@@ -1,31 +1,33 @@
+//! Inspection of a role's attributes and database privileges.
+
 use crate::source::postgres::{Database, SourceError};
 
-/// What a role may do on the server and in the database; rights on tables and on the
-/// publication stand with those.
+/// A role's attributes and database privileges. Table and publication privileges are part of the
+/// facts for those objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoleFacts {
     pub name: String,
-    /// May do everything.
+    /// Whether the role is a superuser.
     pub superuser: bool,
-    /// Has LOGIN.
+    /// Whether the role has LOGIN.
     pub login: bool,
-    /// Has REPLICATION, or is a member of `rds_replication`, Amazon's word for it.
+    /// Whether the role has REPLICATION or is a member of `rds_replication`, the RDS equivalent.
     pub replication: bool,
-    /// May CONNECT to the database.
+    /// Whether the role has CONNECT on the database.
     pub may_connect: bool,
-    /// May CREATE in the database, which making a publication needs.
+    /// Whether the role has CREATE on the database, which is required to create a publication.
     pub may_create: bool,
 }
 
 impl Database {
-    /// The role of this name, or the one we are logged in as; `None` when it does not exist.
+    /// Inspects the named role, or the current role. Returns `None` if the role does not exist.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn role_facts(&self, name: Option<&str>) -> Result<Option<RoleFacts>, SourceError> {
         let rows = self
             .query(
-                "reading the role's rights",
+                "reading the role's privileges",
                 "SELECT r.rolname::text, r.rolsuper, r.rolcanlogin,
                         r.rolreplication OR coalesce(pg_catalog.pg_has_role(r.oid, rds.oid, 'MEMBER'), false),
                         pg_catalog.has_database_privilege(r.oid, d.oid, 'CONNECT'),

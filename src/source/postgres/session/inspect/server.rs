@@ -1,30 +1,32 @@
+//! Inspection of the server's settings and limits.
+
 use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::source::postgres::{Database, SourceError};
 
-/// Settings and limits of a server, and how much of them is used.
+/// A server's settings, limits and current usage.
 #[derive(Debug, Clone)]
 pub struct ServerFacts {
     /// `server_version_num`, such as 170011.
     pub version: i32,
-    /// The database we are connected to.
+    /// The current database.
     pub database: String,
-    /// Whether it is a standby.
+    /// Whether the server is a standby.
     pub in_recovery: bool,
-    /// Whether it has the role `rds_replication`, as Amazon's have.
+    /// Whether the `rds_replication` role exists, which indicates Amazon RDS.
     pub on_rds: bool,
-    /// Replication slots there are, of all databases.
+    /// Number of replication slots across all databases.
     pub slots: i64,
-    /// Physical replication slots among them: a standby is likely.
+    /// Number of physical replication slots. A non-zero count suggests a standby.
     pub physical_slots: i64,
-    /// Walsenders that run, of all databases.
+    /// Number of running walsenders across all databases.
     pub walsenders: i64,
-    /// Settings by name, as our session sees them: value in its base unit, and as shown.
+    /// This session's settings by name. Each value is in its base unit and as `SHOW` prints it.
     pub settings: HashMap<String, (String, String)>,
 }
 
-/// The settings that matter. Those a version does not have are absent from the answer.
+/// The settings to read. Settings that the server version lacks are absent from the result.
 const SETTINGS: [&str; 9] = [
     "output_plugin_libraries",
     "wal_level",
@@ -38,22 +40,22 @@ const SETTINGS: [&str; 9] = [
 ];
 
 impl ServerFacts {
-    /// The major version, such as 17.
+    /// Returns the major version, such as 17.
     pub fn major_version(&self) -> u32 {
         u32::try_from(self.version / 10_000).unwrap_or_default()
     }
 
-    /// A setting as `SHOW` prints it; `None` where the version has no such setting.
-    pub fn shown(&self, name: &str) -> Option<&str> {
-        self.settings.get(name).map(|(_, shown)| shown.as_str())
+    /// Returns a setting as `SHOW` prints it, or `None` if this version has no such setting.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(|(_, value)| value.as_str())
     }
 
-    /// A setting as a number in its base unit (PostgreSQL documentation, "pg_settings").
+    /// Returns a setting as a number in its base unit (PostgreSQL documentation, "pg_settings").
     pub fn number(&self, name: &str) -> Option<i64> {
         self.settings.get(name)?.0.parse().ok()
     }
 
-    /// `wal_sender_timeout` for this role; `None` where it is switched off.
+    /// Returns `wal_sender_timeout` for this role, or `None` if it is disabled.
     pub fn wal_sender_timeout(&self) -> Option<Duration> {
         let millis = u64::try_from(self.number("wal_sender_timeout")?).ok()?;
         (millis > 0).then(|| Duration::from_millis(millis))
@@ -61,15 +63,15 @@ impl ServerFacts {
 }
 
 impl Database {
-    /// Settings and limits of the server.
+    /// Reads the server's settings and limits.
     ///
     /// # Errors
-    /// When the server cannot be asked.
+    /// Fails if the query fails.
     pub async fn server_facts(&self) -> Result<ServerFacts, SourceError> {
-        const DOING: &str = "reading the server's settings";
+        const OPERATION: &str = "reading the server's settings";
         let row = self
             .query_one(
-                DOING,
+                OPERATION,
                 "SELECT pg_catalog.current_setting('server_version_num')::int,
                         pg_catalog.current_database()::text,
                         pg_catalog.pg_is_in_recovery(),
@@ -82,7 +84,7 @@ impl Database {
             .await?;
         let settings = self
             .query(
-                DOING,
+                OPERATION,
                 "SELECT name, setting, pg_catalog.current_setting(name)
                  FROM pg_catalog.pg_settings WHERE name = ANY($1)",
                 &[&SETTINGS.as_slice()],

@@ -1,14 +1,16 @@
+//! Inspection of a replication slot and its consumer.
+
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
 use crate::model::{Lsn, SlotName, SlotView, WalStatus};
 use crate::source::postgres::pgoutput::Xid;
-use crate::source::postgres::session::take_over::standby_mark;
+use crate::source::postgres::session::takeover::standby_lock_key;
 use crate::source::postgres::{APPLICATION_NAME, Database, SourceError};
 
-/// A row of `pg_replication_slots`, with who reads it and where the log ends. What a version
-/// does not have is absent (PostgreSQL documentation, "pg_replication_slots").
+/// A row of `pg_replication_slots`, plus the slot's consumer and the current WAL position. Columns
+/// that the server version lacks are absent (PostgreSQL documentation, "pg_replication_slots").
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct SlotFacts {
@@ -18,100 +20,104 @@ pub struct SlotFacts {
     pub plugin: Option<String>,
     /// The database of a logical slot.
     pub database: Option<String>,
-    /// Whether it goes away with its session.
+    /// Whether the slot is dropped when its session ends.
     pub temporary: bool,
-    /// Whether a process reads it now.
+    /// Whether a process is currently using the slot.
     pub active: bool,
-    /// From where on the server keeps log for it; absent while it is being made, or when lost.
-    #[serde(deserialize_with = "lsn")]
+    /// The oldest WAL position retained for the slot. Absent during creation or once invalidated.
+    #[serde(deserialize_with = "deserialize_lsn")]
     pub restart_lsn: Option<Lsn>,
-    /// Up to where we confirmed; absent while it is being made.
-    #[serde(deserialize_with = "lsn")]
+    /// The last confirmed position. Absent during creation.
+    #[serde(deserialize_with = "deserialize_lsn")]
     pub confirmed_flush_lsn: Option<Lsn>,
-    /// All transactions before this one ended before the confirmed position.
-    #[serde(deserialize_with = "xid")]
+    /// The oldest transaction that the slot needs. All earlier transactions ended before the
+    /// confirmed position.
+    #[serde(deserialize_with = "deserialize_xid")]
     pub catalog_xmin: Option<Xid>,
-    /// How many transactions ago that one was.
+    /// The age of `catalog_xmin`, in transactions.
     pub catalog_xmin_age: Option<i64>,
-    /// `reserved`, `extended`, `unreserved` or `lost`; absent while it is being made.
+    /// `reserved`, `extended`, `unreserved` or `lost`. Absent during creation.
     pub wal_status: Option<String>,
-    /// Bytes of log that can still be written before it is in danger; absent without a limit.
+    /// Bytes of WAL that can be written before the slot risks invalidation. Absent if unlimited.
     pub safe_wal_size: Option<i64>,
-    /// Bytes of log that any slot may keep; absent without a limit.
+    /// Maximum bytes of WAL that a slot can retain. Absent if unlimited.
     pub wal_limit: Option<u64>,
     /// Whether transactions are decoded at PREPARE.
     pub two_phase: bool,
-    /// Whether it was invalidated by a conflict with recovery (16 and later).
+    /// Whether a recovery conflict invalidated the slot (PostgreSQL 16 and later).
     pub conflicting: Option<bool>,
-    /// Whether standbys keep a copy of it (17 and later).
+    /// Whether the slot is synchronised to standbys (PostgreSQL 17 and later).
     pub failover: Option<bool>,
-    /// Whether it is such a copy (17 and later).
+    /// Whether the slot is a synchronised copy (PostgreSQL 17 and later).
     pub synced: Option<bool>,
-    /// Since when nobody has read it (17 and later).
+    /// The time at which the slot became inactive (PostgreSQL 17 and later).
     pub inactive_since: Option<String>,
-    /// For how many seconds that is.
+    /// Seconds since the slot became inactive.
     pub inactive_seconds: Option<f64>,
-    /// Why it can no longer be used (17 and later).
+    /// The reason for the slot's invalidation (PostgreSQL 17 and later).
     pub invalidation_reason: Option<String>,
-    /// Who reads it.
+    /// The process that is using the slot.
     pub holder: Option<SlotHolder>,
-    /// Which outboxd processes wait to read it: their addresses, without one on the server's own machine.
+    /// The addresses of standby outboxd instances; `None` for an instance on the database host.
     pub standbys: Vec<Option<String>>,
-    /// The database we are connected to.
+    /// The current database.
     pub here: String,
-    /// The end of the log that is safe on disk.
-    #[serde(deserialize_with = "lsn")]
+    /// The server's WAL flush position.
+    #[serde(deserialize_with = "deserialize_lsn")]
     pub server_lsn: Option<Lsn>,
 }
 
-/// The server process that reads a slot. Of another role's session only the id shows.
+/// The backend that is using a slot. Only the process id is visible for another role's session.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct SlotHolder {
-    /// The process's id on the server.
+    /// The backend process id.
     pub pid: i32,
-    /// What the client calls itself.
+    /// The client's `application_name`.
     pub application: Option<String>,
-    /// The role it is logged in as.
+    /// The session's role.
     pub role: Option<String>,
     /// The client's address; absent over a Unix socket.
     pub client: Option<String>,
-    /// How far the log was sent, if the process streams.
-    #[serde(deserialize_with = "lsn")]
+    /// The last WAL position sent, if the process is streaming.
+    #[serde(deserialize_with = "deserialize_lsn")]
     pub sent_lsn: Option<Lsn>,
 }
 
 impl SlotHolder {
-    /// Whether it is an outboxd.
+    /// Returns whether the client is outboxd.
     pub fn is_outboxd(&self) -> bool {
         self.application.as_deref() == Some(APPLICATION_NAME)
     }
 
-    fn in_words(&self) -> String {
-        let who = self.application.as_deref().unwrap_or("somebody");
-        format!("{who} {}", place(self.client.as_deref()))
+    fn describe(&self) -> String {
+        let application = self.application.as_deref().unwrap_or("an unknown client");
+        format!(
+            "{application} {}",
+            describe_location(self.client.as_deref())
+        )
     }
 }
 
-/// Where a client is; without an address on the server's own machine.
-fn place(client: Option<&str>) -> String {
+/// Describes a client's location. A client without an address is on the database host.
+fn describe_location(client: Option<&str>) -> String {
     client.map_or_else(
-        || "on the database's host".to_owned(),
+        || "on the database host".to_owned(),
         |client| format!("at {client}"),
     )
 }
 
 impl SlotFacts {
-    /// Bytes of log the server keeps because of it.
+    /// Returns the bytes of WAL that the server retains for the slot.
     pub fn retained_bytes(&self) -> Option<u64> {
         Some(self.server_lsn?.bytes_since(self.restart_lsn?))
     }
 
-    /// Bytes of log since the position confirmed last.
+    /// Returns the bytes of WAL written after the last confirmed position.
     pub fn confirmed_lag_bytes(&self) -> Option<u64> {
         Some(self.server_lsn?.bytes_since(self.confirmed_flush_lsn?))
     }
 
-    /// The same for an operator, with distances in place of positions.
+    /// Returns a summary of the slot for status output, with lag in bytes.
     pub fn view(&self) -> SlotView {
         let seconds = self.inactive_seconds;
         let age = self.catalog_xmin_age;
@@ -120,14 +126,14 @@ impl SlotFacts {
             confirmed_lag: self.confirmed_lag_bytes(),
             safe_wal_size: self.safe_wal_size,
             wal_limit: self.wal_limit,
-            wal_status: self.wal_status.as_deref().and_then(WalStatus::of),
+            wal_status: self.wal_status.as_deref().and_then(WalStatus::parse),
             active: self.active,
             active_pid: self.holder.as_ref().map(|holder| holder.pid.into()),
-            reader: self.holder.as_ref().map(SlotHolder::in_words),
+            reader: self.holder.as_ref().map(SlotHolder::describe),
             standbys: self
                 .standbys
                 .iter()
-                .map(|client| place(client.as_deref()))
+                .map(|client| describe_location(client.as_deref()))
                 .collect(),
             confirmed_flush: self.confirmed_flush_lsn,
             restart: self.restart_lsn,
@@ -138,7 +144,7 @@ impl SlotFacts {
         }
     }
 
-    /// Whether the server has given it up.
+    /// Returns whether the server has invalidated the slot.
     pub fn is_lost(&self) -> bool {
         self.wal_status.as_deref() == Some("lost")
             || self.invalidation_reason.is_some()
@@ -147,16 +153,16 @@ impl SlotFacts {
 }
 
 impl Database {
-    /// Looks the slot up, whatever its kind and state. The log ends where it is safe on disk, which
-    /// is as far as a slot can be read, and on a standby where it is replayed.
+    /// Looks up a slot regardless of its type and state. The reported server position is the flush
+    /// LSN (the furthest that a slot can be read), or the replay LSN on a standby.
     ///
     /// # Errors
-    /// When the catalog cannot be read.
+    /// Fails if the catalog cannot be read.
     pub async fn slot_facts(&self, slot: &SlotName) -> Result<Option<SlotFacts>, SourceError> {
-        const DOING: &str = "looking up the replication slot";
+        const OPERATION: &str = "looking up the replication slot";
         let rows = self
             .query(
-                DOING,
+                OPERATION,
                 "SELECT (to_jsonb(s) || jsonb_build_object(
                             'here', pg_catalog.current_database(),
                             'catalog_xmin_age', age(s.catalog_xmin),
@@ -184,27 +190,27 @@ impl Database {
                  LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = s.active_pid
                  LEFT JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
                  WHERE s.slot_name = $1",
-                &[&slot.as_str(), &standby_mark(slot)],
+                &[&slot.as_str(), &standby_lock_key(slot)],
             )
             .await?;
         let Some(row) = rows.first() else {
             return Ok(None);
         };
         let facts = serde_json::from_str(row.get(0)).map_err(|error| SourceError::Protocol {
-            doing: DOING,
+            doing: OPERATION,
             what: error.to_string(),
         })?;
         Ok(Some(facts))
     }
 }
 
-fn lsn<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Lsn>, D::Error> {
+fn deserialize_lsn<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Lsn>, D::Error> {
     Option::<&str>::deserialize(deserializer)?
         .map(|text| text.parse().map_err(serde::de::Error::custom))
         .transpose()
 }
 
-fn xid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Xid>, D::Error> {
+fn deserialize_xid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Xid>, D::Error> {
     Option::<&str>::deserialize(deserializer)?
         .map(|text| text.parse().map(Xid).map_err(serde::de::Error::custom))
         .transpose()
@@ -215,8 +221,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_of_old_and_new_servers_are_read() {
-        let of_14: SlotFacts = serde_json::from_str(
+    fn parses_rows_from_old_and_new_servers() {
+        let pg14: SlotFacts = serde_json::from_str(
             r#"{"slot_name": "s", "plugin": "pgoutput", "slot_type": "logical", "datoid": 5,
                 "database": "d", "temporary": false, "active": true, "active_pid": 7, "xmin": null,
                 "catalog_xmin": "731", "catalog_xmin_age": 12, "restart_lsn": "0/10", "confirmed_flush_lsn": "0/18",
@@ -225,10 +231,10 @@ mod tests {
                 "role": "postgres", "client": "::1", "sent_lsn": "0/20"}}"#,
         )
         .unwrap();
-        assert_eq!(of_14.retained_bytes(), Some(16));
-        assert_eq!(of_14.confirmed_lag_bytes(), Some(8));
-        assert_eq!(of_14.catalog_xmin, Some(Xid(731)));
-        assert!(!of_14.is_lost() && of_14.failover.is_none());
+        assert_eq!(pg14.retained_bytes(), Some(16));
+        assert_eq!(pg14.confirmed_lag_bytes(), Some(8));
+        assert_eq!(pg14.catalog_xmin, Some(Xid(731)));
+        assert!(!pg14.is_lost() && pg14.failover.is_none());
         let expected = SlotView {
             retained_wal: Some(16),
             confirmed_lag: Some(8),
@@ -241,17 +247,17 @@ mod tests {
             catalog_xmin_age: Some(12),
             ..SlotView::default()
         };
-        assert_eq!(of_14.view(), expected);
+        assert_eq!(pg14.view(), expected);
 
-        let of_18: SlotFacts = serde_json::from_str(
+        let pg18: SlotFacts = serde_json::from_str(
             r#"{"slot_type": "logical", "restart_lsn": null, "confirmed_flush_lsn": "0/18",
                 "wal_status": "lost", "two_phase": true, "two_phase_at": "0/1", "conflicting": false,
                 "failover": true, "synced": false, "invalidation_reason": "idle_timeout",
                 "inactive_since": "2026-01-01T00:00:00+00:00", "inactive_seconds": 61.5, "server_lsn": "0/20", "holder": null}"#,
         )
         .unwrap();
-        assert!(of_18.is_lost() && of_18.two_phase);
-        let view = of_18.view();
+        assert!(pg18.is_lost() && pg18.two_phase);
+        let view = pg18.view();
         assert_eq!((view.retained_wal, view.safe_wal_size), (None, None));
         assert_eq!(view.inactive, Some(Duration::from_millis(61_500)));
     }

@@ -1,110 +1,29 @@
+//! Discovery and inspection of outbox tables.
+
 use std::collections::{HashMap, HashSet};
 
 use postgres_protocol::escape::escape_identifier;
 
 use super::PublicationFacts;
-use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
+use crate::model::{Column, RelationId, TableName, TypeOid};
 use crate::source::postgres::{
-    CapturedTable, Database, PassedOver, PublicationAutocreate, RowSecurity, SourceError,
-    SourceOptions, TableFacts, TableKind,
+    CapturedTable, Database, IgnoreReason, PublicationAutocreate, SourceError, SourceOptions,
+    TableKind,
 };
+use crate::source::table::{Generated, OutboxColumn, OutboxFacts, Partition, Storage};
 
-/// A table that the filters name, and what the role may do with it.
-#[derive(Debug, Clone)]
-pub struct OutboxFacts {
-    pub table: CapturedTable,
-    /// Whether it has a primary key.
-    pub primary_key: bool,
-    /// The partitions that hold its rows; empty for a table that has none.
-    pub partitions: Vec<Partition>,
-    /// The partitioned tables that it is a partition of.
-    pub roots: Vec<TableName>,
-    /// The tables that inherit from it without being partitions: the stream has their rows under
-    /// their own names.
-    pub children: Vec<TableName>,
-    /// The columns by which the log names a row that is updated or deleted; `None` where it has
-    /// all of them (`REPLICA IDENTITY FULL`).
-    pub identity: Option<Vec<String>>,
-    /// Its columns in order.
-    pub columns: Vec<OutboxColumn>,
-    /// What the stream does not say of its columns.
-    pub facts: TableFacts,
-    /// The role may use its schema.
-    pub may_use_schema: bool,
-    /// The role may read it.
-    pub may_select: bool,
-    /// Which of its rows the role sees.
-    pub row_security: RowSecurity,
-    /// The role owns it.
-    pub owned: bool,
-}
-
-/// A captured table that is no outbox.
+/// A captured table that is not an outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherTable {
     pub name: TableName,
     pub kind: TableKind,
-    /// Its columns in order.
+    /// The column names, in table order.
     pub columns: Vec<String>,
 }
 
-/// A column as the stream would describe it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OutboxColumn {
-    /// Name and type.
-    pub column: Column,
-    /// How the database computes it, where it does.
-    pub generated: Option<Generated>,
-    /// Whether the stream has it.
-    pub published: bool,
-}
-
-/// A column that the database computes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Generated {
-    /// Stored, and published where the publication says so (PostgreSQL 18 and later).
-    Publishable,
-    /// Stored, by a server that publishes none.
-    Unpublishable,
-    /// Computed when it is read, and so in no log.
-    Virtual {
-        /// The same column, stored, as a definition in SQL.
-        stored: String,
-    },
-}
-
-/// A partition that holds rows.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Partition {
-    pub name: TableName,
-    /// Where its rows are.
-    pub storage: Storage,
-}
-
-/// Whether the log has a partition's rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Storage {
-    /// It has them.
-    Logged,
-    /// It is UNLOGGED.
-    Unlogged,
-    /// They are on another server: it is a foreign table.
-    Foreign,
-}
-
 impl OutboxFacts {
-    /// Its columns as the log would describe them.
-    pub fn relation(&self) -> Relation {
-        let published = self.columns.iter().filter(|column| column.published);
-        Relation {
-            id: self.table.id,
-            table: self.table.name.clone(),
-            columns: published.map(|column| column.column.clone()).collect(),
-        }
-    }
-
-    /// The table as a publication's statement names it: with its inheritance children, which are
-    /// published or not by themselves, a publication may have one of them already.
+    /// Returns the table reference for a publication statement. Inheritance children are excluded
+    /// with `ONLY`, because they are published separately and may already be in the publication.
     pub fn member(&self) -> String {
         match self.children.is_empty() {
             true => self.table.quoted(),
@@ -113,20 +32,20 @@ impl OutboxFacts {
     }
 }
 
-/// What one table is to another with which it shares rows.
+/// The relationship of a table to an outbox with which it shares rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kin {
-    /// A partitioned table above it.
+enum Relationship {
+    /// A partitioned ancestor.
     Root,
-    /// A partition that holds rows.
+    /// A leaf partition.
     Partition,
-    /// One that inherits, and is no partition.
+    /// An inheritance child that is not a partition.
     Child,
 }
 
 impl Database {
-    /// The outboxes among the tables, and what else is captured. A partition of an outbox is no table
-    /// of its own.
+    /// Splits the captured tables into outboxes and others. Partitions of an outbox are not listed
+    /// separately.
     pub(super) async fn outbox_facts(
         &self,
         tables: Vec<CapturedTable>,
@@ -135,7 +54,7 @@ impl Database {
         role: Option<&str>,
     ) -> Result<(Vec<OutboxFacts>, Vec<OtherTable>), SourceError> {
         let (mut outboxes, mut others) = (Vec::new(), Vec::new());
-        for (table, kind, columns) in self.judged(tables, options).await? {
+        for (table, kind, columns) in self.classify_tables(tables, options).await? {
             let name = table.name.clone();
             match kind {
                 TableKind::Outbox => outboxes.push(table),
@@ -151,68 +70,72 @@ impl Database {
             }
         }
         if outboxes.is_empty() {
-            // One of these was meant to be it.
+            // One of the explicitly named tables was probably meant to be the outbox.
             let named = options.tables.plain_names();
             let named = named.map_err(|error| SourceError::Unusable(error.to_string()))?;
             let is_named = |name: &TableName| named.iter().any(|(named, _)| named == name);
-            let (meant, rest): (Vec<_>, Vec<_>) = others.into_iter().partition(|(_, other)| {
-                other.kind == TableKind::Unreadable && is_named(&other.name)
-            });
-            outboxes = meant.into_iter().map(|(table, _)| table).collect();
+            let (intended_outboxes, rest): (Vec<_>, Vec<_>) =
+                others.into_iter().partition(|(_, other)| {
+                    other.kind == TableKind::Unreadable && is_named(&other.name)
+                });
+            outboxes = intended_outboxes
+                .into_iter()
+                .map(|(table, _)| table)
+                .collect();
             others = rest;
         }
-        let mut found = Vec::new();
+        let mut outbox_facts = Vec::new();
         for table in outboxes {
-            found.push(self.outbox(table, role).await?);
+            outbox_facts.push(self.inspect_outbox(table, role).await?);
         }
         let would_publish = |name: &TableName| match publication {
-            // Debezium sets the list of such a publication anew.
+            // In filtered mode, Debezium replaces the publication's table list.
             Some(publication) => {
                 options.autocreate == PublicationAutocreate::Filtered || publication.has(name)
             }
             None => true,
         };
         let others = others.into_iter().map(|(_, mut other)| {
-            let is_needless = matches!(other.kind, TableKind::PassedOver(_));
-            if !is_needless && !would_publish(&other.name) {
-                other.kind = TableKind::PassedOver(PassedOver::Unpublished);
+            let is_skipped = matches!(other.kind, TableKind::PassedOver(_));
+            if !is_skipped && !would_publish(&other.name) {
+                other.kind = TableKind::PassedOver(IgnoreReason::Unpublished);
             }
             other
         });
-        let partitions: HashSet<TableName> = found
+        let partitions: HashSet<TableName> = outbox_facts
             .iter()
             .flat_map(|outbox| &outbox.partitions)
             .map(|partition| partition.name.clone())
             .collect();
-        found.retain(|outbox| !partitions.contains(&outbox.table.name));
-        // Where no list names them, the publication chooses among them, if it has some.
+        outbox_facts.retain(|outbox| !partitions.contains(&outbox.table.name));
+        // Without an include list, keep only the published outboxes, if there are any.
         if !options.tables.has_include_list()
             && options.autocreate != PublicationAutocreate::Filtered
             && let Some(publication) = publication
         {
             let is_published = |outbox: &OutboxFacts| publication.published_as(outbox).is_some();
-            if found.iter().any(is_published) {
-                found.retain(is_published);
+            if outbox_facts.iter().any(is_published) {
+                outbox_facts.retain(is_published);
             }
         }
-        Ok((found, others.collect()))
+        Ok((outbox_facts, others.collect()))
     }
 
-    /// The tables that the lists name, each with what it is and its columns.
-    async fn judged(
+    /// Returns the tables that match the table lists, each with its kind and columns.
+    async fn classify_tables(
         &self,
         tables: Vec<CapturedTable>,
         options: &SourceOptions,
     ) -> Result<Vec<(CapturedTable, TableKind, Vec<String>)>, SourceError> {
-        let mut captured = Vec::new();
+        let mut captured_tables = Vec::new();
         for table in tables {
             let kind = options.tables.kind_by_name(&table.name);
-            match kind.map_err(|error| SourceError::unmatchable(&table.name, &error))? {
+            match kind.map_err(|error| SourceError::table_match_failed(&table.name, &error))? {
                 TableKind::Foreign => {}
-                _ => captured.push(table),
+                _ => captured_tables.push(table),
             }
         }
-        let ids: Vec<u32> = captured.iter().map(|table| table.id.0).collect();
+        let ids: Vec<u32> = captured_tables.iter().map(|table| table.id.0).collect();
         let rows = self
             .query(
                 "reading the tables' columns",
@@ -224,25 +147,25 @@ impl Database {
             .await?;
         let mut columns: HashMap<u32, Vec<String>> =
             rows.iter().map(|row| (row.get(0), row.get(1))).collect();
-        let judged = captured.into_iter().map(|table| {
+        let classified_tables = captured_tables.into_iter().map(|table| {
             let columns = columns.remove(&table.id.0).unwrap_or_default();
-            let has = |name: &str| columns.iter().any(|column| column == name);
-            let kind = options.tables.kind(&table.name, has);
-            let kind = kind.map_err(|error| SourceError::unmatchable(&table.name, &error));
+            let has_column = |name: &str| columns.iter().any(|column| column == name);
+            let kind = options.tables.kind(&table.name, has_column);
+            let kind = kind.map_err(|error| SourceError::table_match_failed(&table.name, &error));
             Ok((table, kind?, columns))
         });
-        judged.collect()
+        classified_tables.collect()
     }
 
-    async fn outbox(
+    async fn inspect_outbox(
         &self,
         table: CapturedTable,
         role: Option<&str>,
     ) -> Result<OutboxFacts, SourceError> {
-        const DOING: &str = "looking at the outbox table";
+        const OPERATION: &str = "inspecting the outbox table";
         let row = self
             .query_one(
-                DOING,
+                OPERATION,
                 "SELECT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),
                         coalesce(pg_catalog.has_schema_privilege(r.oid, c.relnamespace, 'USAGE'), false),
                         coalesce(pg_catalog.has_table_privilege(r.oid, c.oid, 'SELECT'), false),
@@ -261,32 +184,43 @@ impl Database {
                 &[&table.id.0, &role],
             )
             .await?;
-        let kin = self.kin(table.id).await?;
-        let named = |kind: Kin| kin.iter().filter(move |(_, of, _)| *of == kind);
-        let names = |kind| named(kind).map(|(name, ..)| name.clone()).collect();
+        let related_tables = self.related_tables(table.id).await?;
+        let with_relationship = |kind: Relationship| {
+            related_tables
+                .iter()
+                .filter(move |(_, relationship, _)| *relationship == kind)
+        };
+        let names = |kind| {
+            with_relationship(kind)
+                .map(|(name, ..)| name.clone())
+                .collect()
+        };
         Ok(OutboxFacts {
             primary_key: row.get(0),
-            partitions: named(Kin::Partition)
+            partitions: with_relationship(Relationship::Partition)
                 .map(|(name, _, storage)| Partition {
                     name: name.clone(),
                     storage: *storage,
                 })
                 .collect(),
-            roots: names(Kin::Root),
-            children: names(Kin::Child),
+            roots: names(Relationship::Root),
+            children: names(Relationship::Child),
             identity: row.get(4),
             columns: self.columns(table.id).await?,
             facts: self.table_facts(table.id).await?,
             may_use_schema: row.get(1),
             may_select: row.get(2),
-            row_security: self.row_security(&table, role).await?,
+            row_security: self.row_security(table.id, role).await?,
             owned: row.get(3),
             table,
         })
     }
 
-    /// The tables that share rows with one.
-    async fn kin(&self, of: RelationId) -> Result<Vec<(TableName, Kin, Storage)>, SourceError> {
+    /// Lists a table's ancestors, leaf partitions and inheritance children.
+    async fn related_tables(
+        &self,
+        table: RelationId,
+    ) -> Result<Vec<(TableName, Relationship, Storage)>, SourceError> {
         let rows = self
             .query(
                 "listing the outbox table's partitions and children",
@@ -304,27 +238,27 @@ impl Database {
                  JOIN pg_catalog.pg_class c ON c.oid = k.relid AND c.oid <> $1
                  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
                  ORDER BY 1, 2",
-                &[&of.0],
+                &[&table.0],
             )
             .await?;
-        let one = |row: &tokio_postgres::Row| {
+        let parse_row = |row: &tokio_postgres::Row| {
             let name = TableName {
                 schema: row.get(0),
                 name: row.get(1),
             };
-            let kin = match row.get(2) {
-                "root" => Kin::Root,
-                "partition" => Kin::Partition,
-                _ => Kin::Child,
+            let relationship = match row.get(2) {
+                "root" => Relationship::Root,
+                "partition" => Relationship::Partition,
+                _ => Relationship::Child,
             };
             let storage = match (row.get(3), row.get(4)) {
                 ("f", _) => Storage::Foreign,
                 (_, "u") => Storage::Unlogged,
                 _ => Storage::Logged,
             };
-            (name, kin, storage)
+            (name, relationship, storage)
         };
-        Ok(rows.iter().map(one).collect())
+        Ok(rows.iter().map(parse_row).collect())
     }
 
     async fn columns(&self, id: RelationId) -> Result<Vec<OutboxColumn>, SourceError> {
@@ -356,36 +290,46 @@ impl Database {
                 is_key: false,
             },
             generated: generated(row),
-            // Until the publication is looked at.
+            // Set later, when the publication is inspected.
             published: false,
         };
         Ok(rows.iter().map(column).collect())
     }
 
-    /// Values of a column that rows of a table have now: of some rows, where there are many.
+    /// Returns distinct values of a column, from a sample of rows if the table is large.
     ///
     /// # Errors
-    /// When the role may not read it or not every row, or the column is not there.
-    pub async fn some_values(
+    /// Fails if the role cannot read all rows or the column does not exist.
+    pub async fn sample_values(
         &self,
         table: &CapturedTable,
         column: &str,
     ) -> Result<Vec<String>, SourceError> {
+        self.distinct_values(table.id, &table.sql_target(), column)
+            .await
+    }
+
+    /// Returns distinct values of a column, using `rows` as the FROM target.
+    pub(in crate::source::postgres) async fn distinct_values(
+        &self,
+        table: RelationId,
+        rows: &str,
+        column: &str,
+    ) -> Result<Vec<String>, SourceError> {
         let sql = format!(
-            "SELECT DISTINCT value FROM (SELECT {}::text AS value FROM {} LIMIT 10000) AS some_rows
+            "SELECT DISTINCT value FROM (SELECT {}::text AS value FROM {rows} LIMIT 10000) AS some_rows
              WHERE value IS NOT NULL ORDER BY value LIMIT 100",
             escape_identifier(column),
-            table.rows()
         );
-        self.see_every_row(table).await?;
-        let rows = self.query("reading the outbox", &sql, &[]).await?;
+        self.require_all_rows_visible(table).await?;
+        let rows = self.query("reading the outbox table", &sql, &[]).await?;
         Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 
-    /// Whether a table has rows.
+    /// Returns whether a table has rows.
     ///
     /// # Errors
-    /// When the role may not read it.
+    /// Fails if the role cannot read the table.
     pub async fn has_rows(&self, table: &CapturedTable) -> Result<bool, SourceError> {
         Ok(self.count_rows(table, 1).await? > 0)
     }

@@ -1,31 +1,32 @@
-//! Reads one message of the replication stream field by field, in the network's byte order
-//! (PostgreSQL documentation, "Message Data Types"). Every length is checked against the
-//! bytes that are there; nothing panics.
+//! A bounds-checked reader for the fields of a replication message.
+//!
+//! Fields are in network byte order (PostgreSQL documentation, "Message Data Types"). The reader
+//! never panics.
 
 use super::message::Timestamp;
 use crate::model::Lsn;
 
-/// A message of the replication stream is not what was asked for or documented. Nothing after
-/// it can be trusted, so the stream has to stop; the position stays where it is.
+/// An unexpected or malformed replication message. Subsequent messages cannot be trusted, so the
+/// stream must stop without advancing the position.
 ///
-/// Offsets count bytes from the kind byte. No content of a message is ever shown.
+/// Offsets are in bytes from the start of the message. Errors never include message content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// There was not even a kind byte.
+    /// The message is empty.
     #[error("the server sent an empty replication message")]
     Empty,
-    /// The kind byte is none that PostgreSQL documents.
+    /// The kind byte is not a documented message type.
     #[error(
-        "the server sent a replication message of unknown kind '{}'; report this with the server's version",
+        "the server sent a replication message of unknown kind '{}'; please report this, including the server version",
         .kind.escape_ascii()
     )]
     UnknownKind {
         /// The kind byte.
         kind: u8,
     },
-    /// A kind that the server may send only after a higher version was asked for.
+    /// The message type requires a higher protocol version than was requested.
     #[error(
-        "the server sent a replication message '{}' ({name}), which needs proto_version {version}, but 1 was asked for",
+        "the server sent a replication message '{}' ({name}), which requires proto_version {version}, but version 1 was requested",
         .kind.escape_ascii()
     )]
     NeedsProtocol {
@@ -33,44 +34,44 @@ pub enum DecodeError {
         kind: u8,
         /// The message's name in PostgreSQL's documentation.
         name: &'static str,
-        /// The lowest version that has it.
+        /// The lowest protocol version that supports the message.
         version: u8,
     },
-    /// A column's value came in binary form although text was asked for.
+    /// A column value arrived in binary format although text was requested.
     #[error(
-        "a value in a replication message '{}' came in binary form (byte {offset}); the option 'binary' must be off",
+        "replication message '{}' contains a binary value at byte {offset}; the 'binary' option must be off",
         .kind.escape_ascii()
     )]
     BinaryValue {
         /// The kind byte.
         kind: u8,
-        /// Where the value's tag stands.
+        /// The offset of the value's tag.
         offset: usize,
     },
-    /// The bytes do not have the shape of their kind.
+    /// The message does not match the format of its type.
     #[error(
-        "a replication message '{}' has no {expected} at byte {offset}; report this with the server's version",
+        "invalid replication message '{}': expected {expected} at byte {offset}; please report this, including the server version",
         .kind.escape_ascii()
     )]
     Malformed {
         /// The kind byte.
         kind: u8,
-        /// What should have stood there.
+        /// The expected field.
         expected: &'static str,
-        /// Where.
+        /// The offset of the expected field.
         offset: usize,
     },
 }
 
-/// What is left of one message.
-pub(crate) struct Cursor<'a> {
+/// The unread remainder of one message.
+pub(crate) struct MessageCursor<'a> {
     kind: u8,
     length: usize,
     rest: &'a [u8],
 }
 
-impl<'a> Cursor<'a> {
-    /// Reads the kind byte with which every message begins.
+impl<'a> MessageCursor<'a> {
+    /// Reads the leading kind byte and returns it with a cursor over the rest.
     pub(crate) fn new(message: &'a [u8]) -> Result<(u8, Self), DecodeError> {
         let (&kind, rest) = message.split_first().ok_or(DecodeError::Empty)?;
         let length = message.len();
@@ -85,20 +86,20 @@ impl<'a> Cursor<'a> {
         Ok(Timestamp(i64::from_be_bytes(self.array("time")?)))
     }
 
-    /// Text up to a NUL byte, which is consumed too.
+    /// Reads a NUL-terminated string.
     pub(crate) fn string(&mut self, expected: &'static str) -> Result<&'a str, DecodeError> {
         let rest = self.rest;
         let end = rest.iter().position(|byte| *byte == 0);
         let (text, rest) = end
             .and_then(|end| Some((rest.get(..end)?, rest.get(end + 1..)?)))
-            .ok_or(self.malformed(expected))?;
-        let text = str::from_utf8(text).map_err(|_| self.malformed(expected))?;
+            .ok_or(self.malformed_error(expected))?;
+        let text = str::from_utf8(text).map_err(|_| self.malformed_error(expected))?;
         self.rest = rest;
         Ok(text)
     }
 
-    /// A length in 4 bytes, and that many bytes.
-    pub(crate) fn counted_bytes(
+    /// Reads a byte string with a 4-byte length prefix.
+    pub(crate) fn length_prefixed_bytes(
         &mut self,
         expected: &'static str,
     ) -> Result<&'a [u8], DecodeError> {
@@ -106,7 +107,7 @@ impl<'a> Cursor<'a> {
         let (bytes, rest) = usize::try_from(length)
             .ok()
             .and_then(|length| self.rest.split_at_checked(length))
-            .ok_or(self.malformed(expected))?;
+            .ok_or(self.malformed_error(expected))?;
         self.rest = rest;
         Ok(bytes)
     }
@@ -127,12 +128,16 @@ impl<'a> Cursor<'a> {
         self.array(expected).map(u32::from_be_bytes)
     }
 
-    /// One byte that can only be this one.
-    pub(crate) fn byte(&mut self, byte: u8, expected: &'static str) -> Result<(), DecodeError> {
+    /// Reads one byte and checks that it equals `byte`.
+    pub(crate) fn expect_byte(
+        &mut self,
+        byte: u8,
+        expected: &'static str,
+    ) -> Result<(), DecodeError> {
         if self.u8(expected)? == byte {
             Ok(())
         } else {
-            Err(self.unexpected(expected))
+            Err(self.unexpected_byte_error(expected))
         }
     }
 
@@ -140,22 +145,22 @@ impl<'a> Cursor<'a> {
         let (bytes, rest) = self
             .rest
             .split_first_chunk()
-            .ok_or(self.malformed(expected))?;
+            .ok_or(self.malformed_error(expected))?;
         self.rest = rest;
         Ok(*bytes)
     }
 
-    /// All that has not been read.
+    /// Returns the unread bytes.
     pub(crate) fn remainder(self) -> &'a [u8] {
         self.rest
     }
 
-    /// Checks that nothing has been left unread.
-    pub(crate) fn end(self) -> Result<(), DecodeError> {
+    /// Checks that the whole message was consumed.
+    pub(crate) fn expect_end(self) -> Result<(), DecodeError> {
         if self.rest.is_empty() {
             Ok(())
         } else {
-            Err(self.malformed("end of the message"))
+            Err(self.malformed_error("end of the message"))
         }
     }
 
@@ -163,8 +168,8 @@ impl<'a> Cursor<'a> {
         self.length - self.rest.len()
     }
 
-    /// What comes next is not what was expected.
-    fn malformed(&self, expected: &'static str) -> DecodeError {
+    /// Returns the error for a missing or invalid field at the current offset.
+    fn malformed_error(&self, expected: &'static str) -> DecodeError {
         DecodeError::Malformed {
             kind: self.kind,
             expected,
@@ -172,16 +177,16 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The byte just read says that a value comes in binary form.
-    pub(crate) fn binary_value(&self) -> DecodeError {
+    /// Returns the error for a binary value tag in the last byte read.
+    pub(crate) fn binary_value_error(&self) -> DecodeError {
         DecodeError::BinaryValue {
             kind: self.kind,
             offset: self.offset() - 1,
         }
     }
 
-    /// The byte just read is not what was expected.
-    pub(crate) fn unexpected(&self, expected: &'static str) -> DecodeError {
+    /// Returns the error for an unexpected value in the last byte read.
+    pub(crate) fn unexpected_byte_error(&self, expected: &'static str) -> DecodeError {
         DecodeError::Malformed {
             kind: self.kind,
             expected,

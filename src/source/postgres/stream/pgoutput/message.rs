@@ -1,6 +1,7 @@
-//! What the server says in one message of the `pgoutput` plugin at protocol version 1
-//! (PostgreSQL documentation, "Logical Replication Message Formats"). Plain data: rows, names
-//! and contents borrow from the receive buffer.
+//! Message types of version 1 of the `pgoutput` protocol.
+//!
+//! Rows, names and contents borrow from the receive buffer. See the PostgreSQL documentation,
+//! "Logical Replication Message Formats".
 
 use std::fmt;
 
@@ -10,32 +11,34 @@ use crate::model::{Lsn, Relation, RelationId, Row, TypeOid};
 /// The end of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Commit {
-    /// Where the commit record begins.
+    /// The start LSN of the commit record.
     pub commit_lsn: Lsn,
-    /// The first byte after it: the one position of a transaction that may be confirmed (R2).
+    /// The end LSN of the commit record. Only this position of a transaction can be confirmed (R2).
     pub end_lsn: Lsn,
-    /// When it committed.
+    /// The commit time.
     pub commit_time: Timestamp,
 }
 
-/// What `pg_logical_emit_message` wrote. Sent only when asked for with the `messages` option.
+/// A message written by `pg_logical_emit_message`. Sent only if the `messages` option is on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct LogicalMessage<'a> {
-    /// Whether it belongs to the transaction around it; if not, it comes between transactions,
-    /// as soon as the server has read it.
+    /// Whether the message is part of the enclosing transaction. Non-transactional messages arrive
+    /// between transactions, as soon as the server decodes them.
     pub transactional: bool,
-    /// Where its record in the log ends (`logicalmsg_decode`), and another's begins.
+    /// The end LSN of the WAL record (`logicalmsg_decode`), which is also the start of the next
+    /// one.
     pub end_lsn: Lsn,
-    /// Whom it is for, as the writer named it.
+    /// The prefix that the writer chose to identify the consumer.
     pub prefix: &'a str,
-    /// Its content, in whatever encoding the writer chose.
+    /// The content, in an encoding chosen by the writer.
     pub content: &'a [u8],
 }
 
-/// What is known of a row before it was updated or deleted.
+/// The previous contents of an updated or deleted row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OldRow<'a> {
-    /// Only the columns of the replica identity; the others are [`Value::Null`](crate::model::Value::Null).
+    /// Only the columns of the replica identity; the others are
+    /// [`Value::Null`](crate::model::Value::Null).
     Key(Row<'a>),
     /// All columns: the table has `REPLICA IDENTITY FULL`.
     Full(Row<'a>),
@@ -48,64 +51,64 @@ pub enum Message<'a> {
     Begin(Begin),
     /// The transaction is complete.
     Commit(Commit),
-    /// An application's own message.
+    /// A logical decoding message from an application.
     Logical(LogicalMessage<'a>),
     /// The transaction was first committed on another server.
     Origin {
-        /// Its commit position there.
+        /// The commit LSN on the origin server.
         commit_lsn: Lsn,
         /// The name of the replication origin.
         name: &'a str,
     },
-    /// A table's shape, before its first row and whenever the shape changed.
+    /// A table's schema, sent before its first row and after each schema change.
     Relation {
-        /// The shape.
+        /// The table and its columns.
         relation: Relation,
         /// `pg_class.relreplident`: `d` default, `n` nothing, `f` full, `i` index.
         replica_identity: u8,
     },
-    /// A data type that is not built in, before a [`Message::Relation`] that uses it.
+    /// A user-defined data type, sent before a [`Message::Relation`] that uses it.
     Type {
-        /// Its object identifier.
+        /// The type's OID.
         oid: TypeOid,
         schema: &'a str,
         name: &'a str,
     },
     /// A row was inserted.
     Insert {
-        /// Into which table.
+        /// The target table.
         relation: RelationId,
-        /// The row, one value a column of the table's last [`Message::Relation`].
+        /// The row, with one value per column of the table's latest [`Message::Relation`].
         row: Row<'a>,
     },
     /// A row was updated.
     Update {
-        /// In which table.
+        /// The target table.
         relation: RelationId,
-        /// The row before, sent when the key changed or the replica identity is full.
+        /// The old row, sent if the key changed or the replica identity is full.
         old: Option<Box<OldRow<'a>>>,
-        /// The row after.
+        /// The new row.
         new: Row<'a>,
     },
     /// A row was deleted.
     Delete {
-        /// From which table.
+        /// The target table.
         relation: RelationId,
-        /// The row before.
+        /// The old row.
         old: OldRow<'a>,
     },
     /// Tables were emptied by one TRUNCATE.
     Truncate {
-        /// Which tables.
+        /// The truncated tables.
         relations: Vec<RelationId>,
-        /// Whether it said `CASCADE`.
+        /// Whether `CASCADE` was specified.
         cascade: bool,
-        /// Whether it said `RESTART IDENTITY`.
+        /// Whether `RESTART IDENTITY` was specified.
         restart_identity: bool,
     },
 }
 
-/// Shows the content's length, never the content: payloads must not reach a log.
+/// Prints only the content's length, because payloads must not be logged.
 impl fmt::Debug for LogicalMessage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LogicalMessage")
@@ -129,11 +132,11 @@ mod tests {
             prefix: "app",
             content: b"secret",
         };
-        let shown = format!("{message:?}");
+        let output = format!("{message:?}");
         assert!(
-            shown.contains("app") && shown.contains("content_bytes: 6"),
-            "{shown}"
+            output.contains("app") && output.contains("content_bytes: 6"),
+            "{output}"
         );
-        assert!(!shown.contains("secret"), "{shown}");
+        assert!(!output.contains("secret"), "{output}");
     }
 }

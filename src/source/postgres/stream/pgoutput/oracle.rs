@@ -1,4 +1,4 @@
-//! The decoder against the encoder of another project, `pg_walstream`, and against noise.
+//! Property tests of the decoder against the independent `pg_walstream` encoder and random input.
 
 use pg_walstream::{ColumnData, ColumnInfo, LogicalReplicationMessage as Oracle, TupleData};
 use proptest::prelude::*;
@@ -106,7 +106,7 @@ fn oracle_message() -> impl Strategy<Value = Oracle> {
     ]
 }
 
-fn row_of(tuple: &TupleData) -> Row<'_> {
+fn to_row(tuple: &TupleData) -> Row<'_> {
     Row::new(tuple.columns.iter().map(|column| match column.data_type {
         b'n' => Value::Null,
         b'u' => Value::Unchanged,
@@ -114,8 +114,8 @@ fn row_of(tuple: &TupleData) -> Row<'_> {
     }))
 }
 
-fn old_row_of(tuple: &TupleData, key_type: char) -> OldRow<'_> {
-    let row = row_of(tuple);
+fn to_old_row(tuple: &TupleData, key_type: char) -> OldRow<'_> {
+    let row = to_row(tuple);
     if key_type == 'K' {
         OldRow::Key(row)
     } else {
@@ -123,7 +123,7 @@ fn old_row_of(tuple: &TupleData, key_type: char) -> OldRow<'_> {
     }
 }
 
-fn schema_of(namespace: &str) -> &str {
+fn to_schema(namespace: &str) -> &str {
     if namespace.is_empty() {
         "pg_catalog"
     } else {
@@ -131,8 +131,8 @@ fn schema_of(namespace: &str) -> &str {
     }
 }
 
-/// What the oracle's message is in our words.
-fn expected(oracle: &Oracle) -> Message<'_> {
+/// Converts the oracle's message to the expected decoded message.
+fn to_expected_message(oracle: &Oracle) -> Message<'_> {
     match oracle {
         Oracle::Begin {
             final_lsn,
@@ -181,7 +181,7 @@ fn expected(oracle: &Oracle) -> Message<'_> {
             relation: Relation {
                 id: RelationId(*relation_id),
                 table: TableName {
-                    schema: schema_of(namespace).to_owned(),
+                    schema: to_schema(namespace).to_owned(),
                     name: relation_name.to_string(),
                 },
                 columns: columns
@@ -202,12 +202,12 @@ fn expected(oracle: &Oracle) -> Message<'_> {
             type_name,
         } => Message::Type {
             oid: TypeOid(*type_id),
-            schema: schema_of(namespace),
+            schema: to_schema(namespace),
             name: type_name,
         },
         Oracle::Insert { relation_id, tuple } => Message::Insert {
             relation: RelationId(*relation_id),
-            row: row_of(tuple),
+            row: to_row(tuple),
         },
         Oracle::Update {
             relation_id,
@@ -219,8 +219,8 @@ fn expected(oracle: &Oracle) -> Message<'_> {
             old: old_tuple
                 .as_ref()
                 .zip(*key_type)
-                .map(|(tuple, key_type)| Box::new(old_row_of(tuple, key_type))),
-            new: row_of(new_tuple),
+                .map(|(tuple, key_type)| Box::new(to_old_row(tuple, key_type))),
+            new: to_row(new_tuple),
         },
         Oracle::Delete {
             relation_id,
@@ -228,7 +228,7 @@ fn expected(oracle: &Oracle) -> Message<'_> {
             key_type,
         } => Message::Delete {
             relation: RelationId(*relation_id),
-            old: old_row_of(old_tuple, *key_type),
+            old: to_old_row(old_tuple, *key_type),
         },
         Oracle::Truncate {
             relation_ids,
@@ -242,20 +242,20 @@ fn expected(oracle: &Oracle) -> Message<'_> {
     }
 }
 
-fn encoded(oracle: &Oracle) -> Vec<u8> {
+fn encode(oracle: &Oracle) -> Vec<u8> {
     pg_walstream::encode_message_to_bytes(oracle, 1).to_vec()
 }
 
 proptest! {
     #[test]
-    fn reads_back_what_another_encoder_wrote(oracle in oracle_message()) {
-        let bytes = encoded(&oracle);
-            prop_assert_eq!(decode(&bytes), Ok(expected(&oracle)));
+    fn decodes_output_of_independent_encoder(oracle in oracle_message()) {
+        let bytes = encode(&oracle);
+            prop_assert_eq!(decode(&bytes), Ok(to_expected_message(&oracle)));
     }
 
     #[test]
-    fn a_cut_or_prolonged_message_is_refused(oracle in oracle_message(), cut: prop::sample::Index) {
-        let mut bytes = encoded(&oracle);
+    fn truncated_or_extended_message_is_rejected(oracle in oracle_message(), cut: prop::sample::Index) {
+        let mut bytes = encode(&oracle);
         prop_assert!(decode(&bytes[..cut.index(bytes.len())]).is_err());
         bytes.push(0);
         prop_assert!(decode(&bytes).is_err());
@@ -263,17 +263,17 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_never_panic(kind in prop::sample::select(b"BCMORYIUDTSEcAbPKrp?".to_vec()), rest: Vec<u8>) {
-        // The kind byte is chosen so that each decoder sees many of the cases.
+        // Restrict the kind byte so that each message parser gets many cases.
         let mut bytes = vec![kind];
         bytes.extend(rest);
         let _ = decode(&bytes);
     }
 
     #[test]
-    fn a_damaged_message_never_panics(oracle in oracle_message(), at: prop::sample::Index, byte: u8) {
-        let mut bytes = encoded(&oracle);
-        let at = at.index(bytes.len());
-        bytes[at] = byte;
+    fn corrupted_message_never_panics(oracle in oracle_message(), position: prop::sample::Index, byte: u8) {
+        let mut bytes = encode(&oracle);
+        let position = position.index(bytes.len());
+        bytes[position] = byte;
         let _ = decode(&bytes);
     }
 }

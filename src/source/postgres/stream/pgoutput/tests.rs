@@ -1,44 +1,44 @@
-//! Each kind of message as literal bytes, and what is refused.
+//! Golden-byte tests for each message type and for malformed input.
 
 use super::*;
 use crate::model::Lsn;
 
 /// Joins the fields of a golden message.
-fn wire(fields: &[&[u8]]) -> Vec<u8> {
+fn concat_fields(fields: &[&[u8]]) -> Vec<u8> {
     fields.concat()
 }
 
 #[test]
-fn begin() {
-    let bytes = wire(&[
+fn decodes_begin() {
+    let bytes = concat_fields(&[
         b"B",
         b"\0\0\0\x16\xb3\x74\xd8\x48",
         b"\0\0\0\0\0\0\x03\xe8",
         b"\0\0\x02\xe4",
     ]);
-    let begin = Begin {
+    let expected = Begin {
         final_lsn: Lsn::new(0x16_b374_d848),
         commit_time: Timestamp(1000),
         xid: Xid(740),
     };
-    assert_eq!(decode(&bytes), Ok(Message::Begin(begin)));
+    assert_eq!(decode(&bytes), Ok(Message::Begin(expected)));
 }
 
 #[test]
-fn commit() {
+fn decodes_commit() {
     let positions: &[u8] = b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x09";
-    let bytes = wire(&[b"C\0", positions, b"\xff\xff\xff\xff\xff\xff\xff\xff"]);
-    let commit = Commit {
+    let bytes = concat_fields(&[b"C\0", positions, b"\xff\xff\xff\xff\xff\xff\xff\xff"]);
+    let expected = Commit {
         commit_lsn: Lsn::new(5),
         end_lsn: Lsn::new(9),
         commit_time: Timestamp(-1),
     };
-    assert_eq!(decode(&bytes), Ok(Message::Commit(commit)));
+    assert_eq!(decode(&bytes), Ok(Message::Commit(expected)));
 }
 
 #[test]
-fn logical_message() {
-    let bytes = wire(&[
+fn decodes_logical_message() {
+    let bytes = concat_fields(&[
         b"M\x01",
         b"\0\0\0\0\0\0\0\x07",
         b"outbox\0",
@@ -55,17 +55,17 @@ fn logical_message() {
 }
 
 #[test]
-fn origin() {
-    let origin = Message::Origin {
+fn decodes_origin() {
+    let expected = Message::Origin {
         commit_lsn: Lsn::new(1),
         name: "pg_1",
     };
-    assert_eq!(decode(b"O\0\0\0\0\0\0\0\x01pg_1\0"), Ok(origin));
+    assert_eq!(decode(b"O\0\0\0\0\0\0\0\x01pg_1\0"), Ok(expected));
 }
 
 #[test]
-fn relation() {
-    let bytes = wire(&[
+fn decode_relation_message() {
+    let bytes = concat_fields(&[
         b"R\0\0\x40\0",
         b"public\0outbox\0d\0\x02",
         b"\x01id\0\0\0\x0b\x86\xff\xff\xff\xff",
@@ -100,7 +100,7 @@ fn relation() {
 }
 
 #[test]
-fn an_empty_schema_is_pg_catalog() {
+fn empty_schema_decodes_as_pg_catalog() {
     let expected = Message::Type {
         oid: TypeOid(16390),
         schema: "pg_catalog",
@@ -110,7 +110,7 @@ fn an_empty_schema_is_pg_catalog() {
 }
 
 #[test]
-fn insert_with_every_kind_of_value() {
+fn decodes_insert_with_every_value_type() {
     let bytes = b"I\0\0\0\x01N\0\x04t\0\0\0\x02hinut\0\0\0\0";
     let row = Row::new([
         Value::Text(b"hi"),
@@ -126,7 +126,7 @@ fn insert_with_every_kind_of_value() {
 }
 
 #[test]
-fn update_with_and_without_the_old_row() {
+fn decodes_update_with_and_without_old_row() {
     let update = |old| {
         Ok(Message::Update {
             relation: RelationId(1),
@@ -148,7 +148,7 @@ fn update_with_and_without_the_old_row() {
 }
 
 #[test]
-fn delete() {
+fn decode_delete_message() {
     let delete = |old| {
         Ok(Message::Delete {
             relation: RelationId(1),
@@ -167,7 +167,7 @@ fn delete() {
 }
 
 #[test]
-fn truncate() {
+fn decodes_truncate() {
     let expected = Message::Truncate {
         relations: vec![RelationId(1), RelationId(2)],
         cascade: false,
@@ -177,7 +177,7 @@ fn truncate() {
 }
 
 #[test]
-fn kinds_of_higher_versions_are_named() {
+fn newer_message_types_report_required_version() {
     for (kind, version) in [
         (b'S', 2),
         (b'E', 2),
@@ -193,14 +193,14 @@ fn kinds_of_higher_versions_are_named() {
         assert!(
             error
                 .to_string()
-                .contains(&format!("needs proto_version {version}")),
+                .contains(&format!("requires proto_version {version}")),
             "{error}"
         );
     }
 }
 
 #[test]
-fn refuses_what_is_malformed_and_says_where() {
+fn malformed_message_is_rejected_with_offset() {
     let malformed = |kind, expected, offset| {
         Err(DecodeError::Malformed {
             kind,
@@ -225,10 +225,7 @@ fn refuses_what_is_malformed_and_says_where() {
         decode(b"Y\0\0\0\x01\0mood"),
         malformed(b'Y', "type name", 6)
     );
-    assert_eq!(
-        decode(b"C\x01"),
-        malformed(b'C', "commit flags of value 0", 1)
-    );
+    assert_eq!(decode(b"C\x01"), malformed(b'C', "commit flags to be 0", 1));
     assert_eq!(decode(b"I\0\0\0\x01K\0\0"), malformed(b'I', "row tag N", 5));
     assert_eq!(
         decode(b"I\0\0\0\x01N\0\x01x"),
@@ -238,15 +235,15 @@ fn refuses_what_is_malformed_and_says_where() {
         decode(b"D\0\0\0\x01N\0\0"),
         malformed(b'D', "row tag K or O", 5)
     );
-    let binary = DecodeError::BinaryValue {
+    let binary_error = DecodeError::BinaryValue {
         kind: b'I',
         offset: 8,
     };
-    assert_eq!(decode(b"I\0\0\0\x01N\0\x01b\0\0\0\x01x"), Err(binary));
+    assert_eq!(decode(b"I\0\0\0\x01N\0\x01b\0\0\0\x01x"), Err(binary_error));
 }
 
 #[test]
-fn counts_that_no_bytes_back_are_refused() {
+fn counts_exceeding_the_input_are_rejected() {
     for message in [
         &b"I\0\0\0\x01N\xff\xffn"[..],
         b"I\0\0\0\x01N\0\x01t\xff\xff\xff\xffx",
@@ -254,7 +251,7 @@ fn counts_that_no_bytes_back_are_refused() {
         b"T\xff\xff\xff\xff\0",
         b"M\0\0\0\0\0\0\0\0\0p\0\x7f\xff\xff\xff",
     ] {
-        let error = decode(message).expect_err("the bytes are missing");
+        let error = decode(message).expect_err("the message is truncated");
         assert!(
             matches!(error, DecodeError::Malformed { offset, .. } if offset == message.len() || message.ends_with(b"x")),
             "{error}"

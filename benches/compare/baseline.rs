@@ -1,0 +1,230 @@
+//! Baselines that only read the slot or only produce to Kafka.
+//!
+//! Each runs as a separate process, so that its CPU time can be measured.
+
+use std::io::BufRead as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use clap::Subcommand;
+use outboxd::config::{self, Environment};
+use outboxd::source::postgres::pgoutput::{self, Message};
+use outboxd::source::postgres::walmsg::{self, WalMessage};
+use outboxd::source::postgres::{Database, ReplicationStream, StreamEvent};
+use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use serde::{Deserialize, Serialize};
+
+use crate::contender::Contender;
+use crate::machine;
+use crate::support::WAIT_TIMEOUT;
+use crate::support::database::connect;
+use crate::testbed::client_config;
+
+#[derive(Debug, Subcommand)]
+pub enum Baseline {
+    /// Reads the given number of rows from a connector's slot.
+    #[command(hide = true)]
+    Read {
+        connector: PathBuf,
+        worker: PathBuf,
+        rows: u64,
+        /// The pause between reads. If omitted, the reader blocks on the socket.
+        pause_ms: Option<u64>,
+    },
+    /// Sends the given number of rows from a table.
+    #[command(hide = true)]
+    Send {
+        port: u16,
+        database: String,
+        kafka: String,
+        prefix: String,
+        rows: u64,
+    },
+}
+
+/// The elapsed time and CPU time of a baseline run.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Timing {
+    pub seconds: f64,
+    pub cpu_seconds: f64,
+}
+
+/// The maximum number of rows that the producer loads into memory.
+const MAX_ROWS_TO_SEND: u64 = 500_000;
+
+impl Baseline {
+    /// Returns the command-line arguments and the row count for a baseline contender.
+    pub fn arguments(
+        contender: Contender,
+        (connector, worker): (&Path, &Path),
+        (port, database, kafka, prefix): (u16, &str, &str, &str),
+        rows: u64,
+    ) -> Option<(Vec<String>, u64)> {
+        let text = |path: &Path| path.to_string_lossy().into_owned();
+        let read = |pause: &[&str]| {
+            let mut arguments = vec!["read".to_owned(), text(connector), text(worker)];
+            arguments.push(rows.to_string());
+            arguments.extend(pause.iter().map(|&pause| pause.to_owned()));
+            Some((arguments, rows))
+        };
+        match contender {
+            Contender::EagerReader => read(&[]),
+            Contender::PacedReader => read(&["10"]),
+            Contender::Producer => {
+                let rows = rows.min(MAX_ROWS_TO_SEND);
+                let (port, rows_text) = (port.to_string(), rows.to_string());
+                let arguments = ["send", &port, database, kafka, prefix, &rows_text];
+                Some((arguments.map(str::to_owned).to_vec(), rows))
+            }
+            _ => None,
+        }
+    }
+
+    pub async fn run(self) {
+        match self {
+            Self::Read {
+                connector,
+                worker,
+                rows,
+                pause_ms,
+            } => {
+                read(
+                    &connector,
+                    &worker,
+                    rows,
+                    pause_ms.map(Duration::from_millis),
+                )
+                .await
+            }
+            Self::Send {
+                port,
+                database,
+                kafka,
+                prefix,
+                rows,
+            } => send(port, &database, &kafka, &prefix, rows).await,
+        }
+    }
+}
+
+/// Prints the timing, then waits until the parent has measured the walsender and closes stdin.
+fn report_timing(timing: &Timing) {
+    println!("{}", serde_json::to_string(timing).unwrap());
+    let _ = std::io::stdin().lock().read_line(&mut String::new());
+}
+
+/// Runs a baseline as a child process. Calls `before_exit` after it finishes and before it exits.
+pub async fn run(arguments: &[String], before_exit: impl AsyncFnOnce()) -> Timing {
+    let mut child = Command::new(std::env::current_exe().expect("the path of this executable"))
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the baseline starts");
+    let stdout = child.stdout.take().expect("a pipe");
+    let line = tokio::task::spawn_blocking(move || {
+        let mut line = String::new();
+        std::io::BufReader::new(stdout)
+            .read_line(&mut line)
+            .map(|_| line)
+    });
+    let line = line
+        .await
+        .expect("the reader task")
+        .expect("the baseline's output");
+    before_exit().await;
+    drop(child.stdin.take());
+    child.wait().expect("the baseline exits");
+    serde_json::from_str(&line).unwrap_or_else(|_| panic!("unexpected output: {line:?}"))
+}
+
+async fn read(connector: &Path, worker: &Path, rows: u64, pause: Option<Duration>) {
+    let environment = Environment::default();
+    let loaded = config::load(connector, Some(worker), &[], &environment).expect("settings");
+    let config = loaded.config.into_postgres();
+    let source = config.expect("a PostgreSQL connector").source;
+    let database = Database::connect(&source).await.expect("a session");
+    let result = ReplicationStream::start(&source, database.server(), None).await;
+    let (mut stream, mut inbound, _) = result.expect("the stream");
+    let (start, cpu_before) = (Instant::now(), own_cpu());
+    let mut inserts = 0;
+    while inserts < rows {
+        while let Some(data) = stream.data(&inbound).expect("data") {
+            if let Ok(WalMessage::XLogData(change)) = walmsg::parse(data)
+                && let Ok(Message::Insert { .. }) = pgoutput::decode(change.data)
+            {
+                inserts += 1;
+            }
+            inbound.consume_copy_data().expect("data");
+        }
+        match stream.event(&mut inbound).expect("an event") {
+            StreamEvent::NeedsMore => {}
+            StreamEvent::Passed => continue,
+            StreamEvent::Ended => panic!("the server ended the stream"),
+        }
+        if inserts < rows {
+            let bytes = stream.receive(&mut inbound).await.expect("more data");
+            // Pause only after the socket has been drained.
+            if let Some(pause) = pause
+                && bytes < 32 * 1024
+            {
+                std::thread::sleep(pause);
+            }
+        }
+    }
+    report_timing(&Timing {
+        seconds: start.elapsed().as_secs_f64(),
+        cpu_seconds: own_cpu() - cpu_before,
+    });
+}
+
+async fn send(port: u16, database: &str, kafka: &str, prefix: &str, rows: u64) {
+    let sql = connect(port, database).await;
+    let query = format!(
+        "SELECT id::text, aggregate_type, aggregate_id, type, payload::text FROM outbox LIMIT {rows}"
+    );
+    let rows = sql.query(&query, &[]).await.expect("the rows");
+    let producer: BaseProducer = client_config(kafka)
+        .set("enable.idempotence", "true")
+        .set("partitioner", "murmur2_random")
+        .set("queue.buffering.max.messages", "0")
+        .set("linger.ms", "5")
+        .create()
+        .expect("a producer");
+    // Connect before the measurement starts.
+    producer
+        .client()
+        .fetch_metadata(None, WAIT_TIMEOUT)
+        .expect("metadata");
+    let (start, cpu_before) = (Instant::now(), own_cpu());
+    for row in &rows {
+        let text = |index: usize| row.get::<_, &str>(index);
+        let header = |key, value| Header {
+            key,
+            value: Some(value),
+        };
+        let headers = OwnedHeaders::new_with_capacity(2)
+            .insert(header("id", text(0)))
+            .insert(header("eventType", text(3)));
+        let topic = format!("{prefix}.{}", text(1));
+        let record = BaseRecord::to(&topic).key(text(2)).payload(text(4));
+        producer
+            .send(record.headers(headers))
+            .map_err(|(error, _)| error)
+            .expect("capacity in the producer's queue");
+        producer.poll(Duration::ZERO);
+    }
+    producer
+        .flush(WAIT_TIMEOUT)
+        .expect("all records are delivered");
+    report_timing(&Timing {
+        seconds: start.elapsed().as_secs_f64(),
+        cpu_seconds: own_cpu() - cpu_before,
+    });
+}
+
+fn own_cpu() -> f64 {
+    machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time")
+}

@@ -1,0 +1,179 @@
+//! The PostgreSQL server and Kafka broker shared by all contenders.
+
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use tokio_postgres::Client;
+
+use crate::support::database::{connect, execute};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, postgres_version};
+use crate::support::{WAIT_TIMEOUT, eventually};
+
+/// Enough memory and WAL for a large backlog, and no checkpoints or autovacuum during a run.
+const SETTINGS: [&str; 4] = [
+    "shared_buffers=1GB",
+    "max_wal_size=16GB",
+    "checkpoint_timeout=1h",
+    "autovacuum=off",
+];
+
+/// Event types of the workload; each has a topic.
+pub const EVENT_TYPES: [&str; 8] = [
+    "order", "payment", "invoice", "shipment", "customer", "claim", "policy", "stock",
+];
+pub const PARTITIONS: i32 = 3;
+
+/// One PostgreSQL server and one Kafka broker.
+pub struct Testbed {
+    pub kafka: DedicatedKafka,
+    postgres: DedicatedPostgres,
+    admin: Client,
+    has_tls: bool,
+}
+
+impl Testbed {
+    pub async fn start(has_tls: bool) -> Self {
+        let tls = if has_tls { "ssl=on" } else { "ssl=off" };
+        let postgres = DedicatedPostgres::start_with(&[&SETTINGS[..], &[tls]].concat());
+        let kafka = DedicatedKafka::start_with(&["--heap", "1g"]);
+        let admin = connect(postgres.port(), "postgres").await;
+        Self {
+            kafka,
+            postgres,
+            admin,
+            has_tls,
+        }
+    }
+
+    pub fn services(&self) -> Services {
+        Services::shared()
+            .with_postgres(&self.postgres)
+            .with_kafka(&self.kafka)
+    }
+
+    pub fn port(&self) -> u16 {
+        self.postgres.port()
+    }
+
+    pub fn versions(&self) -> String {
+        let tls = if self.has_tls { "with" } else { "without" };
+        format!("PostgreSQL {} {tls} TLS", postgres_version())
+    }
+
+    pub async fn session(&self, database: &str) -> Client {
+        connect(self.port(), database).await
+    }
+
+    /// Executes SQL that returns no rows in the `postgres` database.
+    pub async fn execute(&self, sql: &str) {
+        execute(&self.admin, sql).await;
+    }
+
+    /// Returns the first column of the query's only row, if any.
+    pub async fn query_value(&self, sql: &str) -> Option<String> {
+        let row = self.admin.query_opt(sql, &[]).await;
+        row.unwrap_or_else(|error| panic!("{error:?}: {sql}"))?
+            .get(0)
+    }
+
+    /// Returns the process ID of the slot's walsender.
+    pub async fn walsender(&self, slot: &str) -> Option<u32> {
+        let sql =
+            format!("SELECT active_pid::text FROM pg_replication_slots WHERE slot_name = '{slot}'");
+        self.query_value(&sql).await?.parse().ok()
+    }
+
+    /// Waits until the slot is inactive, then drops it.
+    pub async fn drop_slot(&self, slot: &str) {
+        eventually("the slot is free", async || {
+            self.walsender(slot).await.is_none().then_some(())
+        })
+        .await;
+        self.execute(&format!("SELECT pg_drop_replication_slot('{slot}')"))
+            .await;
+    }
+
+    /// Creates eight empty topics with the given prefix.
+    pub async fn create_topics(&self, prefix: &str) -> Topics {
+        let config = client_config(&self.kafka.address());
+        let admin: AdminClient<DefaultClientContext> = config.create().expect("a client");
+        let names: Vec<String> = EVENT_TYPES
+            .iter()
+            .map(|event_type| format!("{prefix}.{event_type}"))
+            .collect();
+        let topics: Vec<NewTopic<'_>> = names
+            .iter()
+            .map(|name| NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(1)))
+            .collect();
+        let options = AdminOptions::new();
+        for result in admin
+            .create_topics(&topics, &options)
+            .await
+            .expect("topics")
+        {
+            result.expect("a topic");
+        }
+        let consumer: BaseConsumer = config
+            .clone()
+            .set("group.id", "compare")
+            .create()
+            .expect("a consumer");
+        let topics = Topics {
+            names,
+            admin,
+            consumer,
+        };
+        eventually("the topics have leaders", async || topics.try_count()).await;
+        topics
+    }
+}
+
+/// Returns the base configuration of a Kafka client.
+pub fn client_config(kafka: &str) -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", kafka);
+    config
+}
+
+/// The destination topics of one run.
+pub struct Topics {
+    pub names: Vec<String>,
+    admin: AdminClient<DefaultClientContext>,
+    consumer: BaseConsumer,
+}
+
+impl Topics {
+    /// Returns the total number of records, using one request for all partitions.
+    pub fn count(&self) -> u64 {
+        self.try_count().expect("the end offsets")
+    }
+
+    fn try_count(&self) -> Option<u64> {
+        let mut ends = TopicPartitionList::new();
+        for name in &self.names {
+            for partition in 0..PARTITIONS {
+                // Used as a timestamp, `Offset::End` requests the end offset.
+                ends.add_partition_offset(name, partition, Offset::End)
+                    .ok()?;
+            }
+        }
+        let found = self.consumer.offsets_for_times(ends, WAIT_TIMEOUT).ok()?;
+        let mut count = 0;
+        for element in found.elements() {
+            match element.offset() {
+                Offset::Offset(end) => count += u64::try_from(end).unwrap_or(0),
+                Offset::End => {}
+                _ => return None,
+            }
+        }
+        Some(count)
+    }
+
+    pub async fn delete(self) {
+        let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
+        let deleted = self.admin.delete_topics(&names, &AdminOptions::new());
+        deleted.await.expect("the topics are deleted");
+    }
+}

@@ -1,0 +1,141 @@
+//! Configuration arguments shared by all commands, and configuration loading.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::files::{ConfigFiles, FilesError};
+use crate::config::{
+    self, AnyConfig, ConfigErrors, EnvFileError, Environment, Explanation, Finding, LoadedConfig,
+};
+
+/// Sources of settings in addition to the connector file.
+#[derive(Debug, Default, Args)]
+pub(super) struct ConfigArgs {
+    /// Kafka Connect worker configuration (bootstrap.servers, converters, producer.*). Defaults to
+    /// OUTBOXD_WORKER.
+    #[arg(long, value_name = "FILE")]
+    worker: Option<PathBuf>,
+    /// Read environment variables from a file of NAME=value lines (docker run format). These
+    /// override the process environment.
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Override a setting. Can be repeated.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
+}
+
+/// An error that occurs while loading the configuration.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    /// The configuration files cannot be located.
+    #[error(transparent)]
+    Files(#[from] FilesError),
+    /// An environment file cannot be read.
+    #[error(transparent)]
+    EnvFile(#[from] EnvFileError),
+    /// The configuration is invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigErrors),
+}
+
+/// The configurations of all connectors in a process.
+pub(super) struct LoadedConnectors {
+    pub(super) configs: Vec<AnyConfig>,
+    pub(super) warnings: Vec<Finding>,
+    /// Invalid files and their errors.
+    pub(super) invalid_files: Vec<(PathBuf, ConfigErrors)>,
+}
+
+impl ConfigArgs {
+    /// Loads a single connector, from the given file or from the default locations.
+    ///
+    /// # Errors
+    /// Fails if several connectors are found or the configuration is invalid, listing all errors.
+    pub(super) fn load(&self, connector: Option<PathBuf>) -> Result<LoadedConfig, LoadError> {
+        let environment = self.environment()?;
+        let files = self.files(connector.into_iter().collect(), &environment)?;
+        let (connector, worker) = (files.single_connector()?, files.worker.as_deref());
+        let loaded = config::load(connector, worker, &self.overrides, &environment)?;
+        Ok(loaded)
+    }
+
+    /// Loads one or more connectors, from the given files or from the default locations. An invalid
+    /// file does not prevent the others from being loaded.
+    ///
+    /// # Errors
+    /// Fails if all files are invalid, or if the connectors conflict with each other.
+    pub(super) fn load_all(&self, connectors: Vec<PathBuf>) -> Result<LoadedConnectors, LoadError> {
+        let environment = self.environment()?;
+        let files = self.files(connectors, &environment)?;
+        let worker = files.worker.as_deref();
+        let load =
+            |files: &[PathBuf]| config::load_all(files, worker, &self.overrides, &environment);
+        let errors = match load(&files.connectors) {
+            Ok((configs, warnings)) => {
+                return Ok(LoadedConnectors {
+                    configs,
+                    warnings,
+                    invalid_files: Vec::new(),
+                });
+            }
+            Err(errors) => errors,
+        };
+        let (mut valid_files, mut invalid_files) = (Vec::new(), Vec::new());
+        for file in files.connectors {
+            match load(std::slice::from_ref(&file)) {
+                Ok(_) => valid_files.push(file),
+                Err(errors) => invalid_files.push((file, errors)),
+            }
+        }
+        // Either no file is valid, or all are valid individually but conflict with each other.
+        if valid_files.is_empty() || invalid_files.is_empty() {
+            return Err(errors.into());
+        }
+        let (configs, warnings) = load(&valid_files)?;
+        Ok(LoadedConnectors {
+            configs,
+            warnings,
+            invalid_files,
+        })
+    }
+
+    /// Returns the given connector files or, if there are none, the files in the default locations.
+    ///
+    /// # Errors
+    /// Fails if no file is found.
+    pub(super) fn connectors(&self, paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, LoadError> {
+        Ok(self.files(paths, &self.environment()?)?.connectors)
+    }
+
+    /// Explains how each property of a connector's configuration is interpreted.
+    ///
+    /// # Errors
+    /// Fails if the configuration files cannot be located.
+    pub(super) fn explain(&self, connector: Option<PathBuf>) -> Result<Explanation, LoadError> {
+        let environment = self.environment()?;
+        let files = self.files(connector.into_iter().collect(), &environment)?;
+        let (connector, worker) = (files.single_connector()?, files.worker.as_deref());
+        Ok(config::explain(
+            connector,
+            worker,
+            &self.overrides,
+            &environment,
+        ))
+    }
+
+    fn environment(&self) -> Result<Environment, EnvFileError> {
+        let mut files = self.env_file.iter();
+        files.try_fold(Environment::from_process(), |environment, file| {
+            environment.with_file(file)
+        })
+    }
+
+    fn files(
+        &self,
+        connectors: Vec<PathBuf>,
+        environment: &Environment,
+    ) -> Result<ConfigFiles, FilesError> {
+        ConfigFiles::find(connectors, self.worker.clone(), environment)
+    }
+}

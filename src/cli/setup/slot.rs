@@ -1,0 +1,104 @@
+//! Setup steps that create the replication slot.
+//!
+//! `run` does not take a snapshot once the slot exists, so slot creation is deferred to `run` if a
+//! snapshot has rows to send. If the tables are empty, the slot is created immediately so that it
+//! captures all subsequent events.
+
+use postgres_protocol::escape::escape_literal;
+
+use super::statements::{SetupStep, extract_statement, notice, step};
+use crate::config::Config;
+use crate::model::TableName;
+use crate::source::postgres::{
+    Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
+};
+
+const SLOT_SQL: &str = include_str!("../../../sql/slot.sql");
+
+/// Returns whether an initial snapshot is due and may have rows to send.
+pub(super) async fn snapshot_has_rows(database: &Database, facts: &Facts, config: &Config) -> bool {
+    if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
+        return false;
+    }
+    for outbox in &facts.stream.tables {
+        if !matches!(database.has_rows(&outbox.table).await, Ok(false)) {
+            return true;
+        }
+    }
+    false
+}
+
+pub(super) fn plan_steps(
+    facts: Option<&Facts>,
+    tables: &[&TableName],
+    has_rows: bool,
+    config: &Config,
+) -> Vec<SetupStep> {
+    let (name, publication) = (&config.source.slot, &config.source.publication);
+    if has_rows {
+        return vec![notice(format!(
+            "Replication slot {name} will be created by `outboxd run`, which first sends the existing rows \
+             (snapshot.mode). Rows deleted before then are not sent. If the role does not own publication \
+             {publication}, run setup again afterwards to mark the slot as in use"
+        ))];
+    }
+    let exists = facts.is_some_and(|facts| facts.stream.slot.is_some());
+    let publication_facts = facts.and_then(|facts| facts.stream.publication.as_ref());
+    let is_marked = publication_facts.is_some_and(|facts| facts.marks(name));
+    let mut slot = step(
+        format!("replication slot {name}"),
+        (!exists).then(|| create_slot_sql(facts, config)),
+    );
+    if config.source.snapshot != SnapshotMode::NoData && !tables.is_empty() {
+        slot.sql = slot
+            .sql
+            .map(|sql| wrap_in_empty_check(&sql, tables, config));
+        slot.note = "If the outbox is not empty at this point, `outboxd run` will create the slot instead and send the existing rows first.".to_owned();
+    }
+    let marker_step = step(
+        format!("the slot marker on publication {publication}"),
+        (!is_marked).then(|| slot_marking(&config.source)),
+    );
+    vec![slot, marker_step]
+}
+
+/// Returns a query that creates the slot if it does not exist.
+fn create_slot_sql(facts: Option<&Facts>, config: &Config) -> String {
+    let name = &config.source.slot;
+    // On first startup, `outboxd run` holds this lock and creates the slot itself.
+    let lock_condition = format!(
+        "WHERE pg_try_advisory_xact_lock(hashtextextended({}, 0))\n  AND ",
+        escape_literal(&slot_mark(name))
+    );
+    let sql = extract_statement(SLOT_SQL, "SELECT pg_create_logical_replication_slot")
+        .replace("'claims_outbox_slot'", &escape_literal(name.as_str()))
+        .replacen("WHERE ", &lock_condition, 1);
+    let has_failover = facts.is_some_and(|facts| facts.server.major_version() >= 17);
+    match config.source.failover && has_failover {
+        true => sql.replacen("'pgoutput')", "'pgoutput', false, false, true)", 1),
+        false => sql,
+    }
+}
+
+/// Wraps `create_sql` so that the slot is kept only if the tables are empty.
+///
+/// The tables are checked beforehand, because a printed script may be run much later, and again
+/// afterwards, because slot creation waits for open transactions, whose rows then precede the slot.
+fn wrap_in_empty_check(create_sql: &str, tables: &[&TableName], config: &Config) -> String {
+    let has_rows = tables
+        .iter()
+        .map(|table| format!("EXISTS (SELECT FROM {})", quoted(table)));
+    let has_rows = has_rows.collect::<Vec<_>>().join(" OR ");
+    let block = wrap_in_do_block(&format!(
+        "BEGIN
+  IF {has_rows} THEN RETURN; END IF;
+  {}
+  IF FOUND AND ({has_rows}) THEN PERFORM pg_drop_replication_slot({}); END IF;
+END",
+        create_sql
+            .replacen("SELECT", "PERFORM", 1)
+            .replace('\n', "\n  "),
+        escape_literal(config.source.slot.as_str())
+    ));
+    format!("BEGIN ISOLATION LEVEL READ COMMITTED;\n{block}\nCOMMIT;")
+}

@@ -1,0 +1,252 @@
+//! Status of a PostgreSQL replication slot.
+
+use serde::Serialize;
+
+use super::{Summary, UpgradeCheck};
+use crate::cli::{Exit, print_error};
+use crate::config::Config;
+use crate::model::format_size;
+use crate::relay::findings::{self, Finding, Severity, SlotUse};
+use crate::relay::{check_standby_lag, inspect_server};
+use crate::source::postgres::{
+    Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
+};
+
+pub(super) async fn summarize(config: &Config) -> Result<Summary, String> {
+    let describe_error = |error| findings::diagnose_login(&error, &config.source).to_string();
+    let status = fetch_status(config).await.map_err(describe_error)?;
+    let is_healthy = status.problems.is_empty() && status.exists;
+    let upgrade = UpgradeCheck {
+        text: status.format_upgrade(),
+        is_safe: status.ready_for_upgrade,
+    };
+    Summary::new(&status, status.to_text(), is_healthy, Some(upgrade))
+}
+
+async fn fetch_status(config: &Config) -> Result<SlotStatus, SourceError> {
+    let source = &config.source;
+    let database = Database::connect(source).await?;
+    let print_notice = |reason: &str| {
+        print_error(&reason, Exit::Clean);
+    };
+    let facts = inspect_server(source, &database, print_notice).await?;
+    let standby_finding = check_standby_lag(&database, &source.slot).await?;
+    let pending = match &standby_finding {
+        // Peeking into the slot would also block on the standbys.
+        Some(_) => Ok(Pending::Unknown(
+            "the server is waiting for its standbys".to_owned(),
+        )),
+        None => database.pending(&facts.stream, source).await,
+    };
+    let pending = pending.unwrap_or_else(|error| Pending::Unknown(error.to_string()));
+    let mut status = SlotStatus::new(&facts, pending, config);
+    status
+        .problems
+        .extend(standby_finding.map(|finding| finding.to_string()));
+    Ok(status)
+}
+
+/// Status of a replication slot.
+///
+/// Scripts depend on the JSON form: keys may be added but never renamed. LSNs use PostgreSQL's text
+/// format, and unknown values are null.
+#[derive(Debug, Serialize)]
+struct SlotStatus {
+    slot: String,
+    exists: bool,
+    active: bool,
+    active_pid: Option<i32>,
+    application: Option<String>,
+    role: Option<String>,
+    client: Option<String>,
+    inactive_since: Option<String>,
+    wal_status: Option<String>,
+    invalidation_reason: Option<String>,
+    confirmed_lsn: Option<String>,
+    restart_lsn: Option<String>,
+    current_lsn: Option<String>,
+    /// WAL written since the last confirmed position.
+    confirmed_lag_bytes: Option<u64>,
+    /// WAL not yet sent to the consumer.
+    unread_bytes: Option<u64>,
+    /// WAL that the server retains for the slot.
+    retained_wal_bytes: Option<u64>,
+    /// WAL that can still be written before the slot may be invalidated; null if there is no limit.
+    safe_wal_bytes: Option<i64>,
+    /// The limit as displayed by the server; -1 means unlimited.
+    max_slot_wal_keep_size: Option<String>,
+    /// Number of pending events; null if it cannot be determined.
+    pending_events: Option<u64>,
+    /// Whether `pending_events` is only a lower bound.
+    pending_events_more: bool,
+    /// The reason that `pending_events` is null.
+    pending_events_unknown: Option<String>,
+    ready_for_upgrade: bool,
+    /// `server_version_num`.
+    server_version: i32,
+    /// Problems with the slot.
+    problems: Vec<String>,
+}
+
+impl SlotStatus {
+    fn new(facts: &Facts, pending: Pending, config: &Config) -> Self {
+        let empty_slot = SlotFacts::default();
+        let slot = facts.stream.slot.as_ref();
+        let exists = slot.is_some();
+        let slot = slot.unwrap_or(&empty_slot);
+        let holder = slot.holder.as_ref();
+        let nothing_pending = pending == Pending::Rows(0);
+        let (pending_events, pending_events_more, pending_events_unknown) = match pending {
+            Pending::Rows(rows) => (Some(rows), false, None),
+            Pending::AtLeast(rows) => (Some(rows), true, None),
+            Pending::Unknown(reason) => (None, false, Some(reason)),
+        };
+        let problems = collect_problems(facts, config);
+        let ServerFacts { version, .. } = facts.server;
+        Self {
+            slot: config.source.slot.to_string(),
+            exists,
+            active: slot.active,
+            active_pid: holder.map(|holder| holder.pid),
+            application: holder.and_then(|holder| holder.application.clone()),
+            role: holder.and_then(|holder| holder.role.clone()),
+            client: holder.and_then(|holder| holder.client.clone()),
+            inactive_since: slot.inactive_since.clone(),
+            wal_status: slot.wal_status.clone(),
+            invalidation_reason: slot.invalidation_reason.clone(),
+            confirmed_lsn: slot.confirmed_flush_lsn.map(|lsn| lsn.to_string()),
+            restart_lsn: slot.restart_lsn.map(|lsn| lsn.to_string()),
+            current_lsn: slot.server_lsn.map(|lsn| lsn.to_string()),
+            confirmed_lag_bytes: slot.confirmed_lag_bytes(),
+            unread_bytes: unread_bytes(slot, holder),
+            retained_wal_bytes: slot.retained_bytes(),
+            safe_wal_bytes: slot.safe_wal_size,
+            max_slot_wal_keep_size: facts
+                .server
+                .setting("max_slot_wal_keep_size")
+                .map(str::to_owned),
+            pending_events,
+            pending_events_more,
+            pending_events_unknown,
+            ready_for_upgrade: exists && problems.is_empty() && !slot.active && nothing_pending,
+            server_version: version,
+            problems,
+        }
+    }
+
+    fn to_text(&self) -> String {
+        let bytes = |bytes: Option<u64>| bytes.map_or_else(|| "unknown".to_owned(), format_size);
+        let mut lines = vec![format!("slot            {}", self.slot)];
+        if self.exists {
+            let or_unknown = |text: &Option<String>| text.clone().unwrap_or("unknown".to_owned());
+            lines.push(match self.active_pid {
+                Some(pid) => format!(
+                    "read by         {} (server process {pid}, role {}, client {})",
+                    or_unknown(&self.application),
+                    or_unknown(&self.role),
+                    self.client.as_deref().unwrap_or("local")
+                ),
+                None => match &self.inactive_since {
+                    Some(since) => format!("read by         none (inactive since {since})"),
+                    None => "read by         none".to_owned(),
+                },
+            });
+            lines.extend([
+                format!(
+                    "confirmed       {}, {} behind the current WAL position {}",
+                    or_unknown(&self.confirmed_lsn),
+                    bytes(self.confirmed_lag_bytes),
+                    or_unknown(&self.current_lsn)
+                ),
+                format!("unread WAL      {}", bytes(self.unread_bytes)),
+                format!("pending         {}", self.format_pending()),
+                format!("retained WAL    {}", self.format_retained()),
+                format!("wal_status      {}", or_unknown(&self.wal_status)),
+            ]);
+        }
+        if !self.exists {
+            lines.push("state           missing".to_owned());
+        }
+        lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
+        lines.join("\n")
+    }
+
+    fn format_pending(&self) -> String {
+        match (self.pending_events, &self.pending_events_unknown) {
+            (Some(events), _) if self.pending_events_more => format!("{events} events or more"),
+            (Some(1), _) => "1 event".to_owned(),
+            (Some(events), _) => format!("{events} events"),
+            (None, Some(reason)) => format!("unknown: {reason}"),
+            (None, None) => "unknown".to_owned(),
+        }
+    }
+
+    fn format_retained(&self) -> String {
+        match self.retained_wal_bytes {
+            Some(bytes) => format!("{}, {}", format_size(bytes), self.format_limit()),
+            None => "none".to_owned(),
+        }
+    }
+
+    fn format_limit(&self) -> String {
+        match self.max_slot_wal_keep_size.as_deref() {
+            None | Some("-1") => "no limit (max_slot_wal_keep_size=-1)".to_owned(),
+            Some(limit) => {
+                let remaining = match self.safe_wal_bytes.map(u64::try_from) {
+                    Some(Ok(safe_bytes)) => format!("; {} remaining", format_size(safe_bytes)),
+                    Some(Err(_)) => {
+                        "; limit exceeded, so the server may remove this WAL at the next checkpoint"
+                            .to_owned()
+                    }
+                    None => String::new(),
+                };
+                format!("limit {limit} (max_slot_wal_keep_size){remaining}")
+            }
+        }
+    }
+
+    fn format_upgrade(&self) -> String {
+        if self.ready_for_upgrade {
+            let slot = match self.server_version {
+                ..170_000 => {
+                    "pg_upgrade does not preserve the slot; recreate it (sql/slot.sql) before writes resume"
+                }
+                _ => "pg_upgrade preserves the slot",
+            };
+            return format!(
+                "\nSafe to upgrade: nothing is pending, provided that there are no further writes. {slot}."
+            );
+        }
+        let reason = if !self.exists {
+            "the slot does not exist".to_owned()
+        } else if self.active {
+            "outboxd is still reading the slot; stop the application's writes, stop outboxd (it delivers \
+             in-flight events first), and check again"
+                .to_owned()
+        } else {
+            format!(
+                "pending: {}; start outboxd and let it catch up",
+                self.format_pending()
+            )
+        };
+        format!("\nNot safe to upgrade: {reason}.")
+    }
+}
+
+/// Returns the slot's warnings and errors.
+fn collect_problems(facts: &Facts, config: &Config) -> Vec<String> {
+    findings::check_slot(&facts.stream, config, SlotUse::Unknown)
+        .iter()
+        .filter(|finding| finding.severity > Severity::Ok)
+        .map(Finding::to_string)
+        .collect()
+}
+
+/// Returns the amount of WAL after the last LSN sent to the consumer or, if the slot is inactive,
+/// after the confirmed LSN.
+fn unread_bytes(slot: &SlotFacts, holder: Option<&SlotHolder>) -> Option<u64> {
+    let read_lsn = holder
+        .and_then(|holder| holder.sent_lsn)
+        .or(slot.confirmed_flush_lsn)?;
+    Some(slot.server_lsn?.bytes_since(read_lsn))
+}

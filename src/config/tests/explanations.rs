@@ -1,0 +1,111 @@
+//! Tests for `explain` and the generated option reference.
+
+use super::*;
+
+/// Reads a file from the repository.
+fn read_project_file(path: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    std::fs::read_to_string(path).unwrap()
+}
+
+/// Explains a minimal file of the given kind with this property added.
+fn explain_with_key(file_kind: &str, key: &str) -> Explanation {
+    let dir = tempfile::tempdir().unwrap();
+    let write_file = |name: &str, text: &str| {
+        let path = dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path
+    };
+    let router = "transforms=outbox,decode\ntransforms.outbox.type=io.debezium.transforms.outbox.EventRouter\n\
+                  transforms.decode.type=io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent\n\
+                  predicates=isOb\npredicates.isOb.type=org.apache.kafka.connect.transforms.predicates.RecordIsTombstone\n";
+    let line = format!("{key}=x\n");
+    let (connector, worker) = match file_kind {
+        "worker" => (
+            write_file("c.properties", ""),
+            Some(write_file("w.properties", &line)),
+        ),
+        "server" => {
+            let server = router.replace("transforms", "debezium.transforms");
+            let server = server.replace("predicates", "debezium.predicates");
+            let text = format!("debezium.sink.type=kafka\n{server}{line}");
+            (write_file("s.properties", &text), None)
+        }
+        _ => (write_file("c.properties", &format!("{router}{line}")), None),
+    };
+    explain(&connector, worker.as_deref(), &[], &Environment::default())
+}
+
+#[test]
+fn every_debezium_property_has_a_status() {
+    let mut unknown_keys = Vec::new();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for kind in ["connector", "server", "worker"] {
+        // The options that Debezium, Debezium Server or Kafka Connect define for this kind of file.
+        for key in read_project_file(&format!("tests/config/{kind}.txt")).lines() {
+            let explanation = explain_with_key(kind, key);
+            let mut matches = explanation
+                .properties
+                .iter()
+                .filter(|property| property.key == key);
+            let last_match = matches.next_back();
+            let status = last_match.map_or(PropertyStatus::Unknown, |last_property| {
+                last_property.status
+            });
+            if status == PropertyStatus::Unknown {
+                unknown_keys.push(format!("{kind}: {key}"));
+            }
+            *counts.entry(status.label()).or_default() += 1;
+        }
+    }
+    assert_eq!(unknown_keys, [""; 0]);
+    println!("properties by status: {counts:?}");
+}
+
+#[test]
+fn option_reference_is_up_to_date() {
+    let committed_reference = read_project_file("docs/options.md");
+    assert!(
+        committed_reference.trim_end() == reference().trim_end(),
+        "docs/options.md differs from the output of `outboxd explain --all`"
+    );
+}
+
+#[test]
+fn explain_reports_ignored_and_overridden_properties() {
+    let fixture = ConfigFixture::minimal(&[("poll.interval.ms", "10"), ("slot.name", "a")])
+        .worker(
+            "slot.name=b\nvalue.converter.schemas.enable=false\nvalue.converter=JsonConverter\n",
+        )
+        .set("slot.name=c");
+    let explanation = explain(
+        &fixture.connector,
+        fixture.worker.as_deref(),
+        &fixture.overrides,
+        &Environment::default(),
+    );
+    let statuses = |key: &str| {
+        let matches = explanation
+            .properties
+            .iter()
+            .filter(|property| property.key == key);
+        let matches = matches.map(|property| (property.value.as_str(), property.status));
+        matches.collect::<Vec<_>>()
+    };
+    assert_eq!(
+        statuses("slot.name"),
+        [
+            ("b", PropertyStatus::NoEffect),
+            ("a", PropertyStatus::Overridden),
+            ("c", PropertyStatus::Honoured)
+        ]
+    );
+    assert_eq!(
+        statuses("poll.interval.ms"),
+        [("10", PropertyStatus::Better)]
+    );
+    assert_eq!(
+        statuses("value.converter"),
+        [("JsonConverter", PropertyStatus::Honoured)]
+    );
+}

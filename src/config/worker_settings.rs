@@ -1,0 +1,51 @@
+//! Warns about settings that normally come from the Connect worker, if no worker file is given.
+//!
+//! Without these settings, records may be serialised differently or sent to the wrong brokers.
+
+use super::forms::Dialect;
+use super::raw::RawConfig;
+use super::report::ConfigReport;
+use super::resolve::polling::MODE;
+
+const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+
+/// Warns if neither the connector nor a worker specifies the converters or the brokers.
+pub(super) fn warn_if_missing(raw: &RawConfig, report: &mut ConfigReport) {
+    if raw.dialect() != Dialect::Connect || raw.has_worker() {
+        return;
+    }
+    let is_set = |key: &str| raw.get(key).is_some();
+    let is_native_config = is_set(MODE);
+    let missing = |key: &str| !is_native_config && !is_set(key);
+    let missing = (missing("key.converter"), missing("value.converter"));
+    let (key, record_parts, missing_keys) = match missing {
+        (true, true) => (
+            "key.converter",
+            "keys and values",
+            "key.converter and value.converter",
+        ),
+        (true, false) => ("key.converter", "keys", "key.converter"),
+        (false, true) => ("value.converter", "values", "value.converter"),
+        (false, false) => ("", "", ""),
+    };
+    if !key.is_empty() {
+        let message = format!(
+            "no converter is specified and the Connect worker's settings are unknown: \
+             {record_parts} will be sent as plain text, without the quotes or schemas that JsonConverter adds"
+        );
+        let remedy = format!("set {missing_keys} here, or pass the worker file with --worker FILE");
+        report.warning(raw.connector(), key, message, remedy);
+    }
+    let has_brokers = raw.iter().any(|(key, _)| {
+        let key = key.strip_prefix("producer.override.").unwrap_or(key);
+        key.strip_prefix("producer.").unwrap_or(key) == BOOTSTRAP_SERVERS
+    });
+    let sink = raw.get("outboxd.sink.type");
+    if !has_brokers && sink.is_none_or(|sink| sink.text().trim() == "kafka") {
+        let message = "no brokers are specified and the Connect worker's settings are unknown: \
+                    events will be sent to localhost:9092";
+        let remedy =
+            format!("set {BOOTSTRAP_SERVERS} here, or pass the worker file with --worker FILE");
+        report.warning(raw.connector(), BOOTSTRAP_SERVERS, message, remedy);
+    }
+}

@@ -1,0 +1,145 @@
+//! The result of a check and its suggested fix.
+
+use std::fmt;
+
+use super::ErrorClass;
+
+/// The result of checking one of a connector's prerequisites.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// The severity of the finding.
+    pub severity: Severity,
+    /// The description of the finding.
+    pub what: String,
+    /// The suggested fix; `None` if nothing needs fixing.
+    pub mend: Option<Fix>,
+    /// Whether the stream also reports the problem at the position where it arose, so that earlier
+    /// events can still be delivered.
+    pub at_its_place: bool,
+    /// The runbook to follow, if the fix takes several steps.
+    pub runbook: Option<&'static str>,
+}
+
+/// The severity of a finding, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// The check passed.
+    Ok,
+    /// The connector works, but may behave unexpectedly.
+    Warning,
+    /// The connector cannot run yet, but outboxd does not need to be restarted: `run` waits.
+    Wait,
+    /// `run` refuses to start, or would lose events or harm the database if it started.
+    Error,
+}
+
+/// The suggested fix for a finding.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fix {
+    /// SQL statements to be run by a user with sufficient privileges.
+    Sql(String),
+    /// A setting to change, or another action to take.
+    Do(String),
+}
+
+impl Finding {
+    pub(crate) fn ok(message: impl Into<String>) -> Self {
+        Self {
+            severity: Severity::Ok,
+            what: message.into(),
+            mend: None,
+            at_its_place: false,
+            runbook: None,
+        }
+    }
+
+    pub(crate) fn warning(message: impl Into<String>, fix: Fix) -> Self {
+        Self::with_fix(Severity::Warning, message, fix)
+    }
+
+    pub(crate) fn wait(message: impl Into<String>, fix: Fix) -> Self {
+        Self::with_fix(Severity::Wait, message, fix)
+    }
+
+    pub(crate) fn error(message: impl Into<String>, fix: Fix) -> Self {
+        Self::with_fix(Severity::Error, message, fix)
+    }
+
+    /// Creates a finding for a failure. Depending on the error class, `run` either retries or
+    /// exits.
+    pub(crate) fn failure(class: ErrorClass, message: impl Into<String>, fix: Fix) -> Self {
+        match class.is_transient() {
+            true => Self::wait(message, fix),
+            false => Self::error(message, fix),
+        }
+    }
+
+    pub(crate) fn with_fix(severity: Severity, message: impl Into<String>, fix: Fix) -> Self {
+        Self {
+            severity,
+            what: message.into(),
+            mend: Some(fix),
+            at_its_place: false,
+            runbook: None,
+        }
+    }
+
+    /// Attaches a runbook, unless the finding already has one.
+    pub(crate) fn with_runbook(self, runbook: &'static str) -> Self {
+        Self {
+            runbook: self.runbook.or(Some(runbook)),
+            ..self
+        }
+    }
+
+    /// Marks the finding as one that the stream reports itself; see [`Finding::at_its_place`].
+    pub(crate) fn defer_to_stream(self) -> Self {
+        Self {
+            at_its_place: true,
+            ..self
+        }
+    }
+}
+
+/// The single-line form for logs and errors. `check` uses a different format.
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.what.trim_end_matches('.'))?;
+        match &self.mend {
+            None => Ok(()),
+            Some(Fix::Sql(sql)) => write!(f, "; to fix it: {}", to_single_line(sql)),
+            Some(Fix::Do(action)) => write!(f, "; {action}"),
+        }
+    }
+}
+
+/// Joins SQL statements into one line, converting line comments to block comments.
+fn to_single_line(sql: &str) -> String {
+    let lines = sql.lines().map(|line| match line.split_once("--") {
+        Some((code, comment)) => format!("{code}/* {} */", comment.trim()),
+        None => line.to_owned(),
+    });
+    lines.collect::<Vec<_>>().join(" ")
+}
+
+pub(crate) fn sql(statements: impl Into<String>) -> Fix {
+    Fix::Sql(statements.into())
+}
+
+pub(crate) fn advice(action: impl Into<String>) -> Fix {
+    Fix::Do(action.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_line_sql_remains_executable() {
+        let finding = Finding::error("Bad.", sql("-- first\nSELECT 1;  -- that\nSELECT 2;"));
+        assert_eq!(
+            finding.to_string(),
+            "Bad; to fix it: /* first */ SELECT 1;  /* that */ SELECT 2;"
+        );
+    }
+}

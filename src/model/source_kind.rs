@@ -1,0 +1,141 @@
+//! The kinds of source that a connector can read, and their names in Kafka Connect.
+
+/// A database product and the method used to read its events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SourceKind {
+    /// PostgreSQL's write-ahead log.
+    PostgresLog,
+    /// Polled PostgreSQL tables.
+    PostgresPoll,
+    /// SQL Server's change tables.
+    SqlServerCdc,
+    /// Polled SQL Server tables.
+    SqlServerPoll,
+    /// A polled Cosmos DB container.
+    Cosmos,
+}
+
+impl SourceKind {
+    /// Every kind, in the order in which the manual lists them.
+    pub(crate) const ALL: [Self; 5] = [
+        Self::PostgresLog,
+        Self::PostgresPoll,
+        Self::SqlServerCdc,
+        Self::SqlServerPoll,
+        Self::Cosmos,
+    ];
+
+    /// Returns the database product that this source reads.
+    pub(crate) const fn database(self) -> DatabaseKind {
+        match self {
+            Self::PostgresLog | Self::PostgresPoll => DatabaseKind::Postgres,
+            Self::SqlServerCdc | Self::SqlServerPoll => DatabaseKind::SqlServer,
+            Self::Cosmos => DatabaseKind::Cosmos,
+        }
+    }
+
+    /// Returns the name used in messages and in the manual.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::PostgresLog => "PostgreSQL WAL",
+            Self::PostgresPoll => "PostgreSQL polling",
+            Self::SqlServerCdc => "SQL Server CDC",
+            Self::SqlServerPoll => "SQL Server polling",
+            Self::Cosmos => "Cosmos DB",
+        }
+    }
+}
+
+/// A database product. `connector.class` selects it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DatabaseKind {
+    Postgres,
+    SqlServer,
+    Cosmos,
+}
+
+impl DatabaseKind {
+    /// Returns the source for this database, with or without `outboxd.source.mode=poll`.
+    pub(crate) const fn source(self, is_polled: bool) -> SourceKind {
+        match (self, is_polled) {
+            (Self::Postgres, false) => SourceKind::PostgresLog,
+            (Self::Postgres, true) => SourceKind::PostgresPoll,
+            (Self::SqlServer, false) => SourceKind::SqlServerCdc,
+            (Self::SqlServer, true) => SourceKind::SqlServerPoll,
+            (Self::Cosmos, _) => SourceKind::Cosmos,
+        }
+    }
+
+    /// Returns the name used in messages.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Postgres => "PostgreSQL",
+            Self::SqlServer => "SQL Server",
+            Self::Cosmos => "Cosmos DB",
+        }
+    }
+
+    /// Returns the `plugin` label of Debezium's metrics: the JMX domain without `debezium.`.
+    pub(crate) const fn metrics_label(self) -> &'static str {
+        match self {
+            Self::Postgres => "postgres",
+            Self::SqlServer => "sql_server",
+            // Debezium has no such connector. The context headers use the same name.
+            Self::Cosmos => "cosmosdb",
+        }
+    }
+
+    /// Returns the current connector class for this database.
+    pub(crate) const fn class(self) -> ConnectorClass {
+        match self {
+            Self::Postgres => POSTGRES,
+            Self::SqlServer => SQL_SERVER,
+            Self::Cosmos => COSMOS,
+        }
+    }
+}
+
+/// A Kafka Connect connector that outboxd replaces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ConnectorClass {
+    /// The fully qualified name of the Java class.
+    pub(crate) name: &'static str,
+    /// The fully qualified name of the task class.
+    pub(crate) task: &'static str,
+    pub(crate) database: DatabaseKind,
+}
+
+const POSTGRES: ConnectorClass = ConnectorClass {
+    name: "io.debezium.connector.postgresql.PostgresConnector",
+    task: "io.debezium.connector.postgresql.PostgresConnectorTask",
+    database: DatabaseKind::Postgres,
+};
+const SQL_SERVER: ConnectorClass = ConnectorClass {
+    name: "io.debezium.connector.sqlserver.SqlServerConnector",
+    task: "io.debezium.connector.sqlserver.SqlServerConnectorTask",
+    database: DatabaseKind::SqlServer,
+};
+const COSMOS: ConnectorClass = ConnectorClass {
+    name: "com.azure.cosmos.kafka.connect.CosmosSourceConnector",
+    task: "com.azure.cosmos.kafka.connect.implementation.source.CosmosSourceTask",
+    database: DatabaseKind::Cosmos,
+};
+/// The first generation of Microsoft's connector.
+const COSMOS_V1: ConnectorClass = ConnectorClass {
+    name: "com.azure.cosmos.kafka.connect.source.CosmosDBSourceConnector",
+    task: "com.azure.cosmos.kafka.connect.source.CosmosDBSourceTask",
+    database: DatabaseKind::Cosmos,
+};
+
+impl ConnectorClass {
+    /// The property that selects the class.
+    pub(crate) const KEY: &str = "connector.class";
+    pub(crate) const ALL: [Self; 4] = [POSTGRES, SQL_SERVER, COSMOS, COSMOS_V1];
+
+    /// Finds a class by its name, with or without the package.
+    pub(crate) fn find(name: &str) -> Option<Self> {
+        let has_name =
+            |class: &Self| class.name == name || class.name.rsplit('.').next() == Some(name);
+        Self::ALL.into_iter().find(has_name)
+    }
+}

@@ -1,0 +1,117 @@
+//! Endpoints that pause, resume and restart connectors, and their access control.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Path, Query, Request, State as Shared};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{post, put};
+
+use super::status::StatusResponse;
+use super::{ApiError, ApiResult, not_found, with_trailing_slashes, worker};
+use crate::model::client_address;
+use crate::ops::ConnectorStatus;
+use crate::ops::health::ConnectorHealthState;
+use crate::ops::http::{AppState, json};
+
+/// Returns the routes that change state, all protected by the access check.
+pub(super) fn routes(state: &AppState) -> Router<AppState> {
+    let paths = [
+        ("/connectors/{name}/pause", put(pause)),
+        ("/connectors/{name}/resume", put(resume)),
+        ("/connectors/{name}/restart", post(restart)),
+        (
+            "/connectors/{name}/tasks/{task}/restart",
+            post(restart_task),
+        ),
+    ];
+    with_trailing_slashes(paths)
+        .merge(worker::control_routes())
+        .layer(from_fn_with_state(state.clone(), authorize))
+}
+
+async fn pause(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    set_paused(&state, &name, true)
+}
+
+async fn resume(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
+    set_paused(&state, &name, false)
+}
+
+fn set_paused(state: &AppState, name: &str, is_paused: bool) -> ApiResult {
+    let connector = state.connector(name);
+    let connector = connector.ok_or_else(|| not_found(format!("Unknown connector {name}")))?;
+    connector.control().pause(is_paused);
+    Ok(StatusCode::ACCEPTED.into_response())
+}
+
+fn find_for_restart(state: &AppState, name: &str) -> Result<ConnectorStatus, ApiError> {
+    let connector = state.connector(name);
+    connector.ok_or_else(|| not_found(format!("Unknown connector: {name}")))
+}
+
+/// Restarts the connector.
+///
+/// Without `includeTasks`, Connect restarts the connector but not its task; outboxd makes no such
+/// distinction. The response includes the status if `includeTasks` or `onlyFailed` is set.
+async fn restart(
+    Shared(state): Shared<AppState>,
+    Path(name): Path<String>,
+    Query(query): Query<BTreeMap<String, String>>,
+) -> ApiResult {
+    let connector = find_for_restart(&state, &name)?;
+    let is_set = |key: &str| {
+        let value = query.get(key);
+        value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    };
+    let (only_failed, with_tasks) = (is_set("onlyFailed"), is_set("includeTasks"));
+    let status = StatusResponse::new(&connector, &state.worker_id);
+    let is_failed = matches!(connector.health().state(), ConnectorHealthState::Failed(_));
+    if only_failed && !is_failed {
+        return Ok(json(StatusCode::ACCEPTED, &status));
+    }
+    connector.control().restart();
+    match only_failed || with_tasks {
+        true => Ok(json(StatusCode::ACCEPTED, &status.restarting())),
+        false => Ok(StatusCode::NO_CONTENT.into_response()),
+    }
+}
+
+async fn restart_task(
+    Shared(state): Shared<AppState>,
+    Path((name, task)): Path<(String, String)>,
+) -> ApiResult {
+    let connector = find_for_restart(&state, &name)?;
+    if task != "0" {
+        return Err(not_found(format!("Unknown task: {name}-{task}")));
+    }
+    connector.control().restart();
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Allows control requests only from localhost, unless `outboxd.http.verbs=true`. Requests from web
+/// pages are always rejected.
+async fn authorize(
+    Shared(state): Shared<AppState>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let forbidden =
+        |message: &str| ApiError(StatusCode::FORBIDDEN, message.to_owned()).into_response();
+    if !state.allow_remote_control && !client_address(peer.ip()).to_canonical().is_loopback() {
+        return forbidden(
+            "pause, resume and restart are allowed only from localhost; set outboxd.http.verbs=true to allow any \
+             client that can reach this port",
+        );
+    }
+    // Browsers send an Origin header with every such request. Reject all origins: DNS rebinding can
+    // make any page look like the status page, which never sends control requests.
+    if request.headers().contains_key(header::ORIGIN) {
+        return forbidden("pause, resume and restart are not allowed from a web page");
+    }
+    next.run(request).await
+}

@@ -1,0 +1,315 @@
+//! The summary of a connector's state shown on the status page.
+//!
+//! The summary consists of a short label and notes that supplement the health check's reason.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::health::ConnectorHealthState;
+use super::slot_watch::SlotObservation;
+use crate::model::{SlotView, WalStatus, format_size};
+
+/// A short status label with its severity and notes.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(super) struct StatusSummary {
+    headline: &'static str,
+    tone: StatusSeverity,
+    /// Explanatory notes, as complete sentences.
+    notes: Vec<String>,
+}
+
+/// The severity of a status label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum StatusSeverity {
+    Good,
+    /// Healthy but inactive.
+    Idle,
+    /// Needs attention.
+    Wait,
+    Bad,
+}
+
+/// The inputs from which a status summary is derived.
+pub(super) struct StatusInput<'s> {
+    pub(super) state: &'s ConnectorHealthState,
+    pub(super) is_live: bool,
+    pub(super) is_ready: bool,
+    /// The slot name and its latest observation, which is `None` before the first query.
+    pub(super) slot: (&'s str, Option<SlotObservation<'s>>),
+    /// Whether other instances are handling all polled tables.
+    pub(super) is_standby: bool,
+}
+
+impl StatusSummary {
+    pub(super) fn new(input: &StatusInput<'_>) -> Self {
+        let (mut label_text, mut severity) = select_label(input);
+        let mut notes = Vec::new();
+        let (name, observation) = &input.slot;
+        if let Some(observation) = observation {
+            let is_failed = matches!(input.state, ConnectorHealthState::Failed(_));
+            match observation.view {
+                Some(view) if view.is_lost() => {
+                    (label_text, severity) = ("slot lost", StatusSeverity::Bad);
+                    // The failure reason already explains this in more detail.
+                    if !is_failed {
+                        notes.push(lost_slot_note(name, view));
+                    }
+                }
+                None if *input.state == ConnectorHealthState::Paused => {
+                    (label_text, severity) = ("slot missing", StatusSeverity::Bad);
+                    notes.push(format!(
+                        "Replication slot {name} does not exist, so the server is not retaining events for it. Run \
+                         outboxd check FILE for next steps."
+                    ));
+                }
+                Some(view) => {
+                    let warning = retention_warning(name, view, input.state);
+                    if severity == StatusSeverity::Good && warning.is_some() {
+                        severity = StatusSeverity::Wait;
+                    }
+                    notes.extend(warning);
+                    if *input.state == ConnectorHealthState::Streaming && !view.standbys.is_empty()
+                    {
+                        notes.push(format!(
+                            "Another outboxd is on standby and will take over if this one stops: {}.",
+                            view.standbys.join(", ")
+                        ));
+                    }
+                }
+                None => {}
+            }
+            if observation.is_stale {
+                notes.push(format!(
+                    "PostgreSQL has not reported the slot's state for {}, so the slot and WAL values are stale.",
+                    format_age(observation.age)
+                ));
+            }
+        }
+        Self {
+            headline: label_text,
+            tone: severity,
+            notes,
+        }
+    }
+}
+
+fn select_label(input: &StatusInput<'_>) -> (&'static str, StatusSeverity) {
+    match input.state {
+        ConnectorHealthState::Streaming if input.is_ready && input.is_standby => {
+            ("stand-by", StatusSeverity::Idle)
+        }
+        ConnectorHealthState::Streaming if input.is_ready => ("delivering", StatusSeverity::Good),
+        ConnectorHealthState::Streaming if input.is_live => ("late", StatusSeverity::Wait),
+        ConnectorHealthState::Streaming
+        | ConnectorHealthState::Degraded(_)
+        | ConnectorHealthState::Waiting(_)
+        | ConnectorHealthState::Starting(Some(_)) => ("not delivering", StatusSeverity::Bad),
+        ConnectorHealthState::Finishing(_) => ("about to stop", StatusSeverity::Wait),
+        ConnectorHealthState::Starting(None) => ("starting", StatusSeverity::Wait),
+        ConnectorHealthState::Standby(_) => ("stand-by", StatusSeverity::Idle),
+        ConnectorHealthState::Failed(_) => ("failed", StatusSeverity::Bad),
+        ConnectorHealthState::Paused => ("paused", StatusSeverity::Wait),
+    }
+}
+
+fn lost_slot_note(name: &str, view: &SlotView) -> String {
+    let reason = view.invalidation_reason.as_deref();
+    let missing_events = view.confirmed_flush.map_or_else(String::new, |confirmed| {
+        format!(" Events committed after {confirmed} may be missing.")
+    });
+    format!(
+        "The server has invalidated replication slot {name} ({}).{missing_events} Run outboxd check FILE for next steps.",
+        reason.unwrap_or("wal_status=lost")
+    )
+}
+
+/// Returns a warning about the WAL retained by the slot, if it could become a problem.
+fn retention_warning(name: &str, view: &SlotView, state: &ConnectorHealthState) -> Option<String> {
+    let retained = format_size(view.retained_wal?);
+    let prefix = format!("The server retains {retained} of WAL for replication slot {name}");
+    let hint = long_transaction_hint(view);
+    let is_paused = *state == ConnectorHealthState::Paused;
+    let Some(limit) = view.wal_limit else {
+        let status = view.wal_status;
+        let exceeds_max_wal_size =
+            matches!(status, Some(WalStatus::Extended | WalStatus::Unreserved));
+        return match exceeds_max_wal_size {
+            true => Some(format!(
+                "{prefix}, which exceeds max_wal_size. No limit is set, so the server's disk may fill up.{hint}"
+            )),
+            false => is_paused.then(|| {
+                format!(
+                    "{prefix}, and will retain all new WAL until the connector is resumed. No limit is set."
+                )
+            }),
+        };
+    };
+    let remaining = view
+        .safe_wal_size
+        .and_then(|remaining| u64::try_from(remaining).ok());
+    match remaining.filter(|remaining| *remaining > 0 && view.wal_status != Some(WalStatus::Unreserved)) {
+        Some(remaining) => (is_paused || remaining < limit / 4).then(|| {
+            format!(
+                "{prefix}. If another {} accumulates, the server will invalidate the slot (max_slot_wal_keep_size), \
+                 and undelivered events will be lost.{hint}",
+                format_size(remaining)
+            )
+        }),
+        None => Some(format!(
+            "{prefix}, which exceeds max_slot_wal_keep_size ({}). The slot will be invalidated at an upcoming \
+             checkpoint, and undelivered events will be lost.{hint}",
+            format_size(limit)
+        )),
+    }
+}
+
+/// Returns a hint about long-running transactions if most of the retained WAL is confirmed.
+fn long_transaction_hint(view: &SlotView) -> &'static str {
+    let (Some(retained), Some(lag)) = (view.retained_wal, view.confirmed_lag) else {
+        return "";
+    };
+    match lag < retained / 2 {
+        true => {
+            " Most of this WAL has already been processed. If it is not released, look for a long-running transaction: \
+             SELECT pid, xact_start, query FROM pg_stat_activity WHERE xact_start IS NOT NULL ORDER BY xact_start"
+        }
+        false => "",
+    }
+}
+
+fn format_age(age: Duration) -> String {
+    match age.as_secs() {
+        seconds @ ..60 => format!("{seconds} s"),
+        seconds @ 60..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Lsn;
+
+    const MIB: u64 = 1 << 20;
+
+    fn fresh_observation(view: Option<&SlotView>) -> Option<SlotObservation<'_>> {
+        Some(SlotObservation {
+            view,
+            age: Duration::from_secs(720),
+            is_stale: false,
+        })
+    }
+
+    /// Returns the label, the severity and the joined notes.
+    fn summarize(
+        state: &ConnectorHealthState,
+        observation: Option<SlotObservation<'_>>,
+    ) -> (&'static str, StatusSeverity, String) {
+        let summary = StatusSummary::new(&StatusInput {
+            state,
+            is_live: true,
+            is_ready: *state == ConnectorHealthState::Streaming,
+            slot: ("claims", observation),
+            is_standby: false,
+        });
+        (summary.headline, summary.tone, summary.notes.join("\n"))
+    }
+
+    #[test]
+    fn lost_slot_takes_precedence_over_pause() {
+        let mut view = SlotView {
+            wal_status: Some(WalStatus::Lost),
+            confirmed_flush: Some(Lsn::new(0x18)),
+            ..SlotView::default()
+        };
+        let (label, severity, notes) = summarize(
+            &ConnectorHealthState::Paused,
+            fresh_observation(Some(&view)),
+        );
+        assert_eq!((label, severity), ("slot lost", StatusSeverity::Bad));
+        assert!(notes.contains("after 0/18 may be missing"), "{notes}");
+        view.wal_status = Some(WalStatus::Reserved);
+        assert_eq!(
+            summarize(
+                &ConnectorHealthState::Paused,
+                fresh_observation(Some(&view))
+            )
+            .0,
+            "paused"
+        );
+        assert_eq!(
+            summarize(&ConnectorHealthState::Paused, fresh_observation(None)).0,
+            "slot missing"
+        );
+        // The slot is created on the first start.
+        assert_eq!(
+            summarize(
+                &ConnectorHealthState::Starting(None),
+                fresh_observation(None)
+            )
+            .0,
+            "starting"
+        );
+    }
+
+    #[test]
+    fn retained_wal_is_reported_only_when_significant() {
+        let mut view = SlotView {
+            wal_status: Some(WalStatus::Reserved),
+            retained_wal: Some(30 * MIB),
+            confirmed_lag: Some(30 * MIB),
+            safe_wal_size: Some(70 * MIB as i64),
+            wal_limit: Some(100 * MIB),
+            ..SlotView::default()
+        };
+        let summary = |view: &SlotView, state: &ConnectorHealthState| {
+            summarize(state, fresh_observation(Some(view)))
+        };
+        assert_eq!(
+            summary(&view, &ConnectorHealthState::Streaming),
+            ("delivering", StatusSeverity::Good, String::new())
+        );
+        let paused_notes = summary(&view, &ConnectorHealthState::Paused).2;
+        assert!(
+            paused_notes.contains("retains 30.0 MiB") && paused_notes.contains("another 70.0 MiB"),
+            "{paused_notes}"
+        );
+        view.safe_wal_size = Some(20 * MIB as i64);
+        assert_eq!(
+            summary(&view, &ConnectorHealthState::Streaming).1,
+            StatusSeverity::Wait
+        );
+        view.safe_wal_size = Some(-5 * MIB as i64);
+        let over_limit_notes = summary(&view, &ConnectorHealthState::Streaming).2;
+        assert!(
+            over_limit_notes.contains("upcoming checkpoint") && !over_limit_notes.contains('-'),
+            "{over_limit_notes}"
+        );
+
+        (view.safe_wal_size, view.wal_limit) = (None, None);
+        assert_eq!(summary(&view, &ConnectorHealthState::Streaming).2, "");
+        view.wal_status = Some(WalStatus::Extended);
+        view.confirmed_lag = Some(0);
+        let disk_full_warning = summary(&view, &ConnectorHealthState::Streaming).2;
+        assert!(
+            disk_full_warning.contains("disk may fill")
+                && disk_full_warning.contains("pg_stat_activity"),
+            "{disk_full_warning}"
+        );
+    }
+
+    #[test]
+    fn stale_values_are_flagged() {
+        let view = SlotView::default();
+        let stale_observation = fresh_observation(Some(&view)).map(|observation| SlotObservation {
+            is_stale: true,
+            ..observation
+        });
+        let unavailable = ConnectorHealthState::Waiting("connection refused".to_owned());
+        let (label, severity, notes) = summarize(&unavailable, stale_observation);
+        assert_eq!((label, severity), ("not delivering", StatusSeverity::Bad));
+        assert!(notes.contains("for 12 min"), "{notes}");
+    }
+}

@@ -1,0 +1,163 @@
+//! Preflight checks for a connector that reads change tables.
+
+use super::captured::CapturedTables;
+use super::findings;
+use super::gaps::{check_foreign_position, find_gaps};
+use crate::config::{FirstChange, SqlServerConfig};
+use crate::model::{Finding, Severity, TableName, advice};
+use crate::relay::error::RelayError;
+use crate::relay::event::translation::build_translator;
+use crate::source::poll::PollSource;
+use crate::source::sqlserver::{ChangeLog, LogPosition, SqlServerLogin, StoredPosition};
+use crate::translate::EventTranslator;
+
+/// The result of the preflight checks for a connector that reads change tables.
+pub(super) struct CdcPreflight {
+    pub(super) tables: CapturedTables,
+    pub(super) translator: EventTranslator,
+    /// The stored positions; empty if nothing has been delivered yet.
+    pub(super) positions: Vec<StoredPosition>,
+    pub(super) findings: Vec<Finding>,
+}
+
+impl CdcPreflight {
+    pub(super) async fn run(
+        log: &ChangeLog,
+        config: &SqlServerConfig,
+        run_id: &str,
+    ) -> Result<Self, RelayError> {
+        let origin = config.source.origin();
+        let mut preflight = Self {
+            tables: CapturedTables::default(),
+            translator: build_translator(config, origin, run_id)?,
+            positions: Vec::new(),
+            findings: Vec::new(),
+        };
+        if !log.is_enabled().await? {
+            preflight.findings.push(findings::cdc_disabled(log.name()));
+            return Ok(preflight);
+        }
+        let user = match &config.source.login {
+            SqlServerLogin::Password { user, .. } => user.as_str(),
+            SqlServerLogin::Tokens(_) => "USER",
+        };
+        let Self {
+            tables,
+            translator,
+            positions,
+            findings: results,
+        } = &mut preflight;
+        let instances = log.instances().await?;
+        results.extend(findings::check_visibility(&instances, user));
+        tables
+            .refresh(log, &config.source.tables, translator)
+            .await?;
+        // Include and exclude lists are case-insensitive.
+        let normalise = |name: &TableName| name.to_string().to_lowercase();
+        let is_captured = |name: &TableName| {
+            let mut captured = tables
+                .instances
+                .iter()
+                .filter_map(|entry| entry.table.as_ref());
+            captured.any(|entry| normalise(entry) == normalise(name))
+        };
+        let configured_tables = config.source.tables.named_outboxes().unwrap_or_default();
+        let missing_tables: Vec<_> = configured_tables
+            .iter()
+            .filter(|name| !is_captured(name))
+            .collect();
+        results.extend(
+            missing_tables
+                .iter()
+                .map(|name| findings::table_not_captured(name)),
+        );
+        if tables.instances.is_empty() && missing_tables.is_empty() {
+            results.push(findings::no_outbox_captured(log.name()));
+        }
+        results.extend(
+            tables
+                .instances
+                .iter()
+                .filter_map(findings::check_start_position),
+        );
+        let position_table = &config.changes.kept_in;
+        match log.positions(position_table, &config.name).await? {
+            None => results.push(findings::position_table_missing(position_table, user)),
+            Some(stored_positions) => *positions = stored_positions,
+        }
+        // Read this after the positions, because a running instance keeps advancing them.
+        let captured = log.capture_progress().await?;
+        results.extend(findings::check_capture_job(captured));
+        if let Some(position) = positions.iter().map(|entry| entry.position).max() {
+            results.extend(find_gaps(log, config, tables, positions, position).await?);
+            results.extend(captured.and_then(|entry| {
+                check_foreign_position(config, tables, entry.position, position)
+            }));
+        }
+        Ok(preflight)
+    }
+
+    /// Returns the position up to which everything is delivered, or `None` before the first start.
+    pub(super) fn stored_position(&self) -> Option<LogPosition> {
+        self.positions.iter().map(|stored| stored.position).max()
+    }
+
+    /// Returns the position after which the connector starts or resumes. `newest` is the most
+    /// recently captured position.
+    pub(super) fn start_position(
+        &self,
+        config: &SqlServerConfig,
+        newest: Option<LogPosition>,
+    ) -> Option<LogPosition> {
+        let oldest = self
+            .tables
+            .instances
+            .iter()
+            .map(|candidate| candidate.start)
+            .min();
+        let oldest = oldest.map(LogPosition::previous);
+        let first = match config.changes.first {
+            FirstChange::Oldest => oldest,
+            // A change table can start after everything that has been captured so far.
+            FirstChange::Next => oldest.max(newest),
+        };
+        self.stored_position()
+            .or(first)
+            .filter(|candidate| !candidate.is_none())
+    }
+}
+
+/// Inspects the change tables for `outboxd check`, without changing anything.
+pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
+    let check = async {
+        let log = ChangeLog::connect(&config.source).await?;
+        let preflight = CdcPreflight::run(&log, config, "").await?;
+        let names = preflight
+            .tables
+            .instances
+            .iter()
+            .map(|item| item.name.clone());
+        let names: Vec<String> = names.collect();
+        let mut results = preflight.findings;
+        for instance in &preflight.tables.instances {
+            if let Some(table) = &instance.table {
+                let limited_columns = log.limited_columns(instance).await?;
+                results.extend(findings::check_size_limit(table, &limited_columns));
+            }
+        }
+        if results.iter().all(|item| item.severity < Severity::Wait) {
+            let message = format!(
+                "Database {} at {} has capture instances {}.",
+                log.name(),
+                log.server(),
+                names.join(", ")
+            );
+            results.insert(0, Finding::ok(message));
+        }
+        Ok::<_, RelayError>(results)
+    };
+    check.await.unwrap_or_else(|error| {
+        let fix = "make sure that outboxd can reach the database and has SELECT on schema cdc";
+        vec![Finding::error(format!("{error}."), advice(fix))]
+    })
+}

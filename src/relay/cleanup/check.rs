@@ -1,0 +1,75 @@
+//! Cleanup findings for `outboxd check`.
+
+use postgres_protocol::escape::escape_identifier;
+
+use crate::config::Config;
+use crate::model::{Finding, advice, sql};
+use crate::source::postgres::{Database, SourceError, StreamFacts, can_store_uuid, quoted};
+
+/// Checks for problems that prevent cleanup, and for other jobs that delete outbox rows.
+///
+/// # Errors
+/// Fails if the server cannot be queried.
+pub async fn check_cleanup(
+    database: &Database,
+    config: &Config,
+    stream: &StreamFacts,
+) -> Result<Vec<Finding>, SourceError> {
+    let mut findings = Vec::new();
+    if config.cleanup_after.is_none() {
+        return Ok(findings);
+    }
+    if config.router.timestamp_column.is_some() {
+        findings.push(Finding::warning(
+            "table.field.event.timestamp is set, so record timestamps are not delivery times. The \
+             outboxd.cleanup.after delay is therefore measured from when this process first saw each record, \
+             and is reset by a restart.",
+            advice("keep outboxd.cleanup.after shorter than the usual time between restarts"),
+        ));
+    }
+    let role = &config.source.user;
+    for outbox in &stream.tables {
+        let table = &outbox.table.name;
+        let mut columns = outbox.columns.iter().map(|column| &column.column);
+        let id = columns.find(|column| column.name == config.router.id_column);
+        if id.is_some_and(|id| !can_store_uuid(id)) {
+            findings.push(Finding::warning(
+                format!(
+                    "outboxd.cleanup.after will not delete rows from {table}: the event ids are not UUIDs, so another \
+                     producer's record with the same id could be mistaken for proof of delivery."
+                ),
+                advice("delete old rows with sql/cleanup.sql, or use UUIDs as event ids"),
+            ));
+        }
+        let facts = database.cleaning_facts(outbox, role).await?;
+        if !facts.may_delete {
+            findings.push(Finding::warning(
+                format!(
+                    "Role {role} lacks the DELETE privilege on {table}, which outboxd.cleanup.after requires, so \
+                     delivered rows will not be deleted."
+                ),
+                sql(format!(
+                    "GRANT DELETE ON {} TO {};",
+                    quoted(table),
+                    escape_identifier(role)
+                )),
+            ));
+        }
+        if facts.jobs.is_none() {
+            findings.push(Finding::ok(format!(
+                "Role {role} cannot view pg_cron jobs. Make sure that no job deletes rows from {table}; an \
+                 administrator can list the jobs with SELECT * FROM cron.job."
+            )));
+        }
+        for job in facts.jobs.into_iter().flatten() {
+            findings.push(Finding::warning(
+                format!(
+                    "pg_cron job {job} deletes rows from {table} whether or not they were delivered. Deleted rows \
+                     cannot be resent."
+                ),
+                sql(format!("SELECT cron.unschedule({job});  -- outboxd.cleanup.after deletes delivered rows")),
+            ));
+        }
+    }
+    Ok(findings)
+}

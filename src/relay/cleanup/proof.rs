@@ -1,0 +1,152 @@
+//! Matches a topic's records to rows to verify which rows were delivered.
+//!
+//! The id alone is not enough: several rows can share an id, and a row can change after it is sent.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+
+use crate::relay::event::ids::decode_id;
+
+/// Headers that describe the process or the position, not the event.
+const VOLATILE_HEADERS: [&str; 2] = ["__debezium.context.", "__outboxd.position."];
+
+/// Hashes of a record's contents, or of the record that a row would produce.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    /// The hash of the id, key and value.
+    content: u64,
+    /// The hashes of each header's name and value.
+    headers: Vec<(u64, u64)>,
+}
+
+impl Fingerprint {
+    pub(super) fn new<'h>(
+        id: &str,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = (&'h str, Option<&'h [u8]>)>,
+    ) -> Self {
+        let headers = headers.filter(|(name, _)| {
+            !VOLATILE_HEADERS
+                .iter()
+                .any(|prefix| name.starts_with(prefix))
+        });
+        Self {
+            content: hash((
+                id,
+                key.map(strip_json_wrapper),
+                value.map(strip_json_wrapper),
+            )),
+            headers: headers
+                .map(|(name, value)| (hash(name), hash(value.map(strip_json_wrapper))))
+                .collect(),
+        }
+    }
+
+    /// Returns whether this record and the row agree on every header they have in common. Other
+    /// headers are ignored because they may have been added to the configuration since delivery.
+    fn matches_headers(&self, row: &Self) -> bool {
+        row.headers.iter().all(|header| {
+            self.headers.contains(header) || self.headers.iter().all(|(name, _)| *name != header.0)
+        })
+    }
+}
+
+/// Returns, for each row, whether its delivery is verified.
+///
+/// Each record accounts for one row. Identical rows need one record each, or all of them are kept.
+/// Otherwise a record that is reread after a restart would be counted for a second row.
+pub(super) fn verify_rows<'r>(
+    records: &[Fingerprint],
+    rows: impl Iterator<Item = &'r Fingerprint>,
+) -> Vec<bool> {
+    let mut by_content: HashMap<u64, Vec<(usize, &Fingerprint)>> = HashMap::new();
+    // For each row: the number of matching records, and the maximum number of rows matched by any
+    // one of those records.
+    let mut tallies = Vec::new();
+    for (index, row) in rows.enumerate() {
+        by_content
+            .entry(row.content)
+            .or_default()
+            .push((index, row));
+        tallies.push((0, 1));
+    }
+    for record in records {
+        let candidates = by_content.get(&record.content).into_iter().flatten();
+        let matching_rows = candidates.filter(|(_, row)| record.matches_headers(row));
+        let count = matching_rows.clone().count();
+        for (index, _) in matching_rows {
+            if let Some((records, required)) = tallies.get_mut(*index) {
+                *records += 1;
+                *required = count.max(*required);
+            }
+        }
+    }
+    tallies
+        .into_iter()
+        .map(|(records, required)| records >= required)
+        .collect()
+}
+
+/// Strips `JsonConverter` quotes or schema, so that changing the converter does not block cleanup.
+fn strip_json_wrapper(bytes: &[u8]) -> Cow<'_, [u8]> {
+    match bytes.starts_with(b"\"") || bytes.starts_with(br#"{"schema":"#) {
+        true => decode_id(bytes),
+        false => Cow::Borrowed(bytes),
+    }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(key: &str, value: &str, headers: &[(&str, &str)]) -> Fingerprint {
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (*name, Some(value.as_bytes())));
+        Fingerprint::new("id", Some(key.as_bytes()), Some(value.as_bytes()), headers)
+    }
+
+    #[test]
+    fn record_matches_only_row_with_same_content_and_headers() {
+        let record = event(
+            "a",
+            "1",
+            &[("type", "x"), ("__debezium.context.runId", "1")],
+        );
+        let rows = [
+            event("b", "1", &[("type", "x")]),
+            event("a", "2", &[("type", "x")]),
+            event("a", "1", &[("type", "y")]),
+            event(
+                "\"a\"",
+                r#"{"schema":{},"payload":"1"}"#,
+                &[
+                    ("type", "x"),
+                    ("added", "z"),
+                    ("__debezium.context.runId", "2"),
+                ],
+            ),
+        ];
+        assert_eq!(
+            verify_rows(&[record], rows.iter()),
+            [false, false, false, true]
+        );
+    }
+
+    #[test]
+    fn identical_rows_need_a_record_each() {
+        let duplicates = [event("a", "1", &[]), event("a", "1", &[])];
+        assert_eq!(
+            verify_rows(&duplicates[..1], duplicates.iter()),
+            [false, false]
+        );
+        assert_eq!(verify_rows(&duplicates, duplicates.iter()), [true, true]);
+        assert_eq!(verify_rows(&duplicates, duplicates[..1].iter()), [true]);
+    }
+}

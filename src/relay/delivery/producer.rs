@@ -1,0 +1,162 @@
+//! The lifecycle of a connector's producer, which is kept across attempts and replaced on failure.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{Delivery, Suspects, limit_batch_size};
+use crate::config::DeliveryOptions;
+use crate::model::ConfirmedLsn;
+use crate::ops::ConnectorStatus;
+use crate::relay::error::RelayError;
+use crate::sink::{SinkError, SinkOptions};
+
+/// The owner of the current [`Delivery`] and of the state that its replacement inherits.
+pub(crate) struct Producer {
+    delivery: Option<Delivery>,
+    /// The configured options, plus the batch size limits learned from rejections.
+    options: SinkOptions,
+    /// The reason the last delivery was discarded. Its replacement reports this reason until the
+    /// broker acknowledges a record.
+    rewind_reason: Option<String>,
+}
+
+/// The final state of a delivery.
+pub(crate) struct DeliveryOutcome {
+    pub(crate) confirmed: ConfirmedLsn,
+    /// The number of unacknowledged records.
+    pub(crate) in_flight: usize,
+    /// The records that were in flight, if the broker rejected one of them.
+    pub(crate) suspects: Option<Suspects>,
+}
+
+impl DeliveryOutcome {
+    fn new(delivery: &Delivery) -> Self {
+        Self {
+            confirmed: delivery.confirmed(),
+            in_flight: delivery.in_flight(),
+            suspects: None,
+        }
+    }
+}
+
+impl Producer {
+    /// The time to wait for in-flight records after a claim is lost. It is shorter than the
+    /// interval at which other instances try to take over.
+    const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+
+    pub(crate) fn new(options: &SinkOptions) -> Self {
+        Self {
+            delivery: None,
+            options: options.clone(),
+            rewind_reason: None,
+        }
+    }
+
+    pub(crate) fn options(&self) -> &SinkOptions {
+        &self.options
+    }
+
+    /// Returns the current delivery, or opens a new one that sends `suspects` one at a time.
+    ///
+    /// # Errors
+    /// Fails if the sink cannot be opened.
+    pub(crate) async fn open(
+        &mut self,
+        limits: &DeliveryOptions,
+        status: &ConnectorStatus,
+        suspects: Option<Suspects>,
+    ) -> Result<&mut Delivery, SinkError> {
+        let delivery = match self.delivery.take() {
+            Some(delivery) => delivery,
+            None => {
+                let rewind_reason = self.rewind_reason.take();
+                let open_future = Delivery::open(
+                    &self.options,
+                    limits,
+                    status.clone(),
+                    rewind_reason,
+                    suspects,
+                );
+                status.alive_during(open_future).await?
+            }
+        };
+        Ok(self.delivery.insert(delivery))
+    }
+
+    pub(crate) fn current(&mut self) -> Option<&mut Delivery> {
+        self.delivery.as_mut()
+    }
+
+    pub(crate) fn confirmed(&self) -> ConfirmedLsn {
+        let delivery = self.delivery.as_ref();
+        delivery.map_or(ConfirmedLsn::NONE, Delivery::confirmed)
+    }
+
+    pub(crate) fn set_rewind_reason(&mut self, reason: String) {
+        self.rewind_reason = Some(reason);
+    }
+
+    /// Closes the delivery because `error` leaves the outcome of its records unknown (rule R3).
+    pub(crate) async fn discard(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
+        let delivery = self.delivery.take()?;
+        let mut outcome = DeliveryOutcome::new(&delivery);
+        if error.has_poison_record_in_flight() {
+            outcome.suspects = delivery.suspects();
+            tracing::warn!(
+                "One of {} in-flight records was rejected: {error}. Resending the records one at a time to \
+                 identify which one.",
+                outcome.in_flight,
+            );
+        }
+        delivery.close().await;
+        if let RelayError::Sink(SinkError::Refused(failure)) = error {
+            limit_batch_size(&mut self.options, failure).await;
+        }
+        Some(outcome)
+    }
+
+    /// Handles the loss of the database session that held this instance's claim on the events.
+    ///
+    /// Another instance may now deliver them, and records from this instance must not arrive after
+    /// later ones, so the delivery is kept only if it has nothing in flight. The WAL relay's
+    /// producer, in contrast, survives a lost connection (rule R4).
+    pub(crate) async fn on_claim_lost(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
+        let delivery = self.delivery.as_mut()?;
+        delivery.on_disconnected();
+        let collect_result = match timeout(Self::DRAIN_TIMEOUT, delivery.drain()).await {
+            Ok(drain_result) => drain_result,
+            Err(_) => delivery.collect(),
+        };
+        let failure = match &collect_result {
+            Err(drain_error) => drain_error,
+            Ok(()) if !error.preserves_producer() => error,
+            Ok(()) if delivery.in_flight() == 0 => return Some(DeliveryOutcome::new(delivery)),
+            Ok(()) => return self.close().await,
+        };
+        self.set_rewind_reason(failure.to_string());
+        self.discard(failure).await
+    }
+
+    /// Closes the delivery. Records in flight are withdrawn.
+    pub(crate) async fn close(&mut self) -> Option<DeliveryOutcome> {
+        let delivery = self.delivery.take()?;
+        let outcome = DeliveryOutcome::new(&delivery);
+        delivery.close().await;
+        Some(outcome)
+    }
+
+    /// Closes the delivery at shutdown. The argument describes what happens to unacknowledged
+    /// events.
+    pub(crate) async fn shut_down(&mut self, consequence: &str) {
+        match self.close().await.map(|outcome| outcome.in_flight) {
+            None => {}
+            Some(0) => tracing::info!("Stopped. All sent events were acknowledged."),
+            Some(unacknowledged) => {
+                tracing::warn!(
+                    "Stopped before all events were acknowledged: {unacknowledged} {consequence}."
+                );
+            }
+        }
+    }
+}

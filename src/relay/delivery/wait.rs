@@ -1,0 +1,53 @@
+//! Waiting for the broker when there is no replication stream to keep alive.
+
+use std::time::{Duration, Instant};
+
+use super::{Delivery, DeliveryHealth, WaitStrategy};
+use crate::ops;
+use crate::relay::error::RelayError;
+use crate::relay::stop::Stop;
+
+/// A wait strategy that collects delivery reports until a stop is requested.
+pub(crate) struct BrokerWait<'w, 'c> {
+    pub(crate) health: &'w mut DeliveryHealth<'c>,
+    pub(crate) stop: &'w Stop,
+    pub(crate) status: &'w ops::ConnectorStatus,
+}
+
+impl WaitStrategy for BrokerWait<'_, '_> {
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+        tokio::select! {
+            biased;
+            () = self.stop.requested() => return Err(RelayError::Overdue),
+            () = delivery.wait_for_report_eagerly() => {}
+        }
+        self.status.record_alive();
+        delivery.collect()?;
+        self.health.report(delivery.stall_reason());
+        Ok(())
+    }
+}
+
+/// A wait strategy that also queries the database periodically, so that a lost claim is detected
+/// while the broker is unavailable.
+pub(crate) struct CheckedWait<'w, 'c, F> {
+    pub(crate) wait: BrokerWait<'w, 'c>,
+    /// The time of the next check.
+    pub(crate) next_check: &'w mut Instant,
+    pub(crate) interval: Duration,
+    /// The check. It receives the time at which the oldest record in flight was sent.
+    pub(crate) check: F,
+}
+
+impl<F> WaitStrategy for CheckedWait<'_, '_, F>
+where
+    F: AsyncFn(Option<Instant>) -> Result<(), RelayError>,
+{
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+        if Instant::now() >= *self.next_check {
+            Box::pin((self.check)(delivery.oldest())).await?;
+            *self.next_check = Instant::now() + self.interval;
+        }
+        self.wait.wait(delivery).await
+    }
+}

@@ -1,0 +1,114 @@
+//! Errors for events that block delivery, including their location and cause.
+
+use crate::model::{Lsn, Outbox};
+use crate::sink::DeliveryFailure;
+use crate::translate::{EventProblem, Position};
+
+/// An error for an event that cannot be sent in its current form.
+#[derive(Debug, thiserror::Error)]
+#[error("event {event} from {outbox}, {at}, cannot be sent: {why}; {}", .at.suggested_fix())]
+pub struct EventError {
+    /// The event's id as text.
+    pub event: String,
+    /// The outbox that the event was written to.
+    pub outbox: Outbox,
+    /// The location of the event.
+    pub at: EventLocation,
+    pub why: EventRejection,
+}
+
+impl EventError {
+    /// Returns whether the event itself is at fault, so that a dead letter can replace it.
+    /// Otherwise delivery waits until the external cause, such as the topic, is fixed.
+    pub(crate) fn is_caused_by_event(&self) -> bool {
+        match &self.why {
+            EventRejection::Event(_) => true,
+            EventRejection::Record(failure) => failure.is_event_specific(),
+            EventRejection::DeadLetter { letter, .. } => letter.is_event_specific(),
+        }
+    }
+}
+
+/// The location at which an event was read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventLocation {
+    /// In the stream, in the transaction that commits at this position.
+    Transaction(Lsn),
+    /// In the stream, as a non-transactional message at this position.
+    Message(Lsn),
+    /// In the snapshot of rows that predate the slot.
+    Snapshot,
+    /// In the rows being replayed.
+    Replay,
+    /// In a polled table.
+    Table,
+    /// In a SQL Server change table.
+    ChangeTable,
+}
+
+impl EventLocation {
+    /// Returns the location of a streamed event.
+    pub(crate) fn from_position(position: Position) -> Self {
+        match position.is_in_transaction() {
+            true => Self::Transaction(position.commit_lsn()),
+            false => Self::Message(position.commit_lsn()),
+        }
+    }
+
+    fn suggested_fix(self) -> &'static str {
+        match self {
+            Self::Transaction(_) | Self::Message(_) => {
+                "fix the cause, or skip the event with outboxd skip"
+            }
+            Self::Snapshot => "fix the cause or delete the row, then restart",
+            Self::Replay => "fix the cause, or select different events",
+            Self::Table => "fix the cause, or discard the row with outboxd dead discard",
+            Self::ChangeTable => {
+                "fix the cause, or set outboxd.poison.policy=dead-letter to dead-letter such events"
+            }
+        }
+    }
+}
+
+impl std::fmt::Display for EventLocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Transaction(lsn) => write!(f, "in the transaction that commits at {lsn}"),
+            Self::Message(lsn) => write!(f, "emitted outside a transaction at {lsn}"),
+            Self::Snapshot => f.write_str("read by the snapshot"),
+            Self::Replay => f.write_str("selected for replay"),
+            Self::Table => f.write_str("pending in its table"),
+            Self::ChangeTable => f.write_str("pending in its change table"),
+        }
+    }
+}
+
+/// The reason an event cannot be sent.
+#[derive(Debug, thiserror::Error)]
+pub enum EventRejection {
+    /// The event cannot be converted to a record.
+    #[error(transparent)]
+    Event(#[from] EventProblem),
+    /// The broker or the client library rejected this event's record specifically.
+    #[error(transparent)]
+    Record(DeliveryFailure),
+    /// Neither the event nor its dead letter can be sent.
+    #[error("{why}; the dead letter could not be sent either: {letter}")]
+    DeadLetter {
+        /// The reason the event cannot be sent.
+        why: Box<EventRejection>,
+        /// The reason the dead letter was rejected.
+        letter: DeliveryFailure,
+    },
+}
+
+impl EventRejection {
+    /// Adds the failure of the event's dead letter.
+    pub(crate) fn with_dead_letter(self, failure: DeliveryFailure) -> Self {
+        let reason = Box::new(self);
+        Self::DeadLetter {
+            why: reason,
+            letter: failure,
+        }
+    }
+}

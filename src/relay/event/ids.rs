@@ -1,0 +1,130 @@
+//! Compact sets of event IDs.
+
+use std::borrow::Cow;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+/// A hash of an event ID, for storing large numbers of IDs. Two IDs collide with a probability of
+/// one in 2^64.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct IdHash(u64);
+
+impl IdHash {
+    /// Hashes an ID in its database representation.
+    pub(crate) fn new(id: &[u8]) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(id))
+    }
+
+    /// Returns whether the hash belongs to the given shard, out of the given number of shards.
+    pub(crate) fn is_in_shard(self, shard: u64, shard_count: u64) -> bool {
+        self.0.checked_rem(shard_count).unwrap_or_default() == shard
+    }
+}
+
+/// Recovers the database representation of a string or integer from any converter's output.
+/// `JsonConverter` quotes strings, and with `schemas.enable` wraps the value in an envelope.
+pub(crate) fn decode_id(value: &[u8]) -> Cow<'_, [u8]> {
+    use serde_json::Value;
+    if !matches!(value.first(), Some(b'"' | b'{')) {
+        return Cow::Borrowed(value);
+    }
+    let json = match serde_json::from_slice(value) {
+        Ok(Value::Object(mut envelope)) => envelope.remove("payload"),
+        Ok(json) => Some(json),
+        Err(_) => None,
+    };
+    match json {
+        Some(Value::String(text)) => Cow::Owned(text.into_bytes()),
+        Some(Value::Number(number)) => Cow::Owned(number.to_string().into_bytes()),
+        _ => Cow::Borrowed(value),
+    }
+}
+
+/// A set of IDs with an occurrence count for each, using nine bytes per ID.
+#[derive(Debug, Default)]
+pub(crate) struct IdSet {
+    hashes: Vec<IdHash>,
+    counts: Vec<u8>,
+}
+
+impl IdSet {
+    pub(crate) fn new(mut hashes: Vec<IdHash>) -> Self {
+        hashes.sort_unstable();
+        hashes.dedup();
+        let counts = vec![0; hashes.len()];
+        Self { hashes, counts }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.hashes.len()
+    }
+
+    pub(crate) fn contains(&self, hash: IdHash) -> bool {
+        self.hashes.binary_search(&hash).is_ok()
+    }
+
+    /// Counts an occurrence. Returns the previous count, or `None` if the ID is not in the set.
+    pub(crate) fn mark_seen(&mut self, hash: IdHash) -> Option<u8> {
+        let index = self.hashes.binary_search(&hash).ok()?;
+        let counts = self.counts.get_mut(index)?;
+        let previous = *counts;
+        *counts = previous.saturating_add(1);
+        Some(previous)
+    }
+
+    /// Returns the IDs that have not been seen.
+    pub(crate) fn unseen(&self) -> impl Iterator<Item = IdHash> {
+        let entries = self.hashes.iter().zip(&self.counts);
+        entries
+            .filter(|(_, counts)| **counts == 0)
+            .map(|(hash, _)| *hash)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_decodes_identically_from_every_converter() {
+        for (id, headers) in [
+            (
+                "0190-a",
+                [
+                    "0190-a",
+                    r#""0190-a""#,
+                    r#"{"schema":{"type":"string"},"payload":"0190-a"}"#,
+                ],
+            ),
+            ("17", ["17", r#""17""#, r#"{"schema":{},"payload":17}"#]),
+            (r#"{"x"#, [r#"{"x"#; 3]),
+        ] {
+            for header in headers {
+                assert_eq!(decode_id(header.as_bytes()), id.as_bytes(), "{header}");
+            }
+        }
+    }
+
+    #[test]
+    fn seen_ids_are_counted_and_others_remain_unseen() {
+        let hash = |id: &str| IdHash::new(id.as_bytes());
+        let mut ids = IdSet::new(["a", "b", "c", "b"].map(hash).to_vec());
+        assert_eq!((ids.len(), ids.contains(hash("d"))), (3, false));
+        assert_eq!(ids.mark_seen(hash("a")), Some(0));
+        assert_eq!(ids.mark_seen(hash("a")), Some(1));
+        assert_eq!(ids.mark_seen(hash("d")), None);
+        let mut unseen: Vec<IdHash> = ids.unseen().collect();
+        let mut expected = ["b", "c"].map(hash);
+        unseen.sort();
+        expected.sort();
+        assert_eq!(unseen, expected);
+    }
+
+    #[test]
+    fn each_id_belongs_to_exactly_one_shard() {
+        for id in ["a", "b", "c"] {
+            let hash = IdHash::new(id.as_bytes());
+            let shards = (0..3).filter(|shard| hash.is_in_shard(*shard, 3));
+            assert_eq!(shards.count(), 1);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Reads the rows of outbox tables as events.
+
+mod send;
+
+use std::vec;
+
+pub(in crate::relay) use send::{ScanProgress, ScanSender};
+
+use super::event_from_row;
+use super::ids::{IdHash, IdSet};
+use crate::model::{RelationId, TableName};
+use crate::relay::error::RelayError;
+use crate::source::table::{FetchSize, RowSelection, StoredRow, Table, TableReader};
+use crate::translate::{Event, EventTranslator};
+
+/// A scan over the rows stored in tables, one table at a time.
+pub(crate) struct RowScan<'r> {
+    reader: &'r dyn TableReader,
+    tables: vec::IntoIter<(&'r Table, &'r RowSelection)>,
+    /// The table currently being read.
+    table: Option<(RelationId, &'r TableName)>,
+    buffered_rows: vec::IntoIter<StoredRow>,
+    fetch_size: FetchSize,
+    /// The number of rows read.
+    rows_read: u64,
+    /// The ID of the last event fetched from the current table.
+    last_event_id: Option<String>,
+    /// The events to include; `None` includes all.
+    id_filter: Option<&'r IdSet>,
+    keeps_locks: bool,
+}
+
+/// A scanned row and its table.
+pub(crate) struct ScannedRow {
+    relation: RelationId,
+    row: StoredRow,
+    /// The number of rows read before this one.
+    number: u64,
+}
+
+impl ScannedRow {
+    /// Converts the row to an event.
+    pub(crate) fn event(&self) -> Result<Event<'_>, RelayError> {
+        Ok(event_from_row(self.relation, &self.row)?)
+    }
+}
+
+impl<'r> RowScan<'r> {
+    pub(crate) fn new(
+        reader: &'r dyn TableReader,
+        tables: impl Iterator<Item = (&'r Table, &'r RowSelection)>,
+    ) -> Self {
+        Self {
+            reader,
+            tables: tables.collect::<Vec<_>>().into_iter(),
+            table: None,
+            buffered_rows: Vec::new().into_iter(),
+            fetch_size: FetchSize::default(),
+            rows_read: 0,
+            last_event_id: None,
+            id_filter: None,
+            keeps_locks: true,
+        }
+    }
+
+    /// Restricts the scan to the given events.
+    pub(crate) fn id_filter(self, only: Option<&'r IdSet>) -> Self {
+        Self {
+            id_filter: only,
+            ..self
+        }
+    }
+
+    /// Releases table locks early, so that a slow scan blocks no other session. Each table is then
+    /// read from a separate snapshot.
+    pub(crate) fn without_locks(self) -> Self {
+        Self {
+            keeps_locks: false,
+            ..self
+        }
+    }
+
+    /// Returns the next row, registering each table's structure with `translator`.
+    ///
+    /// # Errors
+    /// Fails if a table cannot be read or cannot be relayed in its current form.
+    pub(crate) async fn next(
+        &mut self,
+        translator: &mut EventTranslator,
+    ) -> Result<Option<ScannedRow>, RelayError> {
+        loop {
+            if let Some((relation, table)) = self.table {
+                if let Some(row) = self.buffered_rows.next() {
+                    if let Some(id_filter) = self.id_filter {
+                        let event = event_from_row(relation, &row)?;
+                        let id = translator.row_id(&event).unwrap_or_default();
+                        if !id_filter.contains(IdHash::new(id)) {
+                            continue;
+                        }
+                    }
+                    let number = self.rows_read;
+                    self.rows_read += 1;
+                    return Ok(Some(ScannedRow {
+                        relation,
+                        row,
+                        number,
+                    }));
+                }
+                let fetched = self.reader.fetch(&mut self.fetch_size).await;
+                let fetched = fetched.map_err(|error| {
+                    RelayError::from(error).with_table_context(table, self.last_event_id.take())
+                })?;
+                if let Some(row) = fetched.last() {
+                    let event = translator.identify(&event_from_row(relation, row)?);
+                    self.last_event_id = event.map(|(id, _)| id);
+                    self.buffered_rows = fetched.into_iter();
+                    continue;
+                }
+                self.reader.close().await?;
+                self.table = None;
+            }
+            let Some((table, selection)) = self.tables.next() else {
+                return Ok(None);
+            };
+            self.reader.open(table, selection).await?;
+            if !self.keeps_locks {
+                self.reader.release_locks().await?;
+            }
+            translator.register_relation(&table.relation, &table.facts)?;
+            self.table = Some((table.relation.id, table.name()));
+            self.fetch_size = FetchSize::default();
+            self.last_event_id = None;
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Sends the rows of a scan, for a snapshot or a replay.
+
+use std::collections::VecDeque;
+
+use super::{RowScan, ScannedRow};
+use crate::model::{ErrorClass, Lsn, TableName};
+use crate::relay::backoff::Backoff;
+use crate::relay::delivery::{BrokerWait, WaitStrategy};
+use crate::relay::error::{EventError, EventLocation, RelayError};
+use crate::relay::event::EventSender;
+use crate::sink::{RetryDelay, SinkError};
+use crate::translate::Position;
+
+/// A sender that delivers scanned rows in order, as a single transaction.
+pub(crate) struct ScanSender<'s, 'c> {
+    sender: EventSender<'s, BrokerWait<'s, 'c>>,
+    location: EventLocation,
+    lsn: Lsn,
+    /// Rows whose records are unacknowledged, oldest first.
+    in_flight: VecDeque<ScannedRow>,
+    /// Rows that were in flight when a producer failed. They are resent first.
+    retry_queue: VecDeque<ScannedRow>,
+    backoff: Backoff,
+}
+
+/// The progress of a scan.
+pub(crate) struct ScanProgress<'r> {
+    /// The table being read; `None` while waiting for the final acknowledgements.
+    pub(crate) table: Option<&'r TableName>,
+    /// The number of rows read.
+    pub(crate) rows_read: u64,
+    /// The number of rows acknowledged.
+    pub(crate) rows_acknowledged: u64,
+}
+
+impl<'s, 'c> ScanSender<'s, 'c> {
+    /// Creates a sender for rows read as of `lsn`. Errors report the given event location.
+    pub(crate) fn new(
+        sender: EventSender<'s, BrokerWait<'s, 'c>>,
+        location: EventLocation,
+        lsn: Lsn,
+    ) -> Self {
+        Self {
+            sender,
+            location,
+            lsn,
+            in_flight: VecDeque::new(),
+            retry_queue: VecDeque::new(),
+            backoff: Backoff::new(),
+        }
+    }
+
+    /// Sends all rows and waits until they are acknowledged. An event that cannot be sent aborts
+    /// the scan, unless a callback for rejected events is given.
+    ///
+    /// # Errors
+    /// Returns the error that aborted the scan, or [`RelayError::Overdue`] if a stop was requested.
+    pub(crate) async fn send_all(
+        mut self,
+        mut rows: RowScan<'_>,
+        on_progress: &mut dyn FnMut(ScanProgress<'_>),
+        mut on_rejected: Option<&mut dyn FnMut(&EventError)>,
+    ) -> Result<(), RelayError> {
+        let mut skipped = 0;
+        // `lsn` is not needed here: rows are identified by their index alone.
+        let Position { begin, .. } = Position::from_table_row(Lsn::ZERO, 0);
+        self.sender.delivery.begin(begin)?;
+        loop {
+            let outcome = match self.next(&mut rows).await? {
+                Some(row) => self.send_row(row).await,
+                None if self.sender.delivery.in_flight() > 0 => self.wait().await,
+                None => break,
+            };
+            match (outcome, &mut on_rejected) {
+                (Ok(()), _) => {}
+                (Err(RelayError::Event(error)), Some(on_rejected)) => {
+                    // The rejected row was pushed last and is not in flight.
+                    self.in_flight.pop_back();
+                    skipped += 1;
+                    on_rejected(&error);
+                }
+                (Err(error), _) => self.retry(error).await?,
+            }
+            while self.in_flight.len() > self.sender.delivery.in_flight() {
+                self.in_flight.pop_front();
+                self.backoff.reset();
+            }
+            let pending = self.in_flight.len() + self.retry_queue.len();
+            on_progress(ScanProgress {
+                table: rows.table.map(|(_, name)| name),
+                rows_read: rows.rows_read,
+                rows_acknowledged: rows.rows_read - pending as u64 - skipped,
+            });
+        }
+        self.sender.delivery.commit(self.lsn)
+    }
+
+    async fn next(&mut self, rows: &mut RowScan<'_>) -> Result<Option<ScannedRow>, RelayError> {
+        if let Some(row) = self.retry_queue.pop_front() {
+            return Ok(Some(row));
+        }
+        let EventSender {
+            translator,
+            status,
+            waiter,
+            ..
+        } = &mut self.sender;
+        tokio::select! {
+            row = status.alive_during(rows.next(translator)) => row,
+            () = waiter.stop.requested() => Err(RelayError::Overdue),
+        }
+    }
+
+    async fn send_row(&mut self, row: ScannedRow) -> Result<(), RelayError> {
+        self.sender.delivery.tick();
+        let outcome = self.send_event(&row).await;
+        if outcome.is_err() || self.sender.delivery.is_sent() {
+            self.in_flight.push_back(row);
+        }
+        self.sender.delivery.mark_handled();
+        outcome
+    }
+
+    async fn send_event(&mut self, row: &ScannedRow) -> Result<(), RelayError> {
+        let position = Position::from_table_row(self.lsn, row.number);
+        let event = row.event()?;
+        self.sender.send(&event, position, self.location).await
+    }
+
+    async fn wait(&mut self) -> Result<(), RelayError> {
+        let EventSender {
+            delivery, waiter, ..
+        } = &mut self.sender;
+        waiter.wait(delivery).await
+    }
+
+    /// Requeues undelivered rows ahead of unread ones if `error` is recoverable. A new producer
+    /// resends them. If one of them was rejected, they are sent one at a time to identify it.
+    async fn retry(&mut self, error: RelayError) -> Result<(), RelayError> {
+        match error {
+            RelayError::Sink(SinkError::Refused(failure))
+                if failure.class() != ErrorClass::Fatal =>
+            {
+                if failure.class() != ErrorClass::Poison {
+                    self.back_off(failure.to_string(), failure.pause()).await?;
+                }
+                let delivery = &mut *self.sender.delivery;
+                delivery.replace_producer(&failure).await?;
+                if failure.class() == ErrorClass::Poison {
+                    delivery.isolate_next(self.in_flight.len());
+                }
+            }
+            RelayError::Event(error) if !error.is_caused_by_event() => {
+                // Otherwise each retry would report the producer's reason, which names no event.
+                self.sender.delivery.set_stall_reason(error.to_string());
+                self.back_off(error.to_string(), RetryDelay::Long).await?;
+                self.sender.delivery.isolate_next(self.in_flight.len());
+            }
+            error => return Err(error),
+        }
+        self.in_flight.append(&mut self.retry_queue);
+        std::mem::swap(&mut self.in_flight, &mut self.retry_queue);
+        Ok(())
+    }
+
+    /// Reports a transient problem and backs off.
+    async fn back_off(&mut self, reason: String, delay: RetryDelay) -> Result<(), RelayError> {
+        let BrokerWait {
+            health,
+            stop,
+            status,
+        } = &mut self.sender.waiter;
+        health.report(Some(reason));
+        tokio::select! {
+            () = status.alive_during(tokio::time::sleep(self.backoff.next(delay))) => Ok(()),
+            () = stop.requested() => Err(RelayError::Overdue),
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Construction of a translator from a configuration.
+
+use std::sync::Arc;
+
+use crate::config::{Common, Config, ContextHeaders};
+use crate::relay::error::RelayError;
+use crate::source::SourceOrigin;
+use crate::source::poll::PollSource;
+use crate::translate::{EventTranslator, TranslatorConfig};
+
+/// Builds the translator for a configuration. `run_id` identifies this run in the context headers,
+/// like the ID of a Debezium task.
+///
+/// # Errors
+/// Fails if the header converter cannot serialise the context headers.
+pub(crate) fn translator(config: &Config, run_id: &str) -> Result<EventTranslator, RelayError> {
+    build_translator(config, config.source.origin(), run_id)
+}
+
+/// Builds the translator for any kind of source.
+///
+/// # Errors
+/// See [`translator`].
+pub(crate) fn build_translator(
+    config: &Common,
+    origin: SourceOrigin<'_>,
+    run_id: &str,
+) -> Result<EventTranslator, RelayError> {
+    let context = match &config.context_headers {
+        None => Vec::new(),
+        Some(context) => {
+            let values = [&context.logical_name, "0", origin.connector, run_id];
+            let values = values.map(str::to_owned);
+            ContextHeaders::NAMES.into_iter().zip(values).collect()
+        }
+    };
+    EventTranslator::new(build_rules(config, origin, &context)).map_err(RelayError::ContextHeaders)
+}
+
+/// Returns the translation rules of a configuration.
+pub(crate) fn rules<'c>(
+    config: &Config,
+    context_headers: &'c [(&'c str, String)],
+) -> TranslatorConfig<'c> {
+    build_rules(config, config.source.origin(), context_headers)
+}
+
+fn build_rules<'c>(
+    config: &Common,
+    origin: SourceOrigin<'_>,
+    context_headers: &'c [(&'c str, String)],
+) -> TranslatorConfig<'c> {
+    TranslatorConfig {
+        router: config.router.clone(),
+        converters: config.convert.clone(),
+        expansion: config.expansion,
+        chain: Arc::clone(&config.transforms),
+        topic_prefix: config.topic_prefix.clone(),
+        selection: origin.tables.clone(),
+        messages: origin.messages.cloned(),
+        decoder: config.decoding,
+        null_headers: config.null_headers,
+        null_values: config.null_values,
+        position_headers: config.position_headers,
+        context_headers,
+    }
+}

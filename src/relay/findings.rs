@@ -1,0 +1,47 @@
+//! Findings reported by `outboxd check`.
+//!
+//! This module covers sinks and configurations. Findings about a source are defined with that
+//! source or its relay loop.
+
+mod broker;
+mod service_bus;
+
+pub use broker::{check_broker, topics};
+pub use service_bus::check_service_bus;
+
+pub use super::error::PreflightError;
+pub use super::log::findings::{
+    SlotUse, check_database, check_server, check_slot, check_slot_history, check_standbys,
+    check_stream, check_synchronous_standby_names, existing_rows_warning,
+};
+pub use crate::model::{Finding, Fix, Severity};
+pub use crate::source::postgres::findings::{
+    check_version, diagnose_login, diagnose_replication_login,
+};
+
+use crate::config;
+use crate::model::advice;
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::{
+    Fix as Mend, PreflightError as Unfit, check_broker as of_broker, check_database as of_database,
+    check_server as of_server, check_service_bus as of_service_bus, check_slot as of_slot,
+    check_slot_history as of_slot_history, check_standbys as of_standbys,
+    check_stream as of_stream, check_synchronous_standby_names as of_synchronous,
+    check_version as of_version, config_warning as of_configuration, diagnose_login as of_login,
+    diagnose_replication_login as of_replication_login,
+    existing_rows_warning as of_rows_before_the_slot,
+};
+
+/// Converts a configuration finding about an ineffective option into a warning.
+pub fn config_warning(finding: &config::ConfigFinding) -> Finding {
+    let key = match finding.key.as_str() {
+        "" => String::new(),
+        key => format!("{key}: "),
+    };
+    Finding::warning(
+        format!("{}: {key}{}.", finding.origin, finding.what),
+        advice(finding.remedy.clone()),
+    )
+}

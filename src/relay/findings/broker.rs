@@ -1,0 +1,205 @@
+//! Findings about Kafka brokers and topics.
+
+use std::collections::BTreeSet;
+
+use crate::model::{Finding, TopicName, advice};
+use crate::router;
+use crate::sink::{BrokerError, BrokerErrorKind, ClusterInfo};
+
+/// Returns the topics for these routing values, and a finding for each value that cannot be routed.
+pub fn topics(router: &router::Options, values: &[String]) -> (Vec<TopicName>, Vec<Finding>) {
+    let (mut topics, mut findings) = (BTreeSet::new(), Vec::new());
+    for value in values {
+        match router.route.route(value) {
+            Ok(topic) => {
+                topics.insert(topic);
+            }
+            Err(error) => findings.push(Finding::warning(
+                format!("The outbox contains a row that cannot be routed: {error}."),
+                advice("correct these options, or keep such rows out of the outbox"),
+            )),
+        }
+    }
+    (topics.into_iter().collect(), findings)
+}
+
+/// Checks the brokers and the known destination topics.
+pub fn check_broker(
+    result: &Result<ClusterInfo, BrokerError>,
+    topics: &[TopicName],
+) -> Vec<Finding> {
+    match result {
+        Ok(facts) => check_reachable_broker(facts, topics),
+        Err(error) => vec![broker_error_finding(error)],
+    }
+}
+
+fn check_reachable_broker(facts: &ClusterInfo, topics: &[TopicName]) -> Vec<Finding> {
+    let mut findings = vec![Finding::ok(format!(
+        "Kafka is reachable: {}.",
+        facts.brokers.join(", ")
+    ))];
+    if !facts.troubles.is_empty() {
+        findings.push(Finding::warning(
+            format!(
+                "Errors while connecting to Kafka: {}.",
+                facts.troubles.join("; ")
+            ),
+            advice(
+                "check the host names in bootstrap.servers and make sure that each broker is running",
+            ),
+        ));
+    }
+    let (existing_topics, missing_topics): (Vec<&TopicName>, Vec<&TopicName>) = topics
+        .iter()
+        .partition(|topic| facts.topics.contains_key(topic.as_str()));
+    if !existing_topics.is_empty() {
+        findings.push(Finding::ok(format!(
+            "Existing topics: {}.",
+            join_topics(&existing_topics)
+        )));
+    }
+    if !missing_topics.is_empty() {
+        findings.push(missing_topics_finding(
+            &join_topics(&missing_topics),
+            facts.creates_topics,
+        ));
+    }
+    if topics.is_empty() {
+        findings.push(unknown_topics_finding(facts.creates_topics));
+    }
+    findings
+}
+
+fn missing_topics_finding(topics: &str, auto_creates: Option<bool>) -> Finding {
+    match auto_creates {
+        Some(true) => Finding::ok(format!(
+            "Missing topics: {topics}; the broker will create them with its default settings on the first write."
+        )),
+        Some(false) => Finding::wait(
+            format!(
+                "Missing topics: {topics}; the broker does not create topics automatically \
+                 (auto.create.topics.enable=false), so events for these topics would block all later events."
+            ),
+            advice(
+                "create them with kafka-topics.sh --create --topic …, specifying the partition count and replication factor",
+            ),
+        ),
+        None => Finding::warning(
+            format!(
+                "Missing topics: {topics}; could not determine whether the broker creates topics \
+                 automatically."
+            ),
+            advice("create them in advance; Event Hubs and other services may require this"),
+        ),
+    }
+}
+
+/// Returns the finding for an empty outbox, whose destination topics are not yet known.
+fn unknown_topics_finding(auto_creates: Option<bool>) -> Finding {
+    const UNKNOWN_TOPICS: &str = "The destination topics are unknown until the outbox has rows";
+    match auto_creates {
+        Some(true) => Finding::ok(format!(
+            "{UNKNOWN_TOPICS}; the broker will create missing topics with its default settings on the first write."
+        )),
+        Some(false) => Finding::warning(
+            format!(
+                "{UNKNOWN_TOPICS}; the broker does not create topics automatically (auto.create.topics.enable=false)."
+            ),
+            advice("create each topic before any event is sent to it"),
+        ),
+        None => Finding::warning(
+            format!(
+                "{UNKNOWN_TOPICS}; could not determine whether the broker creates topics automatically."
+            ),
+            advice("create each topic before any event is sent to it"),
+        ),
+    }
+}
+
+fn broker_error_finding(error: &BrokerError) -> Finding {
+    let wait_finding = |problem: &str, fix: &str| {
+        Finding::wait(
+            format!("{problem}: {error}."),
+            advice(format!("{fix}; `run` will keep retrying")),
+        )
+    };
+    match error.kind {
+        BrokerErrorKind::Settings => Finding::error(
+            format!("The Kafka client rejected its settings: {error}."),
+            advice("correct bootstrap.servers and the producer.* settings"),
+        ),
+        BrokerErrorKind::Name => wait_finding(
+            "Could not resolve the host name of a Kafka broker",
+            "check bootstrap.servers, and that the brokers' advertised names (advertised.listeners) resolve from this host",
+        ),
+        BrokerErrorKind::Tls => wait_finding(
+            "TLS with Kafka failed",
+            "check security.protocol, ssl.truststore.location (or ssl.ca.location), and that the broker's port uses TLS",
+        ),
+        BrokerErrorKind::Sasl => wait_finding(
+            "SASL authentication with Kafka failed",
+            "check sasl.mechanism and sasl.jaas.config (or sasl.username and sasl.password)",
+        ),
+        BrokerErrorKind::Unreachable => wait_finding(
+            "Kafka is unreachable",
+            "check that a broker is running at bootstrap.servers and that security.protocol matches the broker's listener",
+        ),
+        BrokerErrorKind::Refused => wait_finding(
+            "Kafka rejected the request",
+            "check the client's permissions (Write and Describe on the topics, IdempotentWrite on the cluster)",
+        ),
+    }
+}
+
+fn join_topics(topics: &[&TopicName]) -> String {
+    let names: Vec<&str> = topics.iter().map(|topic| topic.as_str()).collect();
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Severity;
+
+    fn severities(creates_topics: Option<bool>, topics: &[&str]) -> Vec<Severity> {
+        let facts = ClusterInfo {
+            brokers: vec!["b:9092".to_owned()],
+            topics: [("claims.claim.events".to_owned(), 3)].into(),
+            creates_topics,
+            troubles: Vec::new(),
+        };
+        let topics: Vec<TopicName> = topics
+            .iter()
+            .map(|name| TopicName::new(*name).unwrap())
+            .collect();
+        let findings = check_broker(&Ok(facts), &topics);
+        findings.iter().map(|finding| finding.severity).collect()
+    }
+
+    #[test]
+    fn missing_topic_severity_depends_on_auto_creation() {
+        use Severity::{Ok, Wait, Warning};
+        let topics = ["claims.claim.events", "claims.policy.events"];
+        assert_eq!(severities(Some(true), &topics), [Ok, Ok, Ok]);
+        assert_eq!(severities(Some(false), &topics), [Ok, Ok, Wait]);
+        assert_eq!(severities(None, &topics), [Ok, Ok, Warning]);
+        assert_eq!(severities(Some(false), &topics[..1]), [Ok, Ok]);
+        assert_eq!(severities(Some(false), &[]), [Ok, Warning]);
+    }
+
+    #[test]
+    fn only_invalid_settings_are_an_error() {
+        let max_severity = |kind| {
+            let reasons = "why".to_owned();
+            let error = BrokerError { kind, reasons };
+            let findings = check_broker(&Err(error), &[]);
+            findings.iter().map(|finding| finding.severity).max()
+        };
+        assert_eq!(
+            max_severity(BrokerErrorKind::Settings),
+            Some(Severity::Error)
+        );
+        assert_eq!(max_severity(BrokerErrorKind::Tls), Some(Severity::Wait));
+    }
+}

@@ -1,0 +1,252 @@
+//! Findings about captured tables that are not outboxes.
+
+use std::collections::BTreeMap;
+
+use super::table::describe_event_columns;
+use crate::config::Config;
+use crate::model::{Finding, TableName, advice};
+use crate::source::postgres::{IgnoreReason, OtherTable, StreamFacts, TableKind};
+
+/// The maximum number of names listed in one message.
+const MAX_LISTED_NAMES: usize = 5;
+
+/// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
+pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = describe_ignored_tables(stream)
+        .into_iter()
+        .map(Finding::ok)
+        .collect();
+    for (kind, others) in group_by_kind(stream) {
+        match kind {
+            TableKind::Outbox | TableKind::Foreign | TableKind::PassedOver(_) => {}
+            TableKind::SentAsItIs => {
+                let (outboxes, others): (Vec<_>, Vec<_>) = others
+                    .into_iter()
+                    .partition(|table| resembles_outbox(table, config));
+                findings.extend(unmatched_predicate_finding(&outboxes, config));
+                findings.extend(unrouted_tables_finding(&others, config));
+            }
+            TableKind::Unreadable => findings.push(unreadable_tables_finding(&others, config)),
+        }
+    }
+    findings
+}
+
+/// Describes the ignored tables, with one line per reason.
+pub(crate) fn describe_ignored_tables(stream: &StreamFacts) -> Vec<String> {
+    let lines = group_by_kind(stream).into_iter();
+    let lines = lines.filter_map(|(kind, others)| match kind {
+        TableKind::PassedOver(reason) => Some(format_ignored(&others, reason)),
+        _ => None,
+    });
+    lines.collect()
+}
+
+fn group_by_kind(stream: &StreamFacts) -> BTreeMap<TableKind, Vec<&OtherTable>> {
+    let mut groups: BTreeMap<TableKind, Vec<&OtherTable>> = BTreeMap::new();
+    for other in &stream.others {
+        groups.entry(other.kind).or_default().push(other);
+    }
+    groups
+}
+
+fn format_ignored(others: &[&OtherTable], reason: IgnoreReason) -> String {
+    let reason = match reason {
+        IgnoreReason::AsSaid => "of the outboxd.tables.ignored setting",
+        IgnoreReason::Heartbeats => {
+            "heartbeats only serve to advance Debezium's slot, and outboxd does not need them"
+        }
+        IgnoreReason::Signals => "outboxd does not act on Debezium signals",
+        IgnoreReason::Dropped => "a transform drops the changes",
+        IgnoreReason::Unpublished => "non-outbox tables outside the publication are not read",
+    };
+    format!("Ignoring {} because {reason}.", names(others))
+}
+
+/// Reports tables for which Debezium sends raw changes, which consumers would no longer receive.
+fn unrouted_tables_finding(others: &[&OtherTable], config: &Config) -> Option<Finding> {
+    let finding = Finding::error(
+        format!(
+            "Debezium sends every change to {} unmodified (topics {}), but outboxd sends only outbox events.",
+            names(others),
+            topics(others, config)
+        ),
+        advice(format!(
+            "{}; consumers of these topics still need a Debezium connector",
+            exclusion_advice(others, config)
+        )),
+    );
+    (!others.is_empty()).then(|| finding.defer_to_stream())
+}
+
+/// Reports outboxes whose rows Debezium does not treat as events.
+fn unmatched_predicate_finding(outboxes: &[&OtherTable], config: &Config) -> Option<Finding> {
+    let finding = Finding::error(
+        format!(
+            "The event router's predicate does not match changes to {} (topics {}), although the outbox columns \
+             are present, so Debezium sends raw changes instead of events.",
+            names(outboxes),
+            topics(outboxes, config)
+        ),
+        advice(format!(
+            "correct the predicate; if this is not an outbox, {}",
+            exclusion_advice(outboxes, config)
+        )),
+    );
+    (!outboxes.is_empty()).then(|| finding.defer_to_stream())
+}
+
+fn resembles_outbox(other: &OtherTable, config: &Config) -> bool {
+    let has_column = |name: &str| other.columns.iter().any(|column| column == name);
+    config.source.tables.resembles_outbox(has_column)
+}
+
+/// Returns the topic names before routing.
+fn topics(others: &[&OtherTable], config: &Config) -> String {
+    join_truncated(others, |other| {
+        format!("{}.{}", config.topic_prefix, other.name)
+    })
+}
+
+/// Reports tables that the router cannot read. Debezium's task fails on their first row.
+fn unreadable_tables_finding(others: &[&OtherTable], config: &Config) -> Finding {
+    let actual_columns = match others {
+        [other] => format!(". Available columns: {}", other.columns.join(", ")),
+        _ => String::new(),
+    };
+    Finding::error(
+        format!(
+            "Cannot read outbox events from captured {}. The event router requires the columns {}{actual_columns}.",
+            names(others),
+            describe_event_columns(&config.router)
+        ),
+        advice(format!(
+            "{}; if this is an outbox table, set these options to the matching column names",
+            exclusion_advice(others, config)
+        )),
+    )
+    .defer_to_stream()
+}
+
+/// Returns advice on how to exclude these tables.
+fn exclusion_advice(others: &[&OtherTable], config: &Config) -> String {
+    let patterns: Vec<String> = others.iter().map(|other| pattern(&other.name)).collect();
+    let setting = match others.len() {
+        0..=MAX_LISTED_NAMES => format!("outboxd.tables.ignored={}", patterns.join(",")),
+        _ => "outboxd.tables.ignored to a pattern that matches them".to_owned(),
+    };
+    let noun = match others.len() {
+        1 => "the table",
+        _ => "the tables",
+    };
+    match config.source.tables.has_include_list() {
+        true => format!("remove {noun} from table.include.list, or set {setting}"),
+        false => format!("list the outbox in table.include.list, or set {setting}"),
+    }
+}
+
+/// Returns a pattern that matches this table name.
+fn pattern(name: &TableName) -> String {
+    let escape = |c: char| match c {
+        c if c.is_alphanumeric() || c == '_' || c == '.' => c.to_string(),
+        c => format!("\\{c}"),
+    };
+    name.to_string().chars().map(escape).collect()
+}
+
+fn names(others: &[&OtherTable]) -> String {
+    let noun = match others.len() {
+        1 => "table",
+        _ => "tables",
+    };
+    let names = join_truncated(others, |other| other.name.to_string());
+    format!("{noun} {names}")
+}
+
+fn join_truncated(others: &[&OtherTable], format_table: impl Fn(&OtherTable) -> String) -> String {
+    let items: Vec<String> = others
+        .iter()
+        .take(MAX_LISTED_NAMES)
+        .map(|table| format_table(table))
+        .collect();
+    match others.len().saturating_sub(MAX_LISTED_NAMES) {
+        0 => items.join(", "),
+        remaining => format!("{} and {remaining} more", items.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{self, assert_single_finding};
+    use super::*;
+    use crate::model::Severity;
+    use crate::relay::error::PreflightError;
+
+    fn findings_for(tables: &[(&str, TableKind)]) -> Vec<Finding> {
+        let mut stream = samples::facts().stream;
+        let other = |(name, kind): &(&str, TableKind)| OtherTable {
+            name: TableName {
+                schema: "public".to_owned(),
+                name: (*name).to_owned(),
+            },
+            kind: *kind,
+            columns: vec!["id".to_owned(), "total".to_owned()],
+        };
+        stream.others = tables.iter().map(other).collect();
+        findings(&stream, &samples::config())
+    }
+
+    #[test]
+    fn ignored_tables_are_reported_without_error() {
+        let findings = findings_for(&[
+            (
+                "debezium_heartbeat",
+                TableKind::PassedOver(IgnoreReason::Heartbeats),
+            ),
+            ("old", TableKind::PassedOver(IgnoreReason::AsSaid)),
+        ]);
+        assert_eq!(findings.len(), 2, "{findings:#?}");
+        assert_eq!(PreflightError::from_findings(&findings), None);
+        assert_single_finding(
+            &findings[1..],
+            Severity::Ok,
+            &["Ignoring table public.debezium_heartbeat because heartbeats"],
+        );
+    }
+
+    #[test]
+    fn unsupported_tables_are_rejected_with_exclusion_advice() {
+        assert_single_finding(
+            &findings_for(&[
+                ("orders", TableKind::SentAsItIs),
+                ("order-lines", TableKind::SentAsItIs),
+            ]),
+            Severity::Error,
+            &[
+                "every change to tables public.orders, public.order-lines unmodified",
+                "remove the tables from table.include.list",
+                r"outboxd.tables.ignored=public.orders,public.order\-lines",
+            ],
+        );
+        let findings = findings_for(&[("orders", TableKind::Unreadable)]);
+        assert_single_finding(
+            &findings,
+            Severity::Error,
+            &[
+                "aggregate_type (route.by.field)",
+                "Available columns: id, total",
+                "outboxd.tables.ignored=public.orders",
+            ],
+        );
+        assert!(!findings[0].to_string().contains("add "), "{}", findings[0]);
+        let table_names: Vec<String> = (0..9).map(|n| format!("t{n}")).collect();
+        let table_names = table_names
+            .iter()
+            .map(|name| (name.as_str(), TableKind::SentAsItIs));
+        assert_single_finding(
+            &findings_for(&table_names.collect::<Vec<_>>()),
+            Severity::Error,
+            &["public.t4 and 4 more", "to a pattern that matches them"],
+        );
+    }
+}

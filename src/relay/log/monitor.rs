@@ -1,0 +1,370 @@
+//! A background monitor for the PostgreSQL server, slot and publication.
+
+mod catalog;
+
+use std::time::{Duration, Instant};
+
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use catalog::CatalogRequest;
+pub(super) use catalog::MonitorCatalog;
+
+use super::disconnect::{DisconnectReason, DisconnectSignal, StreamObservation};
+use super::findings;
+use super::findings::{SchemaGuard, SlotUse, WarningLog};
+use super::gaps::Gaps;
+use super::standby_lag::LaggingStandbys;
+use crate::config::Config;
+use crate::model::{ErrorChain, Finding, scale_interval};
+use crate::ops::ConnectorStatus;
+use crate::relay::error::PreflightError;
+use crate::source::postgres::{
+    Database, SlotFacts, SourceError, check_accepts_connections, remember_external_slot,
+};
+
+/// The interval between full checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval between checks for commits waiting on the stream, or the stream waiting on
+/// standbys. It bounds how long such a wait goes undetected.
+const STANDBY_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout after which a check and its session are abandoned, because a network partition does
+/// not produce an error.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A handle to the task that monitors the server. Dropping it stops the task.
+///
+/// The task runs regardless of the relay's state. It uses a long-lived regular session, which is
+/// the only session apart from the stream, and does the following:
+///
+/// - Every 10 s, it updates the slot metrics and checks the slot, publication and tables, which can
+///   change during streaming (rule R8).
+/// - It detects a server shutdown (rule R11). The server either terminates regular sessions
+///   immediately, or rejects new ones and waits for existing ones. In both cases it waits for
+///   streams to close.
+/// - It serves the stream's catalog queries.
+pub(crate) struct ServerMonitor {
+    disconnect: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
+    preflight_error: watch::Receiver<Option<StreamObservation<PreflightError>>>,
+    stall_reason: watch::Receiver<Option<String>>,
+    requests: mpsc::Sender<CatalogRequest>,
+    stream: watch::Sender<CurrentStream>,
+    _task: JoinSet<()>,
+}
+
+/// The current or most recent stream.
+#[derive(Default)]
+struct CurrentStream {
+    /// The stream's sequence number, or 0 before the first. Observations made before a stream
+    /// started do not apply to it.
+    number: u64,
+    /// The findings of the stream's preflight, which have already been logged.
+    findings: Vec<Finding>,
+}
+
+impl ServerMonitor {
+    /// Starts the monitor task.
+    pub(crate) fn start(
+        config: &Config,
+        status: &ConnectorStatus,
+        schema_guard: SchemaGuard,
+        gaps: Gaps,
+    ) -> Self {
+        let (disconnect_tx, disconnect) = watch::channel(None);
+        let (preflight_error_tx, preflight_error) = watch::channel(None);
+        let (stall_reason_tx, stall_reason) = watch::channel(None);
+        let (requests, request_rx) = mpsc::channel(1);
+        let (stream, current_stream) = watch::channel(CurrentStream::default());
+        let task = MonitorTask {
+            config: config.clone(),
+            status: status.clone(),
+            session: None,
+            connected_at: Instant::now(),
+            stream: 0,
+            warning_log: WarningLog::default(),
+            schema_guard,
+            gaps,
+            lagging_standbys: LaggingStandbys::default(),
+            current_stream,
+            disconnect: disconnect_tx,
+            preflight_error: preflight_error_tx,
+            stall_reason: stall_reason_tx,
+        };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(task.run(request_rx));
+        Self {
+            disconnect,
+            preflight_error,
+            stall_reason,
+            requests,
+            stream,
+            _task: tasks,
+        }
+    }
+
+    /// Returns the signal to disconnect the current stream in order to protect the server.
+    pub(crate) fn disconnect(&self, grace: Duration) -> DisconnectSignal {
+        DisconnectSignal::new(self.disconnect.clone(), self.stream.borrow().number, grace)
+    }
+
+    /// Returns the reason the server is sending nothing on a healthy stream, if any.
+    pub(crate) fn stall_reason(&self) -> Option<String> {
+        self.stall_reason.borrow().clone()
+    }
+
+    /// Records the start of a stream, with the findings of its preflight.
+    pub(crate) fn stream_started(&self, findings: Vec<Finding>) {
+        self.stream.send_modify(|stream| {
+            stream.number += 1;
+            stream.findings = findings;
+        });
+    }
+
+    /// Waits for a finding that must stop the current stream. Cancel-safe.
+    pub(crate) async fn preflight_error(&self) -> PreflightError {
+        let stream = self.stream.borrow().number;
+        let is_current = |observation: &Option<StreamObservation<PreflightError>>| {
+            observation.as_ref().is_some_and(|s| s.stream == stream)
+        };
+        let mut receiver = self.preflight_error.clone();
+        if let Ok(observation) = receiver.wait_for(is_current).await
+            && let Some(observation) = observation.as_ref()
+        {
+            return observation.value.clone();
+        }
+        // The monitor task has exited.
+        std::future::pending().await
+    }
+}
+
+struct MonitorTask {
+    config: Config,
+    status: ConnectorStatus,
+    session: Option<Database>,
+    connected_at: Instant,
+    /// The stream number at the last check.
+    stream: u64,
+    warning_log: WarningLog,
+    schema_guard: SchemaGuard,
+    gaps: Gaps,
+    lagging_standbys: LaggingStandbys,
+    current_stream: watch::Receiver<CurrentStream>,
+    disconnect: watch::Sender<Option<StreamObservation<DisconnectReason>>>,
+    preflight_error: watch::Sender<Option<StreamObservation<PreflightError>>>,
+    stall_reason: watch::Sender<Option<String>>,
+}
+
+impl MonitorTask {
+    async fn run(mut self, mut request_rx: mpsc::Receiver<CatalogRequest>) {
+        let ticker = |period| {
+            let mut ticks = interval(period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks
+        };
+        let (mut checks, mut standby_polls) = (
+            ticker(scale_interval(CHECK_INTERVAL)),
+            ticker(STANDBY_POLL_INTERVAL),
+        );
+        loop {
+            let session = &mut self.session;
+            let session_end = async {
+                match session {
+                    Some(database) => database.ended().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                is_ended_by_server = session_end => self.on_session_ended(is_ended_by_server).await,
+                Some(request) = request_rx.recv() => self.handle_request(request).await,
+                Ok(()) = self.current_stream.changed() => {
+                    // Without a session, a shutdown of the stream's server would go undetected.
+                    if self.session.is_none() {
+                        self.check().await;
+                    }
+                    self.poll_standbys().await;
+                }
+                _ = checks.tick() => self.check().await,
+                _ = standby_polls.tick() => self.poll_standbys().await,
+            }
+        }
+    }
+
+    /// Reconnects to determine whether the server is shutting down. If an administrator terminated
+    /// only this session, the server accepts a new one.
+    async fn on_session_ended(&mut self, is_ended_by_server: bool) {
+        let stream = self.current_stream.borrow().number;
+        let Some(old_session) = self.session.take() else {
+            return;
+        };
+        // Limit the reconnect rate, in case every new session is terminated immediately.
+        sleep(STANDBY_POLL_INTERVAL.saturating_sub(self.connected_at.elapsed())).await;
+        match Database::connect_to(&self.config.source, old_session.server()).await {
+            Ok(database) => self.on_connected(database).await,
+            // Any other response means that the server accepts connections, and a connection
+            // failure alone may only be a network problem.
+            Err(error)
+                if error.is_cannot_connect_now()
+                    || is_ended_by_server && error.sqlstate().is_none() =>
+            {
+                if is_ended_by_server {
+                    tracing::warn!(
+                        "PostgreSQL is shutting down. Waiting up to {} ms for in-flight events to be acknowledged.",
+                        self.config.delivery.server_shutdown_grace.as_millis()
+                    );
+                }
+                self.request_disconnect(stream, DisconnectReason::ShuttingDown(Instant::now()));
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Stores the session and sets a statement timeout, so that lock waits also time out on the
+    /// server.
+    async fn on_connected(&mut self, database: Database) {
+        self.connected_at = Instant::now();
+        let result = database.limit_statements(CHECK_TIMEOUT / 2).await;
+        self.session = result.is_ok().then_some(database);
+    }
+
+    /// Requests that the given stream be disconnected.
+    fn request_disconnect(&self, stream: u64, reason: DisconnectReason) {
+        self.disconnect.send_replace(Some(StreamObservation {
+            stream,
+            value: reason,
+        }));
+    }
+
+    /// Requests that the given stream be disconnected, unless a reason is already recorded.
+    fn request_disconnect_if_unset(&self, stream: u64, reason: DisconnectReason) {
+        self.disconnect.send_if_modified(|observation| {
+            let has_reason = observation
+                .as_ref()
+                .is_some_and(|observation| observation.stream == stream);
+            if !has_reason {
+                *observation = Some(StreamObservation {
+                    stream,
+                    value: reason,
+                });
+            }
+            !has_reason
+        });
+    }
+
+    /// Runs a full check. Errors are logged at debug level because the relay reports them too.
+    async fn check(&mut self) {
+        let stream = self.current_stream.borrow().number;
+        let started_at = Instant::now();
+        let result = timeout(CHECK_TIMEOUT, self.try_check()).await;
+        if !matches!(result, Ok(Ok(()))) {
+            self.status.record_slot_query_failure(started_at);
+        }
+        if let Ok(Err(error)) = &result
+            && error.is_cannot_connect_now()
+        {
+            // Without a session, the server may be starting up, and then no stream is affected.
+            if self.session.is_some() {
+                tracing::warn!(
+                    "PostgreSQL no longer accepts connections and will shut down once its clients disconnect. \
+                     Delivery will continue until then."
+                );
+            }
+            self.request_disconnect_if_unset(
+                stream,
+                DisconnectReason::SmartShutdown(Instant::now()),
+            );
+        }
+        self.handle_check_result(result).await;
+    }
+
+    /// Keeps the session unless the check failed because of the session itself.
+    async fn handle_check_result(&mut self, result: Result<Result<(), SourceError>, Elapsed>) {
+        let message = match result {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) if error.is_shutdown() => return self.on_session_ended(true).await,
+            Ok(Err(error)) => {
+                if error.is_cannot_connect_now() || error.sqlstate().is_none() {
+                    self.session = None;
+                }
+                ErrorChain(&error).to_string()
+            }
+            Err(_) => {
+                self.session = None;
+                "the server is not responding".to_owned()
+            }
+        };
+        tracing::debug!(error = message, "Server check failed.");
+    }
+
+    async fn try_check(&mut self) -> Result<(), SourceError> {
+        let source = &self.config.source;
+        let stream = {
+            let current_stream = self.current_stream.borrow();
+            if current_stream.number != self.stream {
+                self.stream = current_stream.number;
+                self.warning_log.mark_logged(&current_stream.findings);
+            }
+            current_stream.number
+        };
+        match &self.session {
+            Some(database) => check_accepts_connections(source, database.server()).await?,
+            None => {
+                let database = Database::connect(source).await?;
+                self.on_connected(database).await;
+            }
+        }
+        let Some(database) = &self.session else {
+            return Ok(());
+        };
+        let source = &self.config.source;
+        let slot = database.slot_facts(&source.slot).await?;
+        self.status
+            .record_slot(slot.as_ref().map(SlotFacts::view).as_ref());
+        if stream == 0 {
+            return Ok(());
+        }
+        let facts = database.stream_facts_with_slot(source, slot).await?;
+        self.gaps.look(database, source, &facts).await?;
+        let all_findings = findings::check_stream(&facts, &self.config, SlotUse::InThisProcess);
+        self.warning_log.log_warnings(&all_findings);
+        let error = self
+            .schema_guard
+            .evaluate(&all_findings, facts.slot.as_ref());
+        let is_healthy = error.is_none();
+        let observation = error.map(|value| StreamObservation { stream, value });
+        self.preflight_error.send_replace(observation);
+        if is_healthy {
+            remember_external_slot(database, source, &facts).await?;
+            self.gaps.write_down(database, source, &facts).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks for commits that wait on the stream, and for standbys that block it.
+    async fn poll_standbys(&mut self) {
+        let stream = self.current_stream.borrow().number;
+        let result = timeout(CHECK_TIMEOUT, self.try_poll_standbys(stream)).await;
+        self.handle_check_result(result).await;
+    }
+
+    async fn try_poll_standbys(&mut self, stream: u64) -> Result<(), SourceError> {
+        let (Some(database), 1..) = (&self.session, stream) else {
+            // The state is unknown without a session and a stream.
+            self.stall_reason.send_replace(None);
+            return Ok(());
+        };
+        let standbys = database.standbys(&self.config.source.slot).await?;
+        let stalled_slots = self.lagging_standbys.update(&standbys, Instant::now());
+        let stall_reason =
+            findings::check_standbys(&standbys, &stalled_slots).map(|finding| finding.to_string());
+        self.stall_reason.send_replace(stall_reason);
+        let synchronous_finding = findings::check_synchronous_standby_names(&standbys.synchronous);
+        if let Some(error) = PreflightError::from_findings(synchronous_finding.as_slice()) {
+            self.request_disconnect(stream, DisconnectReason::BlockingCommits(error));
+            // Commits that waited for this stream resume on the standbys' next reply.
+            database.request_standby_feedback().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,115 @@
+//! Serves the stream's catalog queries over the monitor's session, to avoid an extra connection.
+
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
+use crate::model::{RelationId, Xid};
+use crate::relay::log::relations::Catalog;
+use crate::source::postgres::{Database, Server, SourceError, TableFacts, TableHistories};
+
+/// A catalog query for a specific server.
+pub(super) struct CatalogRequest {
+    server: Server,
+    query_kind: CatalogQuery,
+}
+
+enum CatalogQuery {
+    Facts(RelationId, Reply<TableFacts>),
+    Histories(Vec<RelationId>, Option<Xid>, Reply<TableHistories>),
+}
+
+type Reply<T> = oneshot::Sender<Result<T, SourceError>>;
+
+/// The catalog of a stream's server, queried over the monitor's session.
+pub(in crate::relay::log) struct MonitorCatalog<'w> {
+    pub(in crate::relay::log) monitor: &'w ServerMonitor,
+    pub(in crate::relay::log) server: &'w Server,
+    /// The stream's current transaction.
+    pub(in crate::relay::log) transaction: Option<Xid>,
+}
+
+impl MonitorCatalog<'_> {
+    async fn request<T>(
+        &self,
+        query_kind: impl FnOnce(Reply<T>) -> CatalogQuery,
+    ) -> Result<T, SourceError> {
+        let (reply, response) = oneshot::channel();
+        let request = CatalogRequest {
+            server: self.server.clone(),
+            query_kind: query_kind(reply),
+        };
+        let stopped_error = || SourceError::NotYet("the server monitor has stopped".to_owned());
+        self.monitor
+            .requests
+            .send(request)
+            .await
+            .map_err(|_| stopped_error())?;
+        response.await.map_err(|_| stopped_error())?
+    }
+}
+
+impl Catalog for MonitorCatalog<'_> {
+    async fn table_facts(&self, table: RelationId) -> Result<TableFacts, SourceError> {
+        self.request(|reply| CatalogQuery::Facts(table, reply))
+            .await
+    }
+
+    async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError> {
+        self.request(|reply| CatalogQuery::Histories(tables, self.transaction, reply))
+            .await
+    }
+}
+
+impl MonitorTask {
+    pub(super) async fn handle_request(
+        &mut self,
+        CatalogRequest { server, query_kind }: CatalogRequest,
+    ) {
+        match query_kind {
+            CatalogQuery::Facts(table, reply) => {
+                let query = async move |database: &Database| database.table_facts(table).await;
+                self.reply(&server, query, reply).await;
+            }
+            CatalogQuery::Histories(tables, transaction, reply) => {
+                let slot = self.config.source.slot.clone();
+                let query = async move |database: &Database| {
+                    database.histories(&tables, &slot, transaction).await
+                };
+                self.reply(&server, query, reply).await;
+            }
+        }
+    }
+
+    async fn reply<T>(
+        &mut self,
+        server: &Server,
+        query: impl AsyncFnOnce(&Database) -> Result<T, SourceError>,
+        sender: Reply<T>,
+    ) {
+        let no_response_error = || {
+            SourceError::NotYet(format!(
+                "PostgreSQL at {server} is not responding to catalog queries"
+            ))
+        };
+        let run_query = async {
+            if self.session.as_ref().map(Database::server) != Some(server) {
+                let database = Database::connect_to(&self.config.source, server).await?;
+                self.on_connected(database).await;
+            }
+            query(self.session.as_ref().ok_or_else(no_response_error)?).await
+        };
+        let result = timeout(CHECK_TIMEOUT, run_query)
+            .await
+            .unwrap_or_else(|_| Err(no_response_error()));
+        let is_shutdown = result.as_ref().is_err_and(SourceError::is_shutdown);
+        if result.is_err() && !is_shutdown {
+            self.session = None;
+        }
+        // The requester may no longer be waiting.
+        let _ = sender.send(result);
+        if is_shutdown {
+            self.on_session_ended(true).await;
+        }
+    }
+}

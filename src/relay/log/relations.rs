@@ -1,0 +1,68 @@
+//! Passes the stream's table descriptions to the translator.
+//!
+//! An outbox table is always registered under its configured name.
+
+use crate::model::{Relation, RelationId, SlotName, TableFacts, TableSelection, Xid};
+use crate::relay::error::RelayError;
+use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
+use crate::translate::EventTranslator;
+
+/// A source of catalog metadata for the tables of a stream.
+pub(super) trait Catalog {
+    async fn table_facts(&self, table: RelationId) -> Result<TableFacts, SourceError>;
+
+    async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError>;
+}
+
+/// A catalog that is queried over the caller's own session.
+pub(super) struct SessionCatalog<'c> {
+    pub(super) database: &'c Database,
+    pub(super) slot: &'c SlotName,
+    /// The stream's current transaction.
+    pub(super) transaction: Option<Xid>,
+}
+
+impl Catalog for SessionCatalog<'_> {
+    async fn table_facts(&self, table: RelationId) -> Result<TableFacts, SourceError> {
+        self.database.table_facts(table).await
+    }
+
+    async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError> {
+        self.database
+            .histories(&tables, self.slot, self.transaction)
+            .await
+    }
+}
+
+/// Applies a table's new schema (rules R6 and R12). Queries the catalog only if the description is
+/// insufficient.
+pub(super) async fn apply_relation(
+    relation: &Relation,
+    translator: &mut EventTranslator,
+    outboxes: &mut KnownOutboxes,
+    selection: &TableSelection,
+    catalog: &impl Catalog,
+) -> Result<(), RelayError> {
+    let lineage = match outboxes.recognize(relation, selection)? {
+        Some(lineage) => lineage,
+        None => {
+            let tables = outboxes.ids().chain([relation.id]).collect();
+            let histories = catalog.histories(tables).await?;
+            outboxes.resolve((relation.id, &relation.table), selection, &histories)?
+        }
+    };
+    let mut relation = relation.clone();
+    match lineage {
+        Lineage::ByName => {}
+        Lineage::Outbox(outbox) => relation.table = outbox,
+        Lineage::Ambiguous(outbox) => {
+            translator.register_possibly_renamed(&relation, outbox);
+            return Ok(());
+        }
+    }
+    let facts = match translator.needs_facts(&relation)? {
+        true => catalog.table_facts(relation.id).await?,
+        false => TableFacts::default(),
+    };
+    Ok(translator.register_relation(&relation, &facts)?)
+}

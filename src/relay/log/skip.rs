@@ -1,0 +1,133 @@
+//! `outboxd skip`: runs the connector until one event or transaction is skipped.
+
+use tokio::task::JoinSet;
+
+use super::connector::WalConnector;
+use super::pipeline::Pipeline;
+use super::skip_state::{SkipRequest, SkipState};
+use crate::config::Config;
+use crate::model::{ErrorClass, Lsn};
+use crate::ops;
+use crate::relay::backoff::Backoff;
+use crate::relay::delivery::{BrokerWait, WaitStrategy};
+use crate::relay::error::{RelayError, RunError, SkipError};
+use crate::relay::stop::Stop;
+use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
+use crate::sink::RetryDelay;
+use crate::source::postgres::{Database, SourceError, forget_slot_record};
+use crate::translate::Position;
+
+/// The maximum number of attempts to acquire a slot that another process is reading.
+const MAX_ATTEMPTS: u32 = 10;
+
+/// Delivers everything before one event or transaction, then skips it.
+///
+/// For an event, completes when its transaction is confirmed. Returns `false` if a stop was
+/// requested before the skip completed.
+///
+/// # Errors
+/// Fails like [`run`](crate::relay::run) with `outboxd.on.fatal=exit`, or if the event is not
+/// found.
+pub async fn skip(
+    config: &Config,
+    stop: &Stop,
+    status: &ops::ConnectorStatus,
+    request: SkipRequest,
+) -> Result<bool, RunError> {
+    ensure_pending(config, &request)
+        .await
+        .map_err(RunError::Preflight)?;
+    let transaction = request.event.is_none().then_some(request.lsn);
+    let skip_state = Some(SkipState::new(request));
+    let connector = WalConnector::new(
+        config,
+        RunContext {
+            config,
+            stop,
+            status,
+        },
+        &JoinSet::new,
+        skip_state,
+    );
+    let connector = supervise(connector, ProcessMode::Alone).await?;
+    if let (Some(commit), true) = (transaction, connector.is_done()) {
+        let result = advance_past(config, commit).await;
+        result.map_err(|error| RunError::Stopped(error.into()))?;
+    }
+    Ok(connector.is_done())
+}
+
+/// Advances the slot past the transaction. Retries because another instance that is failing on the
+/// same transaction may hold the slot briefly.
+async fn advance_past(config: &Config, commit: Lsn) -> Result<(), SourceError> {
+    let database = Database::connect(&config.source).await?;
+    let mut backoff = Backoff::new();
+    let mut attempts = 1..MAX_ATTEMPTS;
+    loop {
+        match database.skip_transaction(&config.source.slot, commit).await {
+            Err(error) if error.class() == ErrorClass::Retry && attempts.next().is_some() => {
+                tokio::time::sleep(backoff.next(RetryDelay::Short)).await;
+            }
+            Err(error) => return Err(error),
+            // Otherwise the next start would search for the skipped events.
+            Ok(()) => return forget_slot_record(&database, &config.source).await,
+        }
+    }
+}
+
+impl Pipeline<'_> {
+    /// Adds the current transaction, if any, to a server error. If that transaction is to be
+    /// skipped, drains the earlier events instead.
+    pub(crate) async fn handle_error(mut self, error: RelayError) -> Result<(), RelayError> {
+        let transaction = self.transaction.map(Position::commit_lsn);
+        let error = match error {
+            RelayError::Source(error) => {
+                RelayError::from_stream_error(error, transaction, self.upstream.stream())
+            }
+            error => error,
+        };
+        let skip_state = self.skip_state.take();
+        let (lsn, skip_state) = match (&error, skip_state) {
+            (RelayError::Unreadable { lsn, .. }, Some(skip_state))
+                if skip_state.targets_transaction(*lsn) =>
+            {
+                (lsn, skip_state)
+            }
+            _ => return Err(error),
+        };
+        let mut broker_wait = BrokerWait {
+            health: &mut self.health,
+            stop: self.stop,
+            status: self.status,
+        };
+        while self.delivery.in_flight() > 0 {
+            broker_wait.wait(self.delivery).await?;
+        }
+        let reason = skip_state.mark_reached();
+        self.status.metrics().skipped_events.increment(1);
+        tracing::warn!(
+            "The transaction that commits at {lsn} was skipped, except for the {} rows that precede the one that \
+             PostgreSQL cannot send: {reason}",
+            self.delivery.rows_handled()
+        );
+        Ok(())
+    }
+}
+
+/// Checks that the slot has not yet passed the event.
+async fn ensure_pending(config: &Config, request: &SkipRequest) -> Result<(), RelayError> {
+    let database = Database::connect(&config.source).await?;
+    let slot = database.slot_facts(&config.source.slot).await?;
+    let Some(slot) = slot else {
+        return Err(RelayError::Skip(SkipError::NoSlot {
+            slot: config.source.slot.to_string(),
+        }));
+    };
+    match slot.confirmed_flush_lsn {
+        Some(confirmed) if confirmed > request.lsn => Err(RelayError::Skip(SkipError::Confirmed {
+            lsn: request.lsn,
+            confirmed,
+        })),
+        _ => Ok(()),
+    }
+}

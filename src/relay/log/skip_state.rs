@@ -1,0 +1,151 @@
+//! The state of an `outboxd skip` request.
+
+use crate::model::Lsn;
+use crate::relay::error::SkipError;
+
+/// A request to permanently skip an event or transaction, using the values from its error message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SkipRequest {
+    /// The commit position of its transaction.
+    pub lsn: Lsn,
+    /// The event id as text, or `None` to skip a whole transaction that the server cannot send.
+    pub event: Option<String>,
+    /// The reason to log.
+    pub reason: String,
+}
+
+/// The progress of a skip request. It survives the loss of connections and producers, because the
+/// event is streamed again until its transaction is confirmed.
+#[derive(Debug)]
+pub(crate) struct SkipState {
+    request: SkipRequest,
+    is_found: bool,
+    is_done: bool,
+}
+
+impl SkipState {
+    pub(crate) fn new(request: SkipRequest) -> Self {
+        Self {
+            request,
+            is_found: false,
+            is_done: false,
+        }
+    }
+
+    /// Returns whether the event was skipped and its transaction is complete.
+    pub(crate) fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Returns the reason for skipping if this is the requested event.
+    pub(crate) fn match_event(&mut self, lsn: Lsn, event: &str) -> Option<&str> {
+        let is_match = lsn == self.request.lsn && self.request.event.as_deref() == Some(event);
+        self.is_found |= is_match;
+        is_match.then_some(self.request.reason.as_str())
+    }
+
+    /// Returns whether the request is for the whole transaction that commits at `lsn`.
+    pub(crate) fn targets_transaction(&self, lsn: Lsn) -> bool {
+        lsn == self.request.lsn && self.request.event.is_none()
+    }
+
+    /// Records that everything before the transaction is delivered. Returns the reason for
+    /// skipping.
+    pub(crate) fn mark_reached(&mut self) -> &str {
+        self.is_done = true;
+        &self.request.reason
+    }
+
+    /// Records that the transaction that commits at `lsn` is complete.
+    pub(crate) fn on_commit(&mut self, lsn: Lsn) -> Result<(), SkipError> {
+        if lsn == self.request.lsn && !self.is_found {
+            return Err(match self.request.event.clone() {
+                Some(event) => SkipError::NoEvent { lsn, event },
+                None => SkipError::Readable { lsn },
+            });
+        }
+        self.is_done |= lsn == self.request.lsn;
+        Ok(())
+    }
+
+    /// Records that all transactions that commit before `position` have been streamed.
+    pub(crate) fn on_position(&mut self, position: Lsn) -> Result<(), SkipError> {
+        if position <= self.request.lsn {
+            return Ok(());
+        }
+        // The event was found and confirmed just before the previous connection failed.
+        self.is_done |= self.is_found;
+        match self.is_done {
+            true => Ok(()),
+            false => Err(SkipError::NoTransaction {
+                lsn: self.request.lsn,
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state() -> SkipState {
+        SkipState::new(SkipRequest {
+            lsn: Lsn::new(100),
+            event: Some("e".to_owned()),
+            reason: "why".to_owned(),
+        })
+    }
+
+    #[test]
+    fn only_requested_event_is_skipped_and_commit_completes_request() {
+        let mut state = state();
+        assert_eq!(state.on_position(Lsn::new(90)), Ok(()));
+        assert_eq!(state.match_event(Lsn::new(90), "e"), None);
+        assert_eq!(state.on_commit(Lsn::new(90)), Ok(()));
+        assert_eq!(state.on_position(Lsn::new(100)), Ok(()));
+        assert_eq!(state.match_event(Lsn::new(100), "d"), None);
+        assert_eq!(state.match_event(Lsn::new(100), "e"), Some("why"));
+        assert!(!state.is_done(), "the rest of the transaction is pending");
+        // The producer was discarded, so the transaction is streamed again.
+        assert_eq!(state.match_event(Lsn::new(100), "e"), Some("why"));
+        assert_eq!(state.on_commit(Lsn::new(100)), Ok(()));
+        assert!(state.is_done());
+    }
+
+    #[test]
+    fn missing_transaction_or_event_is_an_error() {
+        let no_transaction = Err(SkipError::NoTransaction { lsn: Lsn::new(100) });
+        assert_eq!(state().on_position(Lsn::new(101)), no_transaction);
+        let no_event = Err(SkipError::NoEvent {
+            lsn: Lsn::new(100),
+            event: "e".to_owned(),
+        });
+        let mut state = state();
+        assert_eq!(state.match_event(Lsn::new(100), "d"), None);
+        assert_eq!(state.on_commit(Lsn::new(100)), no_event);
+    }
+
+    #[test]
+    fn whole_transaction_is_skipped_only_if_unreadable() {
+        let mut state = SkipState::new(SkipRequest {
+            lsn: Lsn::new(100),
+            event: None,
+            reason: "why".to_owned(),
+        });
+        assert_eq!(state.match_event(Lsn::new(100), "e"), None);
+        assert!(!state.targets_transaction(Lsn::new(90)));
+        assert!(state.targets_transaction(Lsn::new(100)) && !state.is_done());
+        let readable = Err(SkipError::Readable { lsn: Lsn::new(100) });
+        assert_eq!(state.on_commit(Lsn::new(100)), readable);
+        assert_eq!(state.mark_reached(), "why");
+        assert!(state.is_done());
+    }
+
+    #[test]
+    fn skip_confirmed_before_disconnect_is_complete() {
+        let mut state = state();
+        assert!(state.match_event(Lsn::new(100), "e").is_some());
+        assert_eq!(state.on_position(Lsn::new(150)), Ok(()));
+        assert!(state.is_done());
+    }
+}

@@ -1,0 +1,57 @@
+//! Plans the changes that `setup` must make to PostgreSQL tables before they can be polled.
+
+use crate::config::{Config, Polling};
+use crate::relay::error::RelayError;
+use crate::relay::event::translation::translator;
+use crate::source::poll::QueueFacts;
+use crate::source::postgres::{Database, PlannedQueue};
+use crate::source::table::OutboxFacts;
+
+/// An existing outbox table and the changes required to poll it.
+pub struct PlannedTable {
+    pub outbox: OutboxFacts,
+    pub planned: PlannedQueue,
+    /// The queue metadata, with privileges evaluated for the connector's role.
+    pub facts: QueueFacts,
+}
+
+impl PlannedTable {
+    /// Inspects the existing tables, regardless of the session's role. The inner error explains why
+    /// a table cannot be polled with this configuration.
+    ///
+    /// # Errors
+    /// Fails if the catalog cannot be read.
+    pub async fn inspect(
+        database: &Database,
+        config: &Config,
+        polling: &Polling,
+    ) -> Result<Result<Vec<Self>, String>, RelayError> {
+        let role = Some(config.source.user.as_str());
+        let facts = database.polled_tables(&config.source, role).await?;
+        let mut translator = translator(config, "")?;
+        let mut tables = Vec::with_capacity(facts.tables.len());
+        for outbox in facts.tables {
+            let relation = outbox.relation();
+            if let Err(problem) = translator.register_relation(&relation, &outbox.facts) {
+                return Ok(Err(problem.to_string()));
+            }
+            let key = translator.plan(relation.id).map(|plan| plan.key_column());
+            let key = key.and_then(|key| relation.columns.get(key));
+            let key = key.map_or("", |column| &column.name);
+            let schema_plan = database.planned_queue(&outbox, key, &polling.queue).await?;
+            let schema_plan = match schema_plan {
+                Ok(schema_plan) => schema_plan,
+                Err(problems) => {
+                    let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
+                    return Ok(Err(problems.join(" ")));
+                }
+            };
+            tables.push(Self {
+                facts: database.queue_facts(&schema_plan.queue, role).await?,
+                outbox,
+                planned: schema_plan,
+            });
+        }
+        Ok(Ok(tables))
+    }
+}

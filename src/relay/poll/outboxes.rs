@@ -1,0 +1,94 @@
+//! Connection to a polled database and discovery of its outbox tables.
+
+use crate::config::PollConfig;
+use crate::model::{Finding, advice};
+use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::event::translation::build_translator;
+use crate::source::poll::{EventColumns, EventPlanner, Inspection, PollSession, TableMapping};
+use crate::source::table::Table;
+use crate::translate::{EventTranslator, TranslateError};
+
+/// A session and the outbox tables that it discovered.
+pub(crate) struct PolledOutboxes {
+    pub(crate) session: Box<dyn PollSession>,
+    /// The tables that can be polled.
+    pub(crate) tables: Vec<TableMapping>,
+    /// The findings of the inspection. `run` refuses to start if any of them is an error.
+    pub(crate) findings: Vec<Finding>,
+    /// A translator prepared for these tables.
+    pub(super) translator: EventTranslator,
+}
+
+impl PolledOutboxes {
+    /// Connects and discovers the tables, for a command that shows or changes rows.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable or no table can be polled.
+    pub(crate) async fn open(config: PollConfig<'_>) -> Result<Self, RelayError> {
+        let session = config.source.connect().await?;
+        let mut planner = Planner::new(config, &uuid::Uuid::now_v7().to_string())?;
+        let Inspection { tables, findings } = session.inspect(config.polling, &mut planner).await?;
+        match PreflightError::from_findings(&findings) {
+            Some(error) if tables.is_empty() => Err(error.into()),
+            _ => Ok(Self {
+                session,
+                tables,
+                findings,
+                translator: planner.translator,
+            }),
+        }
+    }
+}
+
+/// A planner that prepares the translator for each table that a session discovers.
+pub(crate) struct Planner {
+    pub(super) translator: EventTranslator,
+}
+
+impl Planner {
+    /// Creates a planner. `run_id` identifies this process in the context headers.
+    pub(crate) fn new(config: PollConfig<'_>, run_id: &str) -> Result<Self, RelayError> {
+        let translator = build_translator(config.common, config.source.origin(), run_id)?;
+        Ok(Self { translator })
+    }
+}
+
+impl EventPlanner for Planner {
+    fn plan(&mut self, table: &Table, findings: &mut Vec<Finding>) -> Option<EventColumns> {
+        let Table {
+            relation, facts, ..
+        } = table;
+        let mut problems = self.translator.problems(relation, facts);
+        if problems.is_empty() {
+            problems.extend(self.translator.register_relation(relation, facts).err());
+        }
+        if !problems.is_empty() {
+            findings.extend(problems.iter().map(unusable_column));
+            return None;
+        }
+        let plan = self.translator.plan(relation.id)?;
+        let name = |index: usize| {
+            let column = relation.columns.get(index);
+            column.map_or(String::new(), |column| column.name.clone())
+        };
+        let indexes = 0..relation.columns.len();
+        Some(EventColumns {
+            id: name(plan.id_column()),
+            key: name(plan.key_column()),
+            key_index: plan.key_column(),
+            route: name(plan.route_column()),
+            used: indexes.filter(|index| plan.uses_column(*index)).collect(),
+        })
+    }
+}
+
+/// Reports a required column that is missing or has an unsupported type.
+fn unusable_column(problem: &TranslateError) -> Finding {
+    Finding::error(
+        format!("{problem}."),
+        advice(
+            "change the column, or select a different one in an EventRouter transform \
+             (table.field.event.id, table.field.event.key, table.field.event.payload, route.by.field)",
+        ),
+    )
+}

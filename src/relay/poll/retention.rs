@@ -1,0 +1,180 @@
+//! Deletion of delivered rows after `outboxd.poll.keep.days`.
+//!
+//! The number of expired rows is logged before the first deletion.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use super::outboxes::Planner;
+use crate::config::{Common, PollConfig};
+use crate::model::{ErrorClass, Finding, Severity, advice, scale_interval};
+use crate::ops::QueueMetrics;
+use crate::relay::error::RelayError;
+use crate::source::poll::{Keep, PollSession, Purge, PurgedPage, RowId, TableMapping};
+
+const KEEP_DAYS: &str = "outboxd.poll.keep.days";
+/// The length of a cleanup time slice, which bounds the delay to delivery.
+const TIME_SLICE: Duration = Duration::from_millis(50);
+/// The duty cycle of cleanup: while expired rows remain, it runs for one in this many time slices.
+const DUTY_CYCLE_DIVISOR: u32 = 5;
+/// The delay after a complete pass.
+const INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The cleanup state of one table. A pass scans the delivered rows page by page, until a page has
+/// no expired row.
+#[derive(Debug)]
+pub(super) struct Retention {
+    /// Whether the retention period was set explicitly.
+    is_configured: bool,
+    /// The number of expired rows counted so far. Nothing is deleted until a counting pass has
+    /// found expired rows and logged their number, after which this is `None`.
+    expired_count: Option<u64>,
+    /// The row after which the next page starts.
+    resume_after: Option<RowId>,
+    next_run: Instant,
+}
+
+impl Retention {
+    pub(super) fn new(config: &Common, now: Instant) -> Self {
+        Self {
+            is_configured: config.is_set(KEEP_DAYS),
+            expired_count: Some(0),
+            resume_after: None,
+            next_run: now,
+        }
+    }
+
+    /// Returns the time at which cleanup is next due.
+    pub(super) fn next_run(&self) -> Instant {
+        self.next_run
+    }
+
+    /// Runs cleanup for one time slice if it is due.
+    pub(super) async fn run(
+        &mut self,
+        session: &dyn PollSession,
+        table: &TableMapping,
+        metrics: &QueueMetrics,
+    ) -> Result<(), RelayError> {
+        let started = Instant::now();
+        while started >= self.next_run {
+            if started.elapsed() >= TIME_SLICE {
+                self.next_run = started + started.elapsed() * DUTY_CYCLE_DIVISOR;
+                break;
+            }
+            let purge = match self.expired_count {
+                Some(_) => Purge::Count,
+                None => Purge::Delete,
+            };
+            let PurgedPage { resume_after, rows } = match session
+                .purge(table, self.resume_after.as_ref(), purge)
+                .await
+            {
+                Err(error) if error.class() == ErrorClass::Fatal => {
+                    tracing::warn!(
+                        "Could not delete old rows from {}: {error}. Delivery is not affected.",
+                        table.name()
+                    );
+                    self.next_run = started + scale_interval(INTERVAL);
+                    return Ok(());
+                }
+                page => page?,
+            };
+            match &mut self.expired_count {
+                Some(expired_count) => *expired_count += rows,
+                None => metrics.record_deleted(rows),
+            }
+            self.resume_after = resume_after;
+            if self.resume_after.is_none() && !self.log_expired_rows(table) {
+                metrics.record_cleanup(SystemTime::now());
+                self.next_run = started + scale_interval(INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
+    /// Logs the result of a counting pass, which enables deletion. Returns whether rows were found.
+    fn log_expired_rows(&mut self, table: &TableMapping) -> bool {
+        let Some(finding) = self
+            .expired_count
+            .and_then(|rows| finding(table, rows, self.is_configured))
+        else {
+            return false;
+        };
+        match finding.severity {
+            Severity::Ok => tracing::info!("{finding}."),
+            _ => tracing::warn!("{finding}."),
+        }
+        self.expired_count = None;
+        true
+    }
+}
+
+/// Returns a finding for the upcoming deletion of `rows` rows, or `None` if no rows are expired.
+fn finding(table: &TableMapping, rows: u64, is_configured: bool) -> Option<Finding> {
+    let (Keep::Days(days), 1..) = (table.keep(), rows) else {
+        return None;
+    };
+    let noun = if rows == 1 { "row" } else { "rows" };
+    let message = format!(
+        "outboxd run will delete {rows} delivered {noun} older than {days} days from table {}",
+        table.name()
+    );
+    Some(match is_configured {
+        true => Finding::ok(format!("{message} ({KEEP_DAYS}).")),
+        false => Finding::warning(
+            format!("{message}, because {KEEP_DAYS} is not set."),
+            advice(format!(
+                "set {KEEP_DAYS}=forever to keep them, or {KEEP_DAYS}={days} to accept the deletion"
+            )),
+        ),
+    })
+}
+
+/// Returns a finding for the result of counting the rows that `run` would delete now.
+pub(crate) fn expired_rows_finding(
+    config: &Common,
+    table: &TableMapping,
+    expired_count: Result<u64, RelayError>,
+) -> Option<Finding> {
+    match expired_count {
+        Ok(rows) => finding(table, rows, config.is_set(KEEP_DAYS)),
+        Err(error) => Some(Finding::warning(
+            format!(
+                "outboxd run will delete old delivered rows from table {}, but they could not be counted: {error}.",
+                table.name()
+            ),
+            advice(format!("set {KEEP_DAYS}=forever to keep them")),
+        )),
+    }
+}
+
+/// Reports the number of rows that `run` would delete from a table now.
+pub(super) async fn preview(
+    session: &dyn PollSession,
+    config: &Common,
+    table: &TableMapping,
+) -> Option<Finding> {
+    let count = async {
+        let (mut after, mut total) = (None, 0);
+        loop {
+            let page = session.purge(table, after.as_ref(), Purge::Count).await?;
+            total += page.rows;
+            after = page.resume_after;
+            if after.is_none() {
+                return Ok(total);
+            }
+        }
+    };
+    expired_rows_finding(config, table, count.await)
+}
+
+/// Connects and reports the number of expired rows in every table that can be polled.
+pub(crate) async fn preview_retention(config: PollConfig<'_>) -> Result<Vec<Finding>, RelayError> {
+    let session = config.source.connect().await?;
+    let mut planner = Planner::new(config, "")?;
+    let mut findings = Vec::new();
+    for table in session.inspect(config.polling, &mut planner).await?.tables {
+        findings.extend(preview(&*session, config.common, &table).await);
+    }
+    Ok(findings)
+}

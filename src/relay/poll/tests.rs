@@ -1,0 +1,174 @@
+//! Tests of the polling loop with an in-memory table and the null sink.
+
+use std::io::Write;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::{Publisher, peek_pending_rows};
+use crate::config::{self, Config, Environment, PollConfig};
+use crate::ops::{ConnectorInfo, Monitor};
+use crate::relay::stop::Stop;
+use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
+use crate::source::memory::{InjectedFault, MemorySource};
+
+const SETTINGS: &str = "
+connector.class=io.debezium.connector.postgresql.PostgresConnector
+database.hostname=unused
+database.user=unused
+database.dbname=unused
+table.include.list=public.outbox
+transforms=outbox
+transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
+outboxd.source.mode=poll
+outboxd.poll.interval.ms=25
+outboxd.sink.type=null
+";
+const ROUTE: &str = "claim";
+/// A route that is invalid in a topic name, so the event is rejected.
+const INVALID_ROUTE: &str = "not a topic!";
+
+struct TestConnector {
+    config: Config,
+    table: MemorySource,
+}
+
+impl TestConnector {
+    fn new(settings: &[&str]) -> Self {
+        let mut file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
+        writeln!(file, "{SETTINGS}{}", settings.join("\n")).unwrap();
+        let loaded = config::load(file.path(), None, &[], &Environment::default()).unwrap();
+        let config = loaded.config.into_postgres().unwrap();
+        let table = MemorySource::new(config.source.tables.clone());
+        Self { config, table }
+    }
+
+    /// Inserts rows with descending IDs, cycling through three keys. Returns the IDs, which are
+    /// also the payloads.
+    fn insert_many(&self, count: usize) -> Vec<String> {
+        let ids: Vec<String> = (0..count).rev().map(|n| format!("{n:05}")).collect();
+        for (id, key) in ids.iter().zip(["a", "b", "c"].iter().cycle()) {
+            self.table.insert(id, ROUTE, key, id);
+        }
+        ids
+    }
+
+    fn poll_config(&self) -> PollConfig<'_> {
+        let polling = self.config.polling.as_ref().unwrap();
+        PollConfig::new(&self.config, polling, &self.table)
+    }
+
+    /// Runs one instance until this many rows are marked, and returns the IDs of all marked rows.
+    async fn run_until(&self, marked_count: usize) -> Vec<String> {
+        let stop_token = CancellationToken::new();
+        let context = RunContext {
+            config: &self.config,
+            stop: &Stop::new(stop_token.clone(), self.config.delivery.shutdown_timeout),
+            status: &Monitor::new("test").connector(ConnectorInfo::named("test")),
+        };
+        let relay = supervise(
+            Publisher::new(self.poll_config(), context),
+            ProcessMode::Alone,
+        );
+        let stop = async {
+            // Ignore a timeout: the caller's assertions report the missing rows.
+            let _ = tokio::time::timeout(
+                Duration::from_secs(30),
+                self.table.wait_for_marks(marked_count),
+            )
+            .await;
+            stop_token.cancel();
+        };
+        let (result, ()) = tokio::join!(Box::pin(relay), stop);
+        result.map(drop).unwrap();
+        self.table.ids_marked()
+    }
+}
+
+#[tokio::test]
+async fn rows_are_read_once_and_marked_in_insertion_order() {
+    for instances in ["single", "keys", "any"] {
+        let connector = TestConnector::new(&[
+            &format!("outboxd.poll.instances={instances}"),
+            "max.queue.size=16",
+        ]);
+        let ids = connector.insert_many(200);
+        assert_eq!(connector.run_until(200).await, ids, "{instances}");
+        assert_eq!(connector.table.payloads_read(), ids, "{instances}");
+    }
+}
+
+#[tokio::test]
+async fn acknowledged_rows_are_marked_after_reconnect_without_resending() {
+    let connector = TestConnector::new(&[]);
+    let ids = connector.insert_many(10);
+    connector.table.inject(InjectedFault::Disconnect);
+    assert_eq!(connector.run_until(10).await, ids);
+    assert_eq!(connector.table.payloads_read(), ids);
+}
+
+#[tokio::test]
+async fn row_changed_in_flight_is_resent() {
+    let connector = TestConnector::new(&[]);
+    connector.table.insert("1", ROUTE, "a", "first");
+    let (id, payload) = ("1".to_owned(), "corrected".to_owned());
+    connector
+        .table
+        .inject(InjectedFault::Update { id, payload });
+    assert_eq!(connector.run_until(1).await, ["1"]);
+    assert_eq!(connector.table.payloads_read(), ["first", "corrected"]);
+}
+
+#[tokio::test]
+async fn rejected_row_blocks_its_key_only_with_hold_policy() {
+    for (policy, expected) in [("hold", &["b1", "b2"][..]), ("skip", &["b1", "a2", "b2"])] {
+        // With one attempt the row is dead immediately; with more it waits for a retry.
+        for attempts in [1, 10] {
+            let connector = TestConnector::new(&[
+                &format!("outboxd.poll.refused={policy}"),
+                &format!("outboxd.poll.max.attempts={attempts}"),
+            ]);
+            connector.table.insert("a1", INVALID_ROUTE, "a", "");
+            for (id, key) in [("b1", "b"), ("a2", "a"), ("b2", "b")] {
+                connector.table.insert(id, ROUTE, key, "");
+            }
+            assert_eq!(
+                connector.run_until(expected.len()).await,
+                expected,
+                "{policy}, {attempts}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn dead_row_blocks_its_key_after_restart() {
+    let connector = TestConnector::new(&["outboxd.poll.max.attempts=1"]);
+    connector.table.insert("a1", INVALID_ROUTE, "a", "");
+    connector.table.insert("b1", ROUTE, "b", "");
+    connector.run_until(1).await;
+    connector.table.insert("a2", ROUTE, "a", "");
+    connector.table.insert("b2", ROUTE, "b", "");
+    assert_eq!(connector.run_until(2).await, ["b1", "b2"]);
+}
+
+#[tokio::test]
+async fn peek_shows_each_pending_row_once_and_marks_none() {
+    let connector =
+        TestConnector::new(&["value.converter=org.apache.kafka.connect.storage.StringConverter"]);
+    let ids = connector.insert_many(120);
+    let mut payloads = Vec::new();
+    let mut collect_payload = |record: Result<crate::relay::event::PeekedRecord, String>| {
+        payloads.push(String::from_utf8(record.unwrap().value.unwrap()).unwrap());
+        match payloads.len() > ids.len() {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    };
+    peek_pending_rows(connector.poll_config(), &mut collect_payload)
+        .await
+        .unwrap();
+    assert_eq!(payloads, ids);
+    assert!(connector.table.ids_marked().is_empty());
+}

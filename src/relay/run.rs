@@ -1,0 +1,68 @@
+//! Starts a connector's relay loop and background tasks.
+
+mod all;
+
+use std::time::Duration;
+
+pub use all::run_all;
+
+use super::changes::ChangeReader;
+use super::cleanup::{self, CleanupProgress};
+use super::error::RunError;
+use super::log::WalConnector;
+use super::poll::Publisher;
+use super::stop::Stop;
+use super::supervisor::{ProcessMode, RunContext, supervise};
+use crate::config::{AnyConfig, RelayMode};
+use crate::ops;
+
+/// Runs one connector until a stop is requested, retrying transient errors and reporting its state
+/// to `status`.
+///
+/// # Errors
+/// Fails on an error that requires manual intervention if `outboxd.on.fatal=exit` is set, or if the
+/// connector runs alone and has never streamed. Always fails if a snapshot row cannot be sent. The
+/// slot keeps its position.
+pub async fn run(
+    config: &AnyConfig,
+    stop: &Stop,
+    status: &ops::ConnectorStatus,
+    process_mode: ProcessMode,
+) -> Result<(), RunError> {
+    let context = RunContext {
+        config,
+        stop,
+        status,
+    };
+    let relay = async {
+        match config.mode() {
+            RelayMode::Log(config) => {
+                let cleanup_progress = CleanupProgress::default();
+                let cleanup = || cleanup::start(config, status, &cleanup_progress);
+                let connector = WalConnector::new(config, context, &cleanup, None);
+                supervise(connector, process_mode).await.map(drop)
+            }
+            RelayMode::Cdc(config) => supervise(ChangeReader::new(config, context), process_mode)
+                .await
+                .map(drop),
+            RelayMode::Poll(config) => supervise(Publisher::new(config, context), process_mode)
+                .await
+                .map(drop),
+        }
+    };
+    tokio::select! {
+        result = Box::pin(relay) => result,
+        never = report_token_expiries(config, status) => never,
+    }
+}
+
+/// Keeps the token expiry metric up to date, regardless of the relay's state.
+async fn report_token_expiries<T>(config: &AnyConfig, status: &ops::ConnectorStatus) -> T {
+    const INTERVAL: Duration = Duration::from_secs(1);
+    loop {
+        for (purpose, expiry) in config.token_expiries() {
+            status.record_token_expiry(purpose, expiry);
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

@@ -1,0 +1,142 @@
+//! Diagnosis of records that remain unacknowledged while the brokers are reachable.
+//!
+//! librdkafka retries without reporting the error, so this module queries the topic's metadata.
+
+use std::sync::Weak;
+use std::time::{Duration, Instant};
+
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::metadata::{Metadata, MetadataPartition, MetadataTopic};
+use rdkafka::producer::Producer;
+
+use super::access::KafkaClientSettings;
+use super::{DeliveryFailure, KafkaProducer, inspect};
+
+/// The result of inspecting a topic, its leaders and the connections to them.
+enum Diagnosis {
+    /// The reason the topic's records are blocked.
+    Cause(DeliveryFailure),
+    /// All leaders are reachable, but a partition is under-replicated. Contains the number of
+    /// in-sync replicas and the total number of replicas.
+    UnderReplicated(usize, usize),
+    Unknown,
+}
+
+/// Inspects the topic of a record that was enqueued at `since`. Blocks the calling thread.
+fn inspect_topic(
+    producer: &KafkaProducer,
+    topic: &str,
+    since: Instant,
+    timeout: Duration,
+) -> Diagnosis {
+    let client = producer.client();
+    if let Some((code, reason)) = client.fatal_error() {
+        return Diagnosis::Cause(DeliveryFailure::from_producer_error(code, &reason));
+    }
+    if let Some(reason) = client.context().producer_id_error() {
+        let code = RDKafkaErrorCode::CoordinatorNotAvailable;
+        return Diagnosis::Cause(DeliveryFailure::from_topic_error(code, topic, reason));
+    }
+    let Ok(metadata) = client.fetch_metadata(Some(topic), timeout) else {
+        let code = RDKafkaErrorCode::BrokerTransportFailure;
+        let reason = client.context().last_error(since);
+        return reason.map_or(Diagnosis::Unknown, |reason| {
+            Diagnosis::Cause(DeliveryFailure::from_topic_error(code, topic, reason))
+        });
+    };
+    let Some(topic_metadata) = metadata.topics().iter().find(|entry| entry.name() == topic) else {
+        return Diagnosis::Unknown;
+    };
+    if let Some(error) = topic_metadata.error() {
+        let all = client.fetch_metadata(None, timeout);
+        let all = all.as_ref().map_or(&[][..], Metadata::topics);
+        let names = all.iter().map(MetadataTopic::name);
+        return Diagnosis::Cause(topic_failure(error.into(), topic, names));
+    }
+    let partitions = topic_metadata.partitions();
+    let unreachable_leader = partitions.iter().find_map(|partition| {
+        let reason = match leader(&metadata, partition) {
+            None => "no leader has been elected".to_owned(),
+            Some(leader) => client.context().broker_error(&leader, since)?,
+        };
+        Some((partition.id(), reason))
+    });
+    if let Some((id, reason)) = unreachable_leader {
+        let code = RDKafkaErrorCode::LeaderNotAvailable;
+        let reason = format!("the leader of partition {id} is unreachable: {reason}");
+        return Diagnosis::Cause(DeliveryFailure::from_topic_error(code, topic, reason));
+    }
+    let replicas = partitions
+        .iter()
+        .map(|partition| (partition.isr().len(), partition.replicas().len()));
+    let under_replicated = replicas.filter(|(in_sync, all)| in_sync < all).min();
+    under_replicated.map_or(Diagnosis::Unknown, |(in_sync, all)| {
+        Diagnosis::UnderReplicated(in_sync, all)
+    })
+}
+
+/// Builds the failure for a topic-level metadata error.
+fn topic_failure<'t>(
+    code: RDKafkaErrorCode,
+    topic: &str,
+    mut topics: impl Iterator<Item = &'t str>,
+) -> DeliveryFailure {
+    // Names that differ only in `.` and `_` collide in the broker's metrics
+    // (`Topic.hasCollisionChars`). The broker then only reports that the topic does not exist.
+    let collides =
+        |other: &&str| *other != topic && normalize_name(other).eq(normalize_name(topic));
+    match topics.find(collides) {
+        Some(other) => {
+            let code = RDKafkaErrorCode::InvalidTopic;
+            let reason = format!("{code}: the name collides with topic {other}");
+            DeliveryFailure::from_topic_error(code, topic, reason)
+        }
+        None => DeliveryFailure::from_topic_error(code, topic, code.to_string()),
+    }
+}
+
+fn normalize_name(topic: &str) -> impl Iterator<Item = u8> {
+    topic
+        .bytes()
+        .map(|byte| if byte == b'.' { b'_' } else { byte })
+}
+
+/// Returns the leader of a partition as `host:port/id`, the format that librdkafka uses.
+fn leader(metadata: &Metadata, partition: &MetadataPartition) -> Option<String> {
+    let id = partition.leader();
+    let broker = metadata.brokers().iter().find(|broker| broker.id() == id)?;
+    Some(format!("{}:{}/{id}", broker.host(), broker.port()))
+}
+
+/// Returns the reason a record for `topic` is unacknowledged, if it can be determined.
+pub(super) async fn diagnose(
+    producer: Weak<KafkaProducer>,
+    settings: &KafkaClientSettings,
+    topic: &str,
+    since: Instant,
+    timeout: Duration,
+) -> Option<DeliveryFailure> {
+    let name = topic.to_owned();
+    // Metadata requests are blocking.
+    let task = tokio::task::spawn_blocking(move || {
+        producer.upgrade().map_or(Diagnosis::Unknown, |producer| {
+            inspect_topic(&producer, &name, since, timeout)
+        })
+    });
+    match task.await {
+        Ok(Diagnosis::Cause(failure)) => Some(failure),
+        Ok(Diagnosis::UnderReplicated(in_sync, total)) => {
+            let min_in_sync =
+                inspect::fetch_topic_setting(settings, topic, "min.insync.replicas", timeout).await;
+            // If the setting is unavailable, assume that under-replication is the cause.
+            min_in_sync
+                .is_none_or(|min_in_sync| in_sync < min_in_sync)
+                .then(|| {
+                    let code = RDKafkaErrorCode::NotEnoughReplicas;
+                    let reason = format!("{code}: {in_sync} of {total} replicas are in sync");
+                    DeliveryFailure::from_topic_error(code, topic, reason)
+                })
+        }
+        Ok(Diagnosis::Unknown) | Err(_) => None,
+    }
+}

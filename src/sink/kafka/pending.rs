@@ -1,0 +1,155 @@
+//! Per-topic queues for records that cannot be passed to the client yet.
+
+use std::collections::{HashMap, VecDeque};
+
+use rdkafka::message::OwnedHeaders;
+use rdkafka::producer::BaseRecord;
+
+use super::partitions::OrderedPartitioner;
+use crate::sink::SinkError;
+
+/// A record in the form that the client accepts.
+pub(super) type KafkaRecord<'r> = BaseRecord<'r, [u8], [u8], usize>;
+
+/// Pending records, queued per topic so that each topic keeps its order without blocking others.
+pub(super) struct PendingRecords {
+    queues: HashMap<String, VecDeque<QueuedKafkaRecord>>,
+    /// The maximum size of a value that is copied into a queue.
+    max_value_bytes: usize,
+}
+
+struct QueuedKafkaRecord {
+    partition: Option<i32>,
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    timestamp: Option<i64>,
+    headers: Option<OwnedHeaders>,
+    opaque: usize,
+}
+
+impl QueuedKafkaRecord {
+    fn to_record<'r>(&'r self, topic: &'r str) -> KafkaRecord<'r> {
+        BaseRecord {
+            topic,
+            partition: self.partition,
+            payload: self.value.as_deref(),
+            key: self.key.as_deref(),
+            timestamp: self.timestamp,
+            headers: self.headers.clone(),
+            delivery_opaque: self.opaque,
+        }
+    }
+}
+
+impl PendingRecords {
+    /// Creates the queues for a client with the given `message.max.bytes`.
+    pub(super) fn new(max_message_bytes: usize) -> Self {
+        Self {
+            queues: HashMap::new(),
+            max_value_bytes: max_message_bytes / 16,
+        }
+    }
+
+    /// Returns the record if it can be sent now. Otherwise queues a copy.
+    ///
+    /// # Errors
+    /// Returns [`SinkError::Full`] instead of queueing a large record. The caller retries later, so
+    /// that any rejection by the client is returned synchronously.
+    pub(super) fn admit_or_queue<'r>(
+        &mut self,
+        record: KafkaRecord<'r>,
+        partitions: &OrderedPartitioner,
+    ) -> Result<Option<KafkaRecord<'r>>, SinkError> {
+        let queue = self.queues.get_mut(record.topic);
+        if queue.is_none() && partitions.admit(record.topic, record.partition, record.key) {
+            return Ok(Some(record));
+        }
+        if record
+            .payload
+            .is_some_and(|value| value.len() > self.max_value_bytes)
+        {
+            return Err(SinkError::Full);
+        }
+        let pending = QueuedKafkaRecord {
+            partition: record.partition,
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.payload.map(<[u8]>::to_vec),
+            timestamp: record.timestamp,
+            headers: record.headers,
+            opaque: record.delivery_opaque,
+        };
+        match queue {
+            Some(queue) => queue.push_back(pending),
+            None => {
+                self.queues
+                    .insert(record.topic.to_owned(), [pending].into());
+            }
+        }
+        Ok(None)
+    }
+
+    /// Passes each record that can now be sent to `send`, which returns `true` on success.
+    pub(super) fn release(
+        &mut self,
+        partitions: &OrderedPartitioner,
+        mut send: impl FnMut(KafkaRecord<'_>) -> bool,
+    ) {
+        self.queues.retain(|topic, queue| {
+            while let Some(pending) = queue.front()
+                && partitions.admit(topic, pending.partition, pending.key.as_deref())
+                && send(pending.to_record(topic))
+            {
+                queue.pop_front();
+            }
+            !queue.is_empty()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topic_keeps_order_without_blocking_other_topics() {
+        let partitions = OrderedPartitioner::default();
+        let mut pending = PendingRecords::new(1600);
+        let record = |topic, number| BaseRecord {
+            topic,
+            partition: Some(0),
+            payload: None,
+            key: Some(&b"k"[..]),
+            timestamp: None,
+            headers: None,
+            delivery_opaque: number,
+        };
+        let is_admitted = |pending: &mut PendingRecords, topic, number| {
+            let result = pending.admit_or_queue(record(topic, number), &partitions);
+            result.unwrap().is_some()
+        };
+        assert!(is_admitted(&mut pending, "a", 1));
+        for number in [2, 3] {
+            assert!(!is_admitted(&mut pending, "a", number));
+        }
+        assert!(is_admitted(&mut pending, "b", 4));
+        let large = BaseRecord {
+            payload: Some(&[0; 101][..]),
+            ..record("a", 0)
+        };
+        let rejected = pending.admit_or_queue(large, &partitions);
+        assert!(matches!(rejected, Err(SinkError::Full)));
+
+        let mut sent = Vec::new();
+        let mut send = |record: KafkaRecord<'_>| {
+            sent.push(record.delivery_opaque);
+            true
+        };
+        pending.release(&partitions, &mut send);
+        partitions.on_delivered("a", 0);
+        // Queued records are sent first.
+        assert!(!is_admitted(&mut pending, "a", 5));
+        pending.release(&partitions, &mut send);
+        assert_eq!(sent, [2, 3, 5]);
+        assert!(is_admitted(&mut pending, "a", 6));
+    }
+}

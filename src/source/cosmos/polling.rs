@@ -1,0 +1,203 @@
+//! Implements the polling interface for Cosmos DB, with one table and one lease per container.
+
+mod findings;
+
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
+
+use super::{CosmosCredentials, CosmosOptions, Database, RowReader};
+use crate::model::{ErrorClass, Finding};
+use crate::source::poll::numbered::NumberedRow;
+use crate::source::poll::{
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
+    PollSource, Polling, Purge, PurgedPage, ReadRequest, RequestCharge, RowHandle, RowId, Share,
+    Sharing, TableMapping,
+};
+use crate::source::table::{RowCondition, TableReader};
+use crate::source::{DatabaseError, SourceOrigin};
+
+type Result<T> = std::result::Result<T, DatabaseError>;
+
+struct Session {
+    database: Database,
+}
+
+#[async_trait]
+impl PollSource for CosmosOptions {
+    fn database(&self) -> &str {
+        &self.database
+    }
+
+    fn location(&self) -> String {
+        format!(
+            "container {}/{} at {}",
+            self.database, self.container, self.endpoint
+        )
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        SourceOrigin {
+            connector: "cosmosdb",
+            tables: &self.tables,
+            messages: None,
+        }
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        match &self.login {
+            CosmosCredentials::Tokens(tokens) => tokens.expires(),
+            _ => None,
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn PollSession>> {
+        let database = Database::connect(self).await?;
+        Ok(Box::new(Session { database }))
+    }
+
+    fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
+        findings::diagnose(error, class)
+    }
+}
+
+impl Database {
+    /// See [`PollSession::inspect`].
+    pub(crate) async fn inspect_polled_tables(
+        &self,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection> {
+        let mut inspection = Inspection::default();
+        let table = self.to_table();
+        if let Some(events) = planner.plan(&table, &mut inspection.findings) {
+            let mut mapping = self.mapping(table, &events.key);
+            mapping.set_event_columns(events);
+            inspection.tables.push(mapping);
+            inspection
+                .findings
+                .extend(findings::check(self, polling).await?);
+        }
+        Ok(inspection)
+    }
+}
+
+#[async_trait]
+impl PollSession for Session {
+    fn server(&self) -> String {
+        self.database.server().to_owned()
+    }
+
+    async fn inspect(
+        &self,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection> {
+        self.database.inspect_polled_tables(polling, planner).await
+    }
+
+    /// Disables stall detection, because one call sends many requests, each with its own timeout.
+    fn stall_timeout(&self) -> Duration {
+        Duration::MAX
+    }
+
+    async fn read(
+        &self,
+        _: &TableMapping,
+        _: &Share,
+        cursor: &mut Cursor,
+        request: ReadRequest<'_>,
+    ) -> Result<Batch> {
+        if cursor.take_restart() {
+            self.database.restart().await;
+        }
+        let batch = self.database.take(cursor.plan(&request)).await?;
+        Ok(cursor.advance(batch, &request))
+    }
+
+    async fn mark_delivered(&self, _: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
+        Ok(self
+            .database
+            .outbox()
+            .mark(&NumberedRow::from_handles(rows))
+            .await?)
+    }
+
+    async fn record_rejection(
+        &self,
+        _: &TableMapping,
+        row: &RowHandle,
+        reason: &str,
+    ) -> Result<Option<i32>> {
+        match NumberedRow::from_handle(row) {
+            Some(row) => Ok(self.database.outbox().record_rejection(row, reason).await?),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns no keys, because reads already skip the events that follow a dead event.
+    async fn dead_keys(&self, _: &TableMapping, _: usize) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Does nothing, because published documents expire through their time to live.
+    async fn purge(&self, _: &TableMapping, _: Option<&RowId>, _: Purge) -> Result<PurgedPage> {
+        Ok(PurgedPage::default())
+    }
+
+    fn take_request_charge(&self) -> Option<RequestCharge> {
+        let (units, throttled_requests) = self.database.take_charge();
+        Some(RequestCharge {
+            units,
+            throttled_requests,
+        })
+    }
+
+    async fn register(&self, table: &TableMapping, _: Sharing) -> Result<Share> {
+        Ok(Database::join(table.relation().id))
+    }
+
+    async fn claim(&self, assignment: &mut Share) -> Result<usize> {
+        self.database.take_share(assignment).await?;
+        Ok(0)
+    }
+
+    async fn deregister(&self) -> Result<()> {
+        Ok(self.database.leave().await?)
+    }
+
+    async fn backlog(&self, _: &TableMapping) -> Result<Backlog> {
+        Ok(self.database.backlog().await?)
+    }
+
+    async fn dead_rows(
+        &self,
+        _: &TableMapping,
+        selection: &DeadSelection,
+        limit: usize,
+    ) -> Result<Vec<DeadRow>> {
+        Ok(self.database.dead_rows(selection, limit).await?)
+    }
+
+    async fn retry(&self, _: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>> {
+        Ok(self.database.retry(selection).await?)
+    }
+
+    async fn discard(
+        &self,
+        _: &TableMapping,
+        selection: &DeadSelection,
+        reason: &str,
+    ) -> Result<Vec<DeadRow>> {
+        Ok(self.database.discard(selection, reason).await?)
+    }
+
+    fn delivered_condition(&self, _: &TableMapping) -> RowCondition {
+        self.database.published()
+    }
+
+    async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>> {
+        Ok(Box::new(RowReader::new(self.database)))
+    }
+}

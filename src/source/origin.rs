@@ -1,0 +1,13 @@
+//! Source settings that affect records.
+
+use crate::model::{NameFilter, TableSelection};
+
+/// The settings of a source that affect its records.
+#[derive(Clone, Copy)]
+pub struct SourceOrigin<'c> {
+    /// The name of the corresponding Debezium connector, as used in the context headers.
+    pub(crate) connector: &'static str,
+    pub(crate) tables: &'c TableSelection,
+    /// The prefixes of the logical decoding messages that are events.
+    pub(crate) messages: Option<&'c NameFilter>,
+}

@@ -1,0 +1,33 @@
+//! The polling interface.
+//!
+//! A database implements [`PollSource`] and [`PollSession`]. `run`, `check`, `status`, `peek`,
+//! `dead`, `replay`, `audit` and `find` access it only through these traits.
+//! `tests/it/poll/contract.rs` specifies the required behaviour.
+
+mod batch;
+mod facts;
+pub(crate) mod findings;
+mod interface;
+mod mapping;
+pub(crate) mod numbered;
+mod options;
+mod problem;
+mod share;
+mod status;
+
+pub use batch::{Batch, PolledRow, Purge, PurgedPage, ReadRequest, RowHandle, RowId, RowSet};
+pub use facts::{NumberSource, QueueFacts};
+pub use interface::{EventPlanner, Inspection, PollSession, PollSource, RequestCharge};
+pub(in crate::source) use mapping::{
+    ColumnProperties, ErrorColumn, ProcessedColumn, ProcessedKind, TimeColumn,
+};
+pub use mapping::{EventColumns, TableMapping};
+pub use numbered::Cursor;
+pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
+pub use problem::QueueProblem;
+pub use share::{Share, Sharing};
+pub use status::{Backlog, DeadRow, DeadSelection, Instance};
+
+// Aliases for names from earlier releases.
+#[doc(hidden)]
+pub use self::NumberSource as Numbers;

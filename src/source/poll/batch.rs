@@ -1,0 +1,173 @@
+//! Types exchanged between the polling loop and a source.
+//!
+//! Row IDs are opaque to the loop, which can only compare and hash them.
+
+mod number_set;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use crate::source::table::StoredRow;
+use number_set::NumberSet;
+
+/// The value of a row's unique key. It does not imply any order.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct RowId(RowKey);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum RowKey {
+    /// An integer key needs no allocation, and sets of them compress into runs.
+    Number(i64),
+    /// Any other key, of one column or several, in an encoding that the source chooses.
+    Encoded(Arc<[u8]>),
+}
+
+impl RowId {
+    /// Creates the ID of a row whose key the source has encoded as these bytes.
+    pub fn from_bytes(key: &[u8]) -> Self {
+        Self(RowKey::Encoded(key.into()))
+    }
+
+    pub(in crate::source) const fn from_number(number: i64) -> Self {
+        Self(RowKey::Number(number))
+    }
+
+    pub(in crate::source) const fn number(&self) -> Option<i64> {
+        match self.0 {
+            RowKey::Number(number) => Some(number),
+            RowKey::Encoded(_) => None,
+        }
+    }
+}
+
+/// A specific version of a row (rule R13). An ID alone is not enough: the row can be updated while
+/// it is in flight, and its key can be reused after a sequence reset, a restore or a table swap.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RowHandle {
+    id: RowId,
+    /// A source-defined value that changes whenever the event may have changed.
+    version: i64,
+}
+
+impl RowHandle {
+    pub(crate) const fn new(id: RowId, version: i64) -> Self {
+        Self { id, version }
+    }
+
+    pub const fn id(&self) -> &RowId {
+        &self.id
+    }
+
+    pub(in crate::source) const fn version(&self) -> i64 {
+        self.version
+    }
+}
+
+/// A pending row.
+pub struct PolledRow {
+    pub handle: RowHandle,
+    /// The value of each column of the table; NULL for columns that are not read.
+    pub values: StoredRow,
+}
+
+impl PolledRow {
+    pub(in crate::source) const fn new(handle: RowHandle, values: StoredRow) -> Self {
+        Self { handle, values }
+    }
+
+    pub const fn id(&self) -> &RowId {
+        self.handle.id()
+    }
+}
+
+/// A set of rows of one table.
+#[derive(Debug, Default)]
+pub struct RowSet {
+    numbers: NumberSet,
+    encoded: HashSet<Arc<[u8]>>,
+}
+
+impl RowSet {
+    pub fn insert(&mut self, row: &RowId) {
+        match &row.0 {
+            RowKey::Number(number) => self.numbers.insert(*number),
+            RowKey::Encoded(key) => drop(self.encoded.insert(Arc::clone(key))),
+        }
+    }
+
+    pub(crate) fn remove(&mut self, row: &RowId) {
+        match &row.0 {
+            RowKey::Number(number) => self.numbers.remove(*number),
+            RowKey::Encoded(key) => drop(self.encoded.remove(key)),
+        }
+    }
+
+    pub(crate) fn contains(&self, row: &RowId) -> bool {
+        match &row.0 {
+            RowKey::Number(number) => self.numbers.contains(*number),
+            RowKey::Encoded(key) => self.encoded.contains(key),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.numbers.len() + self.encoded.len()
+    }
+
+    /// Returns the first and last number of each run of at least `min` consecutive numbers.
+    pub(super) fn runs(&self, min: u64) -> impl Iterator<Item = (i64, i64)> {
+        self.numbers.runs_with_min_len(min)
+    }
+}
+
+/// A request for the oldest pending rows, with exclusions.
+pub struct ReadRequest<'r> {
+    /// The number of rows that the loop has capacity for.
+    pub limit: usize,
+    /// Rows that were returned before and are not marked yet.
+    pub in_flight: &'r RowSet,
+    /// Rejected rows that are waiting to be retried.
+    pub blocked_rows: Vec<&'r RowId>,
+    /// Keys that are blocked by a rejected or dead row.
+    pub blocked_keys: Vec<&'r str>,
+}
+
+impl<'r> ReadRequest<'r> {
+    /// Creates a request with no blocked rows or keys.
+    pub const fn new(limit: usize, in_flight: &'r RowSet) -> Self {
+        Self {
+            limit,
+            in_flight,
+            blocked_rows: Vec::new(),
+            blocked_keys: Vec::new(),
+        }
+    }
+}
+
+/// The result of a read.
+pub enum Batch {
+    Rows {
+        /// The rows, in delivery order.
+        rows: Vec<PolledRow>,
+        /// Whether an immediate second read may return more rows.
+        has_more: bool,
+    },
+    /// A row changed since an earlier read. The caller waits until nothing is in flight, then
+    /// resets the cursor.
+    Stale,
+}
+
+/// Whether retention deletes expired rows, or only counts them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purge {
+    Count,
+    Delete,
+}
+
+/// The result of purging one page of rows.
+#[derive(Debug, Default)]
+pub struct PurgedPage {
+    /// The row after which the next page starts; `None` if this page had no expired row.
+    pub resume_after: Option<RowId>,
+    /// The number of rows deleted or counted.
+    pub rows: u64,
+}

@@ -1,0 +1,181 @@
+//! Findings that apply to the polled tables of any SQL database.
+//!
+//! Each source supplies its own SQL for the fixes.
+
+use super::{
+    Batch, Cursor, Keep, OnRefusal, PollSession, Polling, QueueProblem, ReadRequest, RowSet, Share,
+    TableMapping,
+};
+use crate::model::{Finding, UnmatchedEntry, advice, sql};
+use crate::source::table::{OutboxFacts, Table};
+
+/// Reports list entries that match no table.
+pub(in crate::source) fn unmatched_entries(
+    tables: &[OutboxFacts],
+    unmatched: &[UnmatchedEntry],
+    database: &str,
+) -> Vec<Finding> {
+    if tables.is_empty() {
+        let entries = unmatched.iter().map(|entry| entry.entry.as_str());
+        let entries: Vec<&str> = entries.collect();
+        return vec![Finding::error(
+            format!(
+                "No table in database {database} matches table.include.list ({}).",
+                entries.join(", ")
+            ),
+            advice("correct the name, or create the table: `outboxd setup` prints the SQL"),
+        )];
+    }
+    let unmatched = unmatched.iter().map(|unmatched| {
+        Finding::warning(
+            format!(
+                "Entry '{}' in {} does not match any table in database {database}, so events from the intended table will not be sent.",
+                unmatched.entry, unmatched.list
+            ),
+            advice("correct the entry, or create the table and restart outboxd"),
+        )
+    });
+    unmatched.collect()
+}
+
+/// Reports a table that cannot be mapped. Without a SQL `fix`, the advice is to correct a setting.
+pub(in crate::source) fn unmappable_table(
+    table: &Table,
+    problem: &QueueProblem,
+    fix: Option<String>,
+) -> Finding {
+    let rejection_reason = match problem {
+        QueueProblem::NoProcessed { .. } => TableMapping::rejected_mark(table),
+        _ => None,
+    };
+    Finding::error(
+        rejection_reason.map_or(problem.to_string(), |reason| format!("{problem} {reason}")),
+        fix.map_or(
+            advice("correct the setting, or omit it if the column has a conventional name"),
+            sql,
+        ),
+    )
+}
+
+pub(in crate::source) fn pollable_table(table: &TableMapping) -> Finding {
+    let retention = match table.keep() {
+        Keep::NotAtAll => "deleted after delivery".to_owned(),
+        Keep::Forever => "kept after delivery".to_owned(),
+        Keep::Days(days) => format!("deleted {days} days after delivery"),
+    };
+    Finding::ok(format!(
+        "Table {} can be polled: its rows are read in order of {} and {retention}.",
+        table.name(),
+        table.order_column()
+    ))
+}
+
+pub(in crate::source) fn no_pending_index(table: &TableMapping, fix: String) -> Finding {
+    Finding::warning(
+        format!(
+            "Table {} has no partial index on pending rows, so each poll may also scan all delivered rows.",
+            table.name()
+        ),
+        sql(fix),
+    )
+}
+
+/// Reports an order column that the application populates. `identity` is the database's syntax for
+/// an auto-generated column.
+pub(in crate::source) fn numbered_by_application(table: &TableMapping, identity: &str) -> Finding {
+    Finding::warning(
+        format!(
+            "The order column of table {} ({}) is populated by the application, so events with the same \
+             key may be delivered out of order if they are written by different processes.",
+            table.name(),
+            table.order_column()
+        ),
+        advice(format!(
+            "let the database generate the numbers ({identity}), or specify such a column in outboxd.poll.column.order"
+        )),
+    )
+}
+
+pub(in crate::source) fn no_attempts_column(
+    table: &TableMapping,
+    polling: &Polling,
+    fix: String,
+) -> Finding {
+    let blocked_note = match polling.on_refusal {
+        OnRefusal::Hold => ", and later rows with the same key will be blocked",
+        OnRefusal::Skip => "",
+    };
+    Finding::warning(
+        format!(
+            "Table {} has no column for counting delivery attempts, so a row that the broker always rejects \
+             will be retried indefinitely{blocked_note}.",
+            table.name()
+        ),
+        sql(fix),
+    )
+}
+
+/// Reports the features that are unavailable without a timestamp column. `fix` adds one.
+pub(in crate::source) fn missing_timestamp_columns(
+    table: &TableMapping,
+    fix: String,
+) -> Vec<Finding> {
+    let name = table.name();
+    let mut findings = Vec::new();
+    if !table.has_creation_time() {
+        findings.push(Finding::warning(
+            format!(
+                "Table {name} has no creation time column, so the age of pending rows is unknown \
+                 (outbox_lag_seconds is 0)."
+            ),
+            sql(fix),
+        ));
+    }
+    if matches!(table.keep(), Keep::Days(_)) && !table.has_retention_time() {
+        findings.push(Finding::warning(
+            format!(
+                "Delivered rows in table {name} will never be deleted, because no column records when they \
+                 were delivered or created."
+            ),
+            advice(
+                "add a column as above, specify one in outboxd.poll.column.created, or set \
+                 outboxd.poll.keep.days=forever and delete old rows yourself",
+            ),
+        ));
+    }
+    findings
+}
+
+/// Reports the maximum polling latency. `alternative` continues the sentence with a faster option,
+/// if there is one.
+pub(in crate::source) fn latency(
+    table: &TableMapping,
+    polling: &Polling,
+    alternative: &str,
+) -> Finding {
+    Finding::ok(format!(
+        "New rows in table {} are detected within {} ms (outboxd.poll.interval.ms){alternative}.",
+        table.name(),
+        polling.longest_pause.as_millis()
+    ))
+}
+
+/// Reports the size of the next rows, for comparison with the broker's limit. A missing privilege
+/// is reported separately.
+pub(in crate::source) async fn row_sizes(
+    session: &dyn PollSession,
+    table: &TableMapping,
+) -> Option<Finding> {
+    let (share, in_flight) = (Share::unclaimed(table.relation().id), RowSet::default());
+    let (mut cursor, request) = (Cursor::forward_only(), ReadRequest::new(50, &in_flight));
+    let Ok(Batch::Rows { rows, .. }) = session.read(table, &share, &mut cursor, request).await
+    else {
+        return None;
+    };
+    let largest = rows.iter().map(|row| row.values.size()).max()?;
+    Some(Finding::ok(format!(
+        "The next pending rows in table {} are up to {} KB each.",
+        table.name(),
+        largest.div_ceil(1024)
+    )))
+}

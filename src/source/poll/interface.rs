@@ -1,0 +1,220 @@
+//! The two traits that a polled database implements.
+//!
+//! Each call handles a batch of rows, never a single event.
+
+use std::error::Error;
+use std::future::pending;
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
+use futures_util::stream::{self, BoxStream, StreamExt};
+
+use super::{
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventColumns, Instance, Polling, Purge,
+    PurgedPage, ReadRequest, RowHandle, RowId, Share, Sharing, TableMapping,
+};
+use crate::model::{ErrorClass, Finding};
+use crate::source::table::{RowCondition, Table, TableReader};
+use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
+
+type Result<T> = std::result::Result<T, DatabaseError>;
+
+/// The connection settings of a database that can be polled.
+#[async_trait]
+pub trait PollSource: Send + Sync {
+    /// Returns the name of the database.
+    fn database(&self) -> &str;
+
+    /// Describes the location of the tables, such as "database claims at db.example.com".
+    fn location(&self) -> String;
+
+    fn origin(&self) -> SourceOrigin<'_>;
+
+    /// Returns the expiry time of the current access token, if authentication uses one.
+    fn token_expiry(&self) -> Option<SystemTime>;
+
+    async fn connect(&self) -> Result<Box<dyn PollSession>>;
+
+    /// Explains an error of this source, with a fix.
+    fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding;
+}
+
+/// A planner that selects the columns from which a table's events are built.
+pub trait EventPlanner: Send {
+    /// Selects the columns. Returns `None` if the table cannot be relayed, and adds the reasons to
+    /// `findings`.
+    fn plan(&mut self, table: &Table, findings: &mut Vec<Finding>) -> Option<EventColumns>;
+}
+
+/// The outbox tables that a session found.
+#[derive(Default)]
+pub struct Inspection {
+    /// The tables that have a mapping.
+    pub tables: Vec<TableMapping>,
+    /// The findings of the inspection. `run` refuses to start if any of them is an error.
+    pub findings: Vec<Finding>,
+}
+
+/// The usage charged by a metered database.
+pub struct RequestCharge {
+    pub(crate) units: u64,
+    pub(crate) throttled_requests: u64,
+}
+
+/// A connection to a polled database. Provided methods cover features that some databases lack.
+#[async_trait]
+pub trait PollSession: Send + Sync {
+    /// Returns the address of the server.
+    fn server(&self) -> String;
+
+    /// Discovers the outbox tables and their mappings, without changing anything.
+    async fn inspect(
+        &self,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection>;
+
+    // Delivery
+
+    /// Sets the session up for `run`, as opposed to a short command.
+    async fn prepare_for_delivery(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the time after which a read or a mark is reported as stalled.
+    fn stall_timeout(&self) -> Duration {
+        Duration::from_secs(10)
+    }
+
+    /// Returns the oldest pending rows of the share that are not dead, blocked or in flight. Very
+    /// recent rows may be left for a later read. If the share locks rows, they stay locked until
+    /// [`unlock_rows`](Self::unlock_rows).
+    async fn read(
+        &self,
+        table: &TableMapping,
+        share: &Share,
+        cursor: &mut Cursor,
+        request: ReadRequest<'_>,
+    ) -> Result<Batch>;
+
+    /// Marks or deletes the rows that are still pending at these versions, and returns their count.
+    /// Can run concurrently with a read.
+    async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64>;
+
+    /// Records a rejection of this row version. Returns its attempt count, if it is tracked and the
+    /// row is unchanged.
+    async fn record_rejection(
+        &self,
+        table: &TableMapping,
+        row: &RowHandle,
+        reason: &str,
+    ) -> Result<Option<i32>>;
+
+    /// Returns the keys of dead rows. A source whose reads already exclude such keys returns none.
+    async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>>;
+
+    /// Deletes or counts the expired rows in the next page of delivered rows.
+    async fn purge(
+        &self,
+        table: &TableMapping,
+        after: Option<&RowId>,
+        purge: Purge,
+    ) -> Result<PurgedPage>;
+
+    /// Waits until the database signals new rows, or the connection [closes](Self::is_closed).
+    /// Cancel-safe.
+    async fn notified(&self) {
+        pending().await
+    }
+
+    /// Returns whether the connection is known to be closed, without sending a request.
+    fn is_closed(&self) -> bool {
+        false
+    }
+
+    /// Returns the target for heartbeat statements, or `None` if the source has no heartbeats.
+    fn heartbeat_target(&self) -> Option<Box<dyn HeartbeatTarget>> {
+        None
+    }
+
+    /// Returns the charge incurred since the last call.
+    fn take_request_charge(&self) -> Option<RequestCharge> {
+        None
+    }
+
+    // Multiple instances
+
+    /// Registers as an instance that polls the table, without claiming any of it.
+    async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share>;
+
+    /// Claims free parts of the table, up to a fair share. Returns the number of surplus parts.
+    async fn claim(&self, share: &mut Share) -> Result<usize>;
+
+    /// Releases this many parts, for [`Sharing::Keys`]. None of the table's rows may be in flight.
+    async fn release(&self, _share: &mut Share, _parts: usize) -> Result<()> {
+        Ok(())
+    }
+
+    /// Releases the row locks of the last read, for [`Sharing::Rows`].
+    async fn unlock_rows(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Allows another instance to take over immediately, if closing the connection is not enough.
+    async fn deregister(&self) -> Result<()> {
+        Ok(())
+    }
+
+    // Commands
+
+    /// Counts pending and dead rows. A metered source may return a count cached by this session.
+    async fn backlog(&self, table: &TableMapping) -> Result<Backlog>;
+
+    /// Returns the instances that poll the table, or `None` if the database cannot report them.
+    async fn instances(&self, _table: &TableMapping) -> Result<Option<Vec<Instance>>> {
+        Ok(None)
+    }
+
+    async fn dead_rows(
+        &self,
+        table: &TableMapping,
+        selection: &DeadSelection,
+        limit: usize,
+    ) -> Result<Vec<DeadRow>>;
+
+    /// Resets the attempt count of the selected rows and returns them.
+    async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>>;
+
+    /// Marks or deletes rows without sending them, and returns them.
+    async fn discard(
+        &self,
+        table: &TableMapping,
+        selection: &DeadSelection,
+        reason: &str,
+    ) -> Result<Vec<DeadRow>>;
+
+    /// Returns findings about the server, for `check`.
+    async fn check_server(&self) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns additional findings about a table that only `check` needs.
+    async fn check_table(&self, _table: &TableMapping) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns a sample of the route column's values, so that `check` can look up their topics.
+    async fn sample_routes(&self, _table: &TableMapping) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns a stream that yields a description of the blocking sessions whenever they change.
+    async fn lock_waits(&self) -> Result<BoxStream<'static, String>> {
+        Ok(stream::empty().boxed())
+    }
+
+    /// Returns the condition that selects delivered rows, for a [`TableReader`].
+    fn delivered_condition(&self, table: &TableMapping) -> RowCondition;
+
+    async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>>;
+}

@@ -1,0 +1,137 @@
+//! The read strategy for tables whose rows have a unique, increasing number.
+//!
+//! Reads resume after a remembered number. This is only an optimisation: a row's columns always
+//! determine whether it is pending.
+
+mod frontier;
+mod query;
+mod row;
+
+pub use frontier::Frontier;
+pub(in crate::source) use query::RowCollector;
+pub use query::{QueryResult, QueuedRow, RowQuery};
+pub(crate) use row::NumberedRow;
+
+use super::{Batch, PurgedPage, ReadRequest, RowId};
+
+/// The state that a source keeps between reads of a table. The loop only resets it.
+#[derive(Debug, Default)]
+pub struct Cursor {
+    frontier: Frontier,
+    /// The highest-numbered row read so far. Every read includes it while it is pending. If it has
+    /// changed, numbers may have been reused, and later rows must not overtake earlier ones.
+    newest: Option<NumberedRow>,
+    /// Whether each read continues after the last row of the previous read.
+    is_forward_only: bool,
+    is_restarted: bool,
+}
+
+impl Cursor {
+    /// Creates a cursor for a single pass over the pending rows. A source may skip everything
+    /// before the last row that it returned.
+    pub fn forward_only() -> Self {
+        Self {
+            is_forward_only: true,
+            ..Self::default()
+        }
+    }
+
+    /// Makes the next read start at the beginning of the table.
+    pub(crate) fn rewind(&mut self) {
+        self.frontier = Frontier::default();
+    }
+
+    /// Makes skipped rows eligible again, ahead of later rows.
+    pub fn restart(&mut self) {
+        self.rewind();
+        self.is_restarted = true;
+    }
+
+    /// Discards all state, because rows changed while they were in flight.
+    pub fn reset(&mut self) {
+        self.restart();
+        self.newest = None;
+    }
+
+    /// Records that outboxd is about to change this row, so the change does not indicate reuse of
+    /// its number.
+    pub fn expect_change(&mut self, row: &RowId) {
+        self.newest
+            .take_if(|newest| Some(newest.number) == row.number());
+    }
+
+    /// Returns whether the cursor was restarted since the last call, for sources that keep their
+    /// own position.
+    pub(in crate::source) fn take_restart(&mut self) -> bool {
+        std::mem::take(&mut self.is_restarted)
+    }
+
+    /// Returns the query for a request. It may return some in-flight rows again.
+    pub(in crate::source) fn plan<'r>(&self, request: &ReadRequest<'r>) -> RowQuery<'r> {
+        /// The minimum length of an excluded run. Rereading a shorter run is faster than excluding
+        /// it.
+        const MIN_RUN: u64 = 200;
+        let newest = self.newest.map(|row| row.number);
+        let blocked_rows = request.blocked_rows.iter();
+        let query = RowQuery {
+            without_keys: request.blocked_keys.clone(),
+            without: blocked_rows.filter_map(|row| row.number()).collect(),
+            ..RowQuery::first(request.limit)
+        };
+        if let Some(after) = newest.filter(|_| self.is_forward_only) {
+            return RowQuery { after, ..query };
+        }
+        let before_newest = newest.map_or(i64::MAX, |number| number.saturating_sub(1));
+        let runs = request.in_flight.runs(MIN_RUN);
+        let runs = runs.map(|(first, last)| (first, last.min(before_newest)));
+        let excluded: Vec<_> = runs.filter(|(first, last)| first <= last).collect();
+        let excluded_count: i64 = excluded.iter().map(|(first, last)| last - first + 1).sum();
+        let excluded_count = usize::try_from(excluded_count).unwrap_or_default();
+        let reread_count = request.in_flight.len().saturating_sub(excluded_count);
+        RowQuery {
+            after: self.frontier.after().min(before_newest),
+            known: excluded,
+            rows: request.limit + reread_count,
+            again: reread_count,
+            ..query
+        }
+    }
+
+    /// Advances past the rows that were read, and returns those that are not in flight.
+    pub(in crate::source) fn advance(
+        &mut self,
+        result: QueryResult,
+        request: &ReadRequest<'_>,
+    ) -> Batch {
+        let rows = result.rows.iter().map(QueuedRow::handle);
+        if let Some(newest) = self.newest
+            && rows
+                .clone()
+                .any(|row| row.number == newest.number && row != newest)
+        {
+            return Batch::Stale;
+        }
+        self.newest = rows.chain(self.newest).max();
+        self.frontier.advance(&result);
+        let rows = result.rows.into_iter().map(QueuedRow::into_polled);
+        Batch::Rows {
+            rows: rows
+                .filter(|row| !request.in_flight.contains(row.id()))
+                .collect(),
+            has_more: result.is_full,
+        }
+    }
+}
+
+/// Returns the row number after which the next page to purge starts.
+pub(in crate::source) fn page_start(after: Option<&RowId>) -> i64 {
+    after.and_then(RowId::number).unwrap_or(i64::MIN)
+}
+
+/// Builds the result of purging a page from its last row number and its row count.
+pub(in crate::source) fn purged_page((last, rows): (Option<i64>, u64)) -> PurgedPage {
+    PurgedPage {
+        resume_after: last.map(RowId::from_number),
+        rows,
+    }
+}

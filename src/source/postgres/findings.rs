@@ -1,0 +1,72 @@
+//! Findings about the server and authentication, shared by WAL streaming and polling.
+
+use postgres_protocol::escape::escape_identifier;
+
+use crate::model::{ErrorChain, ErrorClass, Finding, advice, sql};
+use crate::source::postgres::{ServerFacts, SourceError, SourceOptions};
+
+/// The oldest major version that is tested.
+const MIN_SUPPORTED_VERSION: u32 = 14;
+
+/// Returns the finding for an unreachable database or a failed login.
+pub fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Finding {
+    let message = format!("Cannot use the database: {}", ErrorChain(error));
+    let role = escape_identifier(&source.user);
+    let fix = match error.sqlstate() {
+        _ if error.lacks_login() => sql(format!("ALTER ROLE {role} LOGIN;")),
+        Some("42501") => sql(format!(
+            "GRANT CONNECT ON DATABASE {} TO {role};",
+            escape_identifier(&source.database)
+        )),
+        Some("3D000") => sql(format!(
+            "CREATE DATABASE {};",
+            escape_identifier(&source.database)
+        )),
+        Some("28P01") => advice(
+            "set database.user and database.password; if the role does not exist yet, `outboxd setup` prints the \
+             SQL to create it",
+        ),
+        _ => advice(match error.class() {
+            ErrorClass::Retry | ErrorClass::Rewind => {
+                "check database.hostname and database.port, and that the server is running; `outboxd run` will keep retrying"
+            }
+            ErrorClass::Poison | ErrorClass::Fatal => "check the database.* settings",
+        }),
+    };
+    Finding::failure(error.class(), message, fix)
+}
+
+/// Returns the finding for a replication connection that fails although SQL sessions work.
+pub fn diagnose_replication_login(error: &SourceError, source: &SourceOptions) -> Finding {
+    let message = format!(
+        "Cannot open a replication connection: {}",
+        ErrorChain(error)
+    );
+    let fix = match error.sqlstate() {
+        Some("42501") => sql(format!(
+            "ALTER ROLE {} REPLICATION;",
+            escape_identifier(&source.user)
+        )),
+        Some("53300") => {
+            advice("raise max_wal_senders and restart the server, or terminate unused walsenders")
+        }
+        _ => advice(
+            "point database.hostname and database.port at the server itself rather than at a pooler, and allow \
+             the role in pg_hba.conf",
+        ),
+    };
+    Finding::failure(error.class(), message, fix)
+}
+
+/// Checks that the server version is supported.
+pub fn check_version(server: &ServerFacts) -> Finding {
+    let major = server.major_version();
+    if major >= MIN_SUPPORTED_VERSION {
+        Finding::ok(format!("PostgreSQL {major}, database {}.", server.database))
+    } else {
+        Finding::warning(
+            format!("PostgreSQL {major} is not supported; outboxd supports version 14 and later."),
+            advice("upgrade the server"),
+        )
+    }
+}

@@ -1,0 +1,280 @@
+//! The PostgreSQL implementation of the polling interface. The SQL statements are in `queue`.
+
+mod findings;
+
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
+use futures_util::stream::{BoxStream, StreamExt};
+
+use super::findings::{check_version, diagnose_login};
+use super::lock_wait::lock_waits;
+use super::{Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
+use crate::model::{ErrorClass, Finding, advice};
+use crate::source::poll::findings::{row_sizes, unmappable_table, unmatched_entries};
+use crate::source::poll::numbered::{NumberedRow, page_start, purged_page};
+use crate::source::poll::{
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
+    PollSession, PollSource, Polling, Purge, PurgedPage, ReadRequest, RowHandle, RowId, Share,
+    Sharing, TableMapping,
+};
+use crate::source::table::{RowCondition, TableReader};
+use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
+
+type Result<T> = std::result::Result<T, DatabaseError>;
+
+/// Statement timeout for `run`. A slower statement is assumed to be blocked on a lock.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+struct Session {
+    database: Database,
+    options: SourceOptions,
+}
+
+#[async_trait]
+impl PollSource for SourceOptions {
+    fn database(&self) -> &str {
+        &self.database
+    }
+
+    fn location(&self) -> String {
+        format!("database {} at {}", self.database, self.servers)
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        SourceOrigin {
+            connector: "postgresql",
+            tables: &self.tables,
+            messages: self.messages.as_ref(),
+        }
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        match &self.password {
+            Some(Password::Token(tokens)) => tokens.expires(),
+            _ => None,
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn PollSession>> {
+        Ok(Box::new(Session {
+            database: Database::connect(self).await?,
+            options: self.clone(),
+        }))
+    }
+
+    fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
+        match error.downcast_ref::<SourceError>() {
+            Some(error) => diagnose_login(error, self),
+            None => Finding::failure(
+                class,
+                format!("{error}."),
+                advice("correct the configuration"),
+            ),
+        }
+    }
+}
+
+impl Database {
+    /// See [`PollSession::inspect`].
+    pub(crate) async fn inspect_polled_tables(
+        &self,
+        options: &SourceOptions,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection> {
+        let outboxes = self.polled_tables(options, None).await?;
+        let mut findings =
+            unmatched_entries(&outboxes.tables, &outboxes.unmatched, &options.database);
+        let mut tables = Vec::new();
+        for outbox in &outboxes.tables {
+            let table = outbox.to_table();
+            let Some(events) = planner.plan(&table, &mut findings) else {
+                continue;
+            };
+            match self.queue(outbox, &events.key, &polling.queue).await? {
+                Ok(mut mapping) => {
+                    mapping.set_event_columns(events);
+                    let facts = self.queue_facts(&mapping, None).await?;
+                    findings.extend(findings::check(outbox, &mapping, &facts, polling));
+                    tables.push(mapping);
+                }
+                Err(problems) => findings.extend(
+                    problems
+                        .iter()
+                        .map(|problem| unmappable_table(&table, problem, problem.fix_sql())),
+                ),
+            }
+        }
+        Ok(Inspection { tables, findings })
+    }
+}
+
+#[async_trait]
+impl PollSession for Session {
+    fn server(&self) -> String {
+        self.database.server().to_string()
+    }
+
+    async fn inspect(
+        &self,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection> {
+        self.database
+            .inspect_polled_tables(&self.options, polling, planner)
+            .await
+    }
+
+    async fn prepare_for_delivery(&self) -> Result<()> {
+        Ok(self.database.prepare_for_polling(STATEMENT_TIMEOUT).await?)
+    }
+
+    async fn read(
+        &self,
+        table: &TableMapping,
+        share: &Share,
+        cursor: &mut Cursor,
+        request: ReadRequest<'_>,
+    ) -> Result<Batch> {
+        let result = table
+            .take(&self.database, share, cursor.plan(&request))
+            .await?;
+        Ok(cursor.advance(result, &request))
+    }
+
+    async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
+        Ok(table
+            .mark(&self.database, &mut NumberedRow::from_handles(rows))
+            .await?)
+    }
+
+    async fn record_rejection(
+        &self,
+        table: &TableMapping,
+        row: &RowHandle,
+        reason: &str,
+    ) -> Result<Option<i32>> {
+        match NumberedRow::from_handle(row) {
+            Some(row) => Ok(table.record_rejection(&self.database, row, reason).await?),
+            None => Ok(None),
+        }
+    }
+
+    async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>> {
+        Ok(table.dead_keys(&self.database, limit).await?)
+    }
+
+    async fn purge(
+        &self,
+        table: &TableMapping,
+        after: Option<&RowId>,
+        purge: Purge,
+    ) -> Result<PurgedPage> {
+        Ok(purged_page(match purge {
+            Purge::Count => {
+                table
+                    .preview_clean_up(&self.database, page_start(after))
+                    .await?
+            }
+            Purge::Delete => table.clean_up(&self.database, page_start(after)).await?,
+        }))
+    }
+
+    async fn notified(&self) {
+        self.database.notified().await;
+    }
+
+    fn is_closed(&self) -> bool {
+        self.database.is_closed()
+    }
+
+    fn heartbeat_target(&self) -> Option<Box<dyn HeartbeatTarget>> {
+        Some(Box::new(HeartbeatServer::new(
+            &self.options,
+            self.database.server(),
+        )))
+    }
+
+    async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share> {
+        Ok(Share::join(&self.database, table.relation().id, sharing).await?)
+    }
+
+    async fn claim(&self, share: &mut Share) -> Result<usize> {
+        Ok(share.take(&self.database).await?)
+    }
+
+    async fn release(&self, share: &mut Share, parts: usize) -> Result<()> {
+        Ok(share.unlock_parts(&self.database, parts).await?)
+    }
+
+    async fn unlock_rows(&self) -> Result<()> {
+        Ok(self.database.release_rows().await?)
+    }
+
+    async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
+        Ok(table.backlog(&self.database).await?)
+    }
+
+    async fn instances(&self, table: &TableMapping) -> Result<Option<Vec<Instance>>> {
+        Ok(Some(table.instances(&self.database).await?))
+    }
+
+    async fn dead_rows(
+        &self,
+        table: &TableMapping,
+        selection: &DeadSelection,
+        limit: usize,
+    ) -> Result<Vec<DeadRow>> {
+        Ok(table
+            .dead_rows(&self.database, &table.events.id, selection, limit)
+            .await?)
+    }
+
+    async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>> {
+        Ok(table
+            .retry(&self.database, &table.events.id, selection)
+            .await?)
+    }
+
+    async fn discard(
+        &self,
+        table: &TableMapping,
+        selection: &DeadSelection,
+        reason: &str,
+    ) -> Result<Vec<DeadRow>> {
+        Ok(table
+            .discard(&self.database, &table.events.id, selection, reason)
+            .await?)
+    }
+
+    async fn check_server(&self) -> Result<Vec<Finding>> {
+        Ok(vec![check_version(&self.database.server_facts().await?)])
+    }
+
+    async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
+        Ok(Vec::from_iter(row_sizes(self, table).await))
+    }
+
+    async fn sample_routes(&self, table: &TableMapping) -> Result<Vec<String>> {
+        let (id, rows) = (table.relation().id, table.table.sql_target());
+        Ok(self
+            .database
+            .distinct_values(id, &rows, &table.events.route)
+            .await?)
+    }
+
+    async fn lock_waits(&self) -> Result<BoxStream<'static, String>> {
+        let backend = self.database.backend().await?;
+        Ok(lock_waits(&self.options, self.database.server(), backend).boxed())
+    }
+
+    fn delivered_condition(&self, table: &TableMapping) -> RowCondition {
+        table.delivered()
+    }
+
+    async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>> {
+        Ok(Box::new(RowReader::begin_current(self.database).await?))
+    }
+}

@@ -1,0 +1,105 @@
+//! Deletion of delivered rows whose retention period has expired.
+
+use crate::source::poll::{Keep, TableMapping};
+use crate::source::postgres::{Database, SourceError};
+
+/// Maximum rows per cleanup statement, kept small to avoid blocking other sessions noticeably.
+const CLEANUP_BATCH_ROWS: u32 = 1000;
+const COUNT_OPERATION: &str = "counting old rows in the outbox table";
+
+impl TableMapping {
+    /// Returns the condition for delivered rows that are due for deletion.
+    fn expired_condition(&self) -> Option<String> {
+        match self.keep {
+            Keep::Days(days) => self.processed_before_condition(days),
+            Keep::Forever | Keep::NotAtAll => None,
+        }
+    }
+
+    /// Deletes the expired rows in the next page of delivered rows, starting after row `after`.
+    /// Returns the row number to resume from (`None` if the page had no expired rows) and the
+    /// number of deleted rows.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn clean_up(
+        &self,
+        database: &Database,
+        after: i64,
+    ) -> Result<(Option<i64>, u64), SourceError> {
+        let (table, order, sequence_guard) =
+            (self.table.sql_target(), &self.order, &self.numbering);
+        // Recheck the condition on the target row: a concurrent update can make it pending again.
+        let delete = |expired_condition: &str| {
+            format!(
+                "DELETE FROM {table} USING next
+                 WHERE {order} = outboxd_number AND outboxd_expired AND {expired_condition} AND (SELECT {sequence_guard}) RETURNING 1"
+            )
+        };
+        let operation = "deleting old rows in the outbox table";
+        self.process_expired_page(database, operation, after, delete)
+            .await
+    }
+
+    /// Returns the result that [`clean_up`](Self::clean_up) would return, without deleting rows.
+    pub(crate) async fn preview_clean_up(
+        &self,
+        database: &Database,
+        after: i64,
+    ) -> Result<(Option<i64>, u64), SourceError> {
+        let select = |_: &str| "SELECT FROM next WHERE outboxd_expired".to_owned();
+        self.process_expired_page(database, COUNT_OPERATION, after, select)
+            .await
+    }
+
+    /// Counts all expired rows. Works without an order column, which `setup` may not have added
+    /// yet.
+    pub(crate) async fn count_expired(&self, database: &Database) -> Result<u64, SourceError> {
+        let Some(expired_condition) = self.expired_condition() else {
+            return Ok(0);
+        };
+        let sql = format!(
+            "SELECT count(*) FROM {} WHERE {expired_condition}",
+            self.table.sql_target()
+        );
+        let count: i64 = database.query_one(COUNT_OPERATION, &sql, &[]).await?.get(0);
+        Ok(count.unsigned_abs())
+    }
+
+    /// Runs the statement from `action` on the next page of delivered rows (the `next` CTE), and
+    /// counts the rows that the statement returns.
+    async fn process_expired_page(
+        &self,
+        database: &Database,
+        operation: &'static str,
+        after: i64,
+        action: impl FnOnce(&str) -> String,
+    ) -> Result<(Option<i64>, u64), SourceError> {
+        let Some(expired_condition) = self.expired_condition() else {
+            return Ok((None, 0));
+        };
+        let (table, order, pending_condition) = (
+            self.table.sql_target(),
+            &self.order,
+            self.pending_condition(),
+        );
+        let sql = format!(
+            "WITH next AS MATERIALIZED (
+                 SELECT {order} AS outboxd_number, coalesce({expired_condition}, false) AS outboxd_expired FROM {table}
+                 WHERE {order} > {after} AND NOT coalesce({pending_condition}, false) ORDER BY {order} LIMIT {CLEANUP_BATCH_ROWS}),
+             affected AS ({})
+             SELECT (SELECT max(outboxd_number) FROM next WHERE (SELECT bool_or(outboxd_expired) FROM next)),
+                    (SELECT count(*) FROM affected)",
+            action(&expired_condition)
+        );
+        let rows = database.query_text_rows(operation, &sql).await?;
+        let text = |index: usize| rows.first().and_then(|row| row.get(index));
+        let (last_number, affected_rows) = (text(0), text(1));
+        Ok((
+            last_number.and_then(|text| text.parse().ok()),
+            affected_rows
+                .and_then(|text| text.parse().ok())
+                .unwrap_or_default(),
+        ))
+    }
+}

@@ -1,0 +1,236 @@
+//! Statements that delete delivered rows from an outbox table.
+
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::rows::in_list_condition;
+use crate::model::{Column, TypeOid};
+use crate::source::postgres::stream::TEXT_FORMAT_SETTINGS;
+use crate::source::postgres::{Database, OutboxFacts, SourceError, StoredRow};
+
+const DELETE_OPERATION: &str = "deleting delivered rows from the outbox table";
+
+/// Statistics for the rows of an outbox table that have the same route column value.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RouteStats {
+    pub route: Option<String>,
+    pub rows: u64,
+    /// The creation time of the oldest row in Unix seconds, if the table has a time column.
+    pub oldest: Option<f64>,
+}
+
+/// A row version that does not rely on a key. It consists of the `ctid` followed by the other
+/// fields of [`row_version`], separated by spaces.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RowVersion(String);
+
+/// The privileges and scheduled jobs that affect the cleanup of a table.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CleaningFacts {
+    /// Whether the role has the DELETE privilege.
+    pub may_delete: bool,
+    /// Ids of the `pg_cron` jobs that delete from the table, or `None` if jobs are not visible.
+    pub jobs: Option<Vec<i64>>,
+}
+
+impl Database {
+    /// Configures the session so that cleanup neither blocks other sessions nor waits long for
+    /// them. Values use the same text format as the replication stream.
+    ///
+    /// # Errors
+    /// Fails if the connection is lost.
+    pub async fn prepare_for_cleaning(&self) -> Result<(), SourceError> {
+        let settings = format!(
+            "{TEXT_FORMAT_SETTINGS} SET synchronous_commit = off; SET lock_timeout = '1s'; SET statement_timeout = '5min'"
+        );
+        self.execute("setting up the session", &settings).await
+    }
+
+    /// Counts a table's rows by route.
+    ///
+    /// # Errors
+    /// Fails if the role cannot read the table or some of its rows.
+    pub async fn rows_by_route(
+        &self,
+        outbox: &OutboxFacts,
+        route: &str,
+        time: Option<&str>,
+    ) -> Result<Vec<RouteStats>, SourceError> {
+        const OPERATION: &str = "counting the outbox table's rows";
+        let oldest = time.map_or("NULL".to_owned(), |time| {
+            format!("extract(epoch FROM min({}))::text", escape_identifier(time))
+        });
+        let sql = format!(
+            "SELECT {}::text, count(*)::text, {oldest} FROM {} GROUP BY 1",
+            escape_identifier(route),
+            outbox.table.sql_target()
+        );
+        let row_security = self.require_all_rows_visible(outbox.table.id).await?;
+        let rows = self.query_text_rows(OPERATION, &sql).await;
+        let rows = rows.map_err(|error| row_security.explain(error, &outbox.table.name))?;
+        let number = |text: Option<&str>| text.and_then(|text| text.parse().ok());
+        Ok(rows
+            .iter()
+            .map(|row| RouteStats {
+                route: row.get(0).map(str::to_owned),
+                rows: row
+                    .get(1)
+                    .and_then(|text| text.parse().ok())
+                    .unwrap_or_default(),
+                oldest: number(row.get(2)),
+            })
+            .collect())
+    }
+
+    /// Passes each row with one of these ids and routes to the callback, in the stream's format.
+    pub(crate) async fn for_each_event(
+        &self,
+        outbox: &OutboxFacts,
+        (id, ids): (&Column, &[String]),
+        routes: (&str, &[String]),
+        mut on_row: impl FnMut(RowVersion, &StoredRow),
+    ) -> Result<(), SourceError> {
+        let Some(condition) = events_condition((id, ids), routes) else {
+            return Ok(());
+        };
+        let columns = outbox.relation().columns;
+        let columns: Vec<String> = columns
+            .iter()
+            .map(|column| escape_identifier(&column.name))
+            .collect();
+        let sql = format!(
+            "SELECT {}, {} FROM {} WHERE {condition}",
+            columns.join(", "),
+            row_version(id),
+            outbox.table.sql_target()
+        );
+        self.require_all_rows_visible(outbox.table.id).await?;
+        let on_row = |row| {
+            let mut row = StoredRow::new(row);
+            if let Some(version) = row.pop() {
+                on_row(RowVersion(version), &row);
+            }
+        };
+        self.for_each_text_row("reading delivered rows from the outbox table", &sql, on_row)
+            .await
+    }
+
+    /// Deletes these rows unless they have changed since [`for_each_event`](Self::each_event) read
+    /// them. Returns the number of deleted rows.
+    pub(crate) async fn delete_versions(
+        &self,
+        outbox: &OutboxFacts,
+        id: &Column,
+        versions: &[&RowVersion],
+    ) -> Result<u64, SourceError> {
+        if versions.is_empty() {
+            return Ok(0);
+        }
+        let format_list = |part: fn(&str) -> &str| {
+            let parts = versions
+                .iter()
+                .map(|version| escape_literal(part(&version.0)));
+            parts.collect::<Vec<_>>().join(", ")
+        };
+        let sql = format!(
+            "DELETE FROM {} WHERE ctid = ANY (ARRAY[{}]::tid[]) AND {} IN ({})",
+            outbox.table.sql_target(),
+            format_list(|version| version.split(' ').next().unwrap_or_default()),
+            row_version(id),
+            format_list(|version| version)
+        );
+        self.require_all_rows_visible(outbox.table.id).await?;
+        self.execute_counting_rows(DELETE_OPERATION, &sql).await
+    }
+
+    /// Inspects the privileges and scheduled jobs that affect the cleanup of a table.
+    ///
+    /// # Errors
+    /// Fails if the query fails.
+    pub async fn cleaning_facts(
+        &self,
+        outbox: &OutboxFacts,
+        role: &str,
+    ) -> Result<CleaningFacts, SourceError> {
+        const OPERATION: &str = "checking DELETE privileges and jobs for the outbox table";
+        let row = self
+            .query_one(
+                OPERATION,
+                "SELECT pg_catalog.has_table_privilege($1, $2::oid, 'DELETE'),
+                        (SELECT pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_table_privilege(c.oid, 'SELECT')
+                                AND NOT pg_catalog.row_security_active(c.oid)
+                         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+                         WHERE n.nspname = 'cron' AND c.relname = 'job')",
+                &[&role, &outbox.table.id.0],
+            )
+            .await?;
+        let can_see_jobs: Option<bool> = row.get(1);
+        let mut facts = CleaningFacts {
+            may_delete: row.get(0),
+            jobs: can_see_jobs.is_none().then(Vec::new),
+        };
+        if can_see_jobs == Some(true) {
+            let name = &outbox.table.name.name;
+            let jobs = self
+                .query(
+                    OPERATION,
+                    "SELECT jobid FROM cron.job WHERE active AND database = pg_catalog.current_database()
+                       AND command ~* '\\mdelete\\M' AND position(lower($1) in lower(command)) > 0
+                     ORDER BY jobid",
+                    &[&name],
+                )
+                .await?;
+            facts.jobs = Some(jobs.iter().map(|job| job.get(0)).collect());
+        }
+        Ok(facts)
+    }
+}
+
+/// Returns the expression for a row version. It includes the id because, after a table rewrite, a
+/// `ctid` can refer to another row of the same transaction.
+fn row_version(id: &Column) -> String {
+    format!(
+        "pg_catalog.concat_ws(' ', ctid, tableoid, xmin, {})",
+        escape_identifier(&id.name)
+    )
+}
+
+/// Returns the condition that matches these ids and routes, or `None` if none of the ids is a UUID.
+fn events_condition(
+    (id, ids): (&Column, &[String]),
+    (route, routes): (&str, &[String]),
+) -> Option<String> {
+    // Cast to the column's type so that the index is used.
+    let type_name = match id.type_oid {
+        TypeOid::UUID => "uuid",
+        TypeOid::BPCHAR => "bpchar",
+        _ => "text",
+    };
+    // An id that is not a UUID could also belong to another producer's event.
+    let ids = ids
+        .iter()
+        .filter(|value| can_store_uuid(id) && is_uuid(value));
+    let ids: Vec<String> = ids.map(|id| escape_literal(id)).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "{} = ANY (ARRAY[{}]::{type_name}[]) AND {}",
+            escape_identifier(&id.name),
+            ids.join(", "),
+            in_list_condition(route, routes)
+        )
+    })
+}
+
+fn is_uuid(id: &str) -> bool {
+    uuid::Uuid::try_parse(id).is_ok()
+}
+
+/// Returns whether the column type can store globally unique ids (UUIDs, as opposed to numbers).
+pub fn can_store_uuid(id: &Column) -> bool {
+    let types = [
+        TypeOid::UUID,
+        TypeOid::TEXT,
+        TypeOid::VARCHAR,
+        TypeOid::BPCHAR,
+    ];
+    types.contains(&id.type_oid)
+}

@@ -1,0 +1,139 @@
+//! Recognition of outbox tables under names that the table lists do not match (rule R12).
+//!
+//! The stream reports each row under the name that its table had when the row was written, so a
+//! migration can leave events under other names.
+//!
+//! Only the OID or partition ancestry proves that a table is an outbox. Matching columns are not
+//! proof, because another service's outbox has the same columns. The `heuristics` module uses the
+//! catalog data collected by `history` to find the tables that cannot be ruled out.
+
+mod heuristics;
+mod history;
+
+use std::collections::BTreeMap;
+
+use heuristics::OutboxCandidate;
+pub(crate) use history::TableHistories;
+use history::TableHistory;
+
+use crate::model::{Relation, RelationId, TableKind, TableName, TableSelection};
+use crate::source::postgres::{OutboxFacts, SourceError};
+
+/// The relationship between a table in the stream and the connector's outboxes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Lineage {
+    /// The table's name determines how it is handled.
+    ByName,
+    /// The table is this outbox under another name, or one of its partitions.
+    Outbox(TableName),
+    /// The table may be this outbox under another name. Its rows cannot safely be sent or skipped.
+    Ambiguous(TableName),
+}
+
+/// All tables that have been outboxes since startup, with the names that the table lists matched.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct KnownOutboxes {
+    /// The cluster in which the OIDs are valid.
+    system: String,
+    names: BTreeMap<RelationId, TableName>,
+}
+
+impl KnownOutboxes {
+    /// Creates a set that contains only the current outboxes.
+    pub(crate) fn from_outboxes(outboxes: &[OutboxFacts]) -> Self {
+        let mut known_outboxes = Self::default();
+        known_outboxes.add("", outboxes);
+        known_outboxes
+    }
+
+    /// Adds the current outboxes of the cluster with this system identifier.
+    pub(crate) fn add(&mut self, system: &str, outboxes: &[OutboxFacts]) {
+        if self.system != system {
+            system.clone_into(&mut self.system);
+            self.names.clear();
+        }
+        let tables = outboxes.iter().map(|outbox| &outbox.table);
+        self.names
+            .extend(tables.map(|table| (table.id, table.name.clone())));
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = RelationId> {
+        self.names.keys().copied()
+    }
+
+    /// Classifies a table from its stream metadata. Returns `None` if [`Self::resolve`] is needed.
+    pub(crate) fn recognize(
+        &mut self,
+        relation: &Relation,
+        selection: &TableSelection,
+    ) -> Result<Option<Lineage>, SourceError> {
+        let Relation { id, table, columns } = relation;
+        let match_error = |error| SourceError::table_match_failed(table, &error);
+        let has_column = |name: &str| columns.iter().any(|column| column.name == name);
+        let kind = selection.kind(table, has_column).map_err(match_error)?;
+        if kind == TableKind::Outbox {
+            self.names.insert(*id, table.clone());
+        }
+        if selection.covers(table).map_err(match_error)? {
+            return Ok(Some(Lineage::ByName));
+        }
+        Ok(
+            match (self.names.get(id), selection.resembles_outbox(has_column)) {
+                (Some(outbox), true) => Some(Lineage::Outbox(outbox.clone())),
+                (Some(outbox), false) => Some(Lineage::Ambiguous(outbox.clone())),
+                (None, true) => None,
+                (None, false) => Some(Lineage::ByName),
+            },
+        )
+    }
+
+    /// Classifies a table that has outbox columns. `histories` must include this table and every
+    /// table in [`Self::ids`].
+    pub(crate) fn resolve(
+        &mut self,
+        (id, name): (RelationId, &TableName),
+        selection: &TableSelection,
+        histories: &TableHistories,
+    ) -> Result<Lineage, SourceError> {
+        let history = histories.tables.get(&id);
+        let mut ancestors = history.iter().flat_map(|history| &history.ancestors);
+        if let Some(outbox) = ancestors.find_map(|id| self.names.get(id)).cloned() {
+            self.names.insert(id, outbox.clone());
+            return Ok(Lineage::Outbox(outbox));
+        }
+        let candidate = OutboxCandidate {
+            id,
+            name,
+            history,
+            histories,
+        };
+        let former_outbox = candidate.former_outbox(&self.names, selection);
+        let former_outbox =
+            former_outbox.map_err(|error| SourceError::table_match_failed(name, &error))?;
+        Ok(former_outbox.map_or(Lineage::ByName, Lineage::Ambiguous))
+    }
+
+    /// Classifies a table known only by OID, using its current name and columns. A dropped table
+    /// has neither.
+    pub(super) fn resolve_by_id(
+        &mut self,
+        id: RelationId,
+        selection: &TableSelection,
+        histories: &TableHistories,
+    ) -> Result<Lineage, SourceError> {
+        let has_columns = |table: &&TableHistory| {
+            selection.resembles_outbox(|name| table.columns.iter().any(|column| column == name))
+        };
+        let Some(TableHistory { name, .. }) = histories.tables.get(&id).filter(has_columns) else {
+            return Ok(Lineage::ByName);
+        };
+        let match_error = |error| SourceError::table_match_failed(name, &error);
+        if selection.includes(name).map_err(match_error)? {
+            Ok(Lineage::Outbox(name.clone()))
+        } else if selection.covers(name).map_err(match_error)? {
+            Ok(Lineage::ByName)
+        } else {
+            self.resolve((id, name), selection, histories)
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Implements the polling interface for SQL Server, using the statements in `queue`.
+
+mod findings;
+
+use std::error::Error;
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+
+use super::{Database, RowReader, SqlServerLogin, SqlServerOptions, delivered};
+use crate::model::{ErrorClass, Finding, TableSelection};
+use crate::source::poll::findings::{row_sizes, unmappable_table, unmatched_entries};
+use crate::source::poll::numbered::{NumberedRow, page_start, purged_page};
+use crate::source::poll::{
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
+    PollSource, Polling, Purge, PurgedPage, ReadRequest, RowHandle, RowId, Share, Sharing,
+    TableMapping,
+};
+use crate::source::table::{RowCondition, TableReader};
+use crate::source::{DatabaseError, SourceOrigin};
+
+type Result<T> = std::result::Result<T, DatabaseError>;
+
+struct Session {
+    database: Database,
+    tables: TableSelection,
+}
+
+#[async_trait]
+impl PollSource for SqlServerOptions {
+    fn database(&self) -> &str {
+        &self.database
+    }
+
+    fn location(&self) -> String {
+        format!("database {} at {}", self.database, self.host)
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        SourceOrigin {
+            connector: "sqlserver",
+            tables: &self.tables,
+            messages: None,
+        }
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        match &self.login {
+            SqlServerLogin::Tokens(tokens) => tokens.expires(),
+            _ => None,
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn PollSession>> {
+        Ok(Box::new(Session {
+            database: Database::connect(self).await?,
+            tables: self.tables.clone(),
+        }))
+    }
+
+    fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
+        findings::diagnose(error, class)
+    }
+}
+
+impl Database {
+    /// See [`PollSession::inspect`].
+    pub(crate) async fn inspect_polled_tables(
+        &self,
+        selection: &TableSelection,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection> {
+        let outboxes = self.outboxes(selection).await?;
+        let mut findings = unmatched_entries(&outboxes.tables, &outboxes.unmatched, self.name());
+        let mut tables = Vec::new();
+        for outbox in &outboxes.tables {
+            let table = outbox.to_table();
+            let Some(events) = planner.plan(&table, &mut findings) else {
+                continue;
+            };
+            match self.queue(outbox, &events.key, &polling.queue).await? {
+                Ok(mut mapping) => {
+                    mapping.set_event_columns(events);
+                    let facts = self.queue_facts(&mapping).await?;
+                    findings.extend(findings::check(&mapping, &facts, polling));
+                    tables.push(mapping);
+                }
+                Err(problems) => findings.extend(problems.iter().map(|problem| {
+                    unmappable_table(&table, problem, findings::suggest_fix(problem))
+                })),
+            }
+        }
+        Ok(Inspection { tables, findings })
+    }
+}
+
+#[async_trait]
+impl PollSession for Session {
+    fn server(&self) -> String {
+        self.database.server().to_owned()
+    }
+
+    async fn inspect(
+        &self,
+        polling: &Polling,
+        planner: &mut dyn EventPlanner,
+    ) -> Result<Inspection> {
+        self.database
+            .inspect_polled_tables(&self.tables, polling, planner)
+            .await
+    }
+
+    async fn read(
+        &self,
+        table: &TableMapping,
+        assignment: &Share,
+        cursor: &mut Cursor,
+        request: ReadRequest<'_>,
+    ) -> Result<Batch> {
+        let batch = self
+            .database
+            .take(table, assignment, cursor.plan(&request))
+            .await?;
+        Ok(cursor.advance(batch, &request))
+    }
+
+    async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
+        Ok(self
+            .database
+            .mark(table, &mut NumberedRow::from_handles(rows))
+            .await?)
+    }
+
+    async fn record_rejection(
+        &self,
+        table: &TableMapping,
+        row: &RowHandle,
+        reason: &str,
+    ) -> Result<Option<i32>> {
+        match NumberedRow::from_handle(row) {
+            Some(row) => Ok(self.database.record_rejection(table, row, reason).await?),
+            None => Ok(None),
+        }
+    }
+
+    async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>> {
+        Ok(self.database.dead_keys(table, limit).await?)
+    }
+
+    async fn purge(
+        &self,
+        table: &TableMapping,
+        after: Option<&RowId>,
+        purge: Purge,
+    ) -> Result<PurgedPage> {
+        Ok(purged_page(match purge {
+            Purge::Count => {
+                self.database
+                    .preview_clean_up(table, page_start(after))
+                    .await?
+            }
+            Purge::Delete => self.database.clean_up(table, page_start(after)).await?,
+        }))
+    }
+
+    async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share> {
+        Ok(self.database.join(table.relation().id, sharing).await?)
+    }
+
+    async fn claim(&self, assignment: &mut Share) -> Result<usize> {
+        Ok(self.database.take_share(assignment).await?)
+    }
+
+    async fn release(&self, assignment: &mut Share, parts: usize) -> Result<()> {
+        Ok(self.database.release_parts(assignment, parts).await?)
+    }
+
+    async fn unlock_rows(&self) -> Result<()> {
+        Ok(self.database.release_rows().await?)
+    }
+
+    async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
+        Ok(self.database.backlog(table).await?)
+    }
+
+    async fn dead_rows(
+        &self,
+        table: &TableMapping,
+        selection: &DeadSelection,
+        limit: usize,
+    ) -> Result<Vec<DeadRow>> {
+        Ok(self
+            .database
+            .dead_rows(table, &table.events.id, selection, limit)
+            .await?)
+    }
+
+    async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>> {
+        Ok(self
+            .database
+            .retry(table, &table.events.id, selection)
+            .await?)
+    }
+
+    async fn discard(
+        &self,
+        table: &TableMapping,
+        selection: &DeadSelection,
+        reason: &str,
+    ) -> Result<Vec<DeadRow>> {
+        Ok(self
+            .database
+            .discard(table, &table.events.id, selection, reason)
+            .await?)
+    }
+
+    async fn check_server(&self) -> Result<Vec<Finding>> {
+        let state = self.database.state().await?;
+        Ok(vec![findings::report_server(&state, &self.database)])
+    }
+
+    async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
+        let locking = self.database.locking(table.name()).await?;
+        let mut results = vec![findings::report_locking(table.name(), locking)];
+        results.extend(row_sizes(self, table).await);
+        Ok(results)
+    }
+
+    async fn sample_routes(&self, table: &TableMapping) -> Result<Vec<String>> {
+        Ok(self
+            .database
+            .sample_values(table, &table.events.route)
+            .await?)
+    }
+
+    fn delivered_condition(&self, table: &TableMapping) -> RowCondition {
+        delivered(table)
+    }
+
+    async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>> {
+        Ok(Box::new(RowReader::new(self.database)))
+    }
+}

@@ -1,0 +1,124 @@
+//! Preflight checks for SQL Server and its polled tables.
+
+use std::error::Error;
+
+use crate::model::{ErrorChain, ErrorClass, Finding, TableName, advice, sql};
+use crate::source::poll::{
+    Keep, NumberSource, Polling, QueueFacts, QueueProblem, TableMapping, findings,
+};
+use crate::source::sqlserver::{
+    Database, Locking, ServerState, bracketed, pending_index_sql, quoted,
+};
+
+pub(super) fn diagnose(error: &dyn Error, class: ErrorClass) -> Finding {
+    let fix = match class.is_transient() {
+        true => "check the host and port, and that the server is running; `run` keeps retrying",
+        false => "check the database connection settings",
+    };
+    let message = format!("Cannot use the database: {}.", ErrorChain(error));
+    Finding::failure(class, message, advice(fix))
+}
+
+pub(super) fn report_server(state: &ServerState, database: &Database) -> Finding {
+    let product = match state.is_azure {
+        true => "Azure SQL Database",
+        false => "SQL Server",
+    };
+    Finding::ok(format!(
+        "Connected to {product} {} at {} as user {} (database {}).",
+        state.version,
+        database.server(),
+        state.user,
+        database.name()
+    ))
+}
+
+/// Reports a table's locking behaviour. Polling skips locked rows but waits for page and table
+/// locks.
+pub(super) fn report_locking(table: &TableName, locking: Locking) -> Finding {
+    if !locking.locks_rows {
+        return Finding::warning(
+            format!(
+                "An index on table {table} does not allow row locks, so polling and the application will block each other."
+            ),
+            sql(format!(
+                "ALTER INDEX ALL ON {} SET (ALLOW_ROW_LOCKS = ON);",
+                quoted(table)
+            )),
+        );
+    }
+    let snapshot_setting = if locking.reads_versions { "on" } else { "off" };
+    let escalation = match locking.escalates {
+        true => {
+            " A statement that writes about 5,000 rows locks the whole table (LOCK_ESCALATION), and polling will wait until its transaction commits."
+        }
+        false => "",
+    };
+    Finding::ok(format!(
+        "Uncommitted rows in table {table} are skipped until their transaction commits; READ_COMMITTED_SNAPSHOT is {snapshot_setting} (either setting works).{escalation}"
+    ))
+}
+
+/// Returns the SQL that fixes a problem, or `None` if a setting must be corrected instead.
+pub(super) fn suggest_fix(problem: &QueueProblem) -> Option<String> {
+    match problem {
+        QueueProblem::Column { .. } => None,
+        QueueProblem::NoOrder { table } => Some(format!(
+            "ALTER TABLE {} ADD [Position] bigint IDENTITY NOT NULL UNIQUE;  -- rewrites the table; or specify an existing column in outboxd.poll.column.order",
+            quoted(table)
+        )),
+        QueueProblem::NotUnique { table, column } => Some(format!(
+            "CREATE UNIQUE INDEX {} ON {} ({});",
+            bracketed(&format!("UX_{}_{column}", table.name)),
+            quoted(table),
+            bracketed(column)
+        )),
+        QueueProblem::NoProcessed { table } => Some(format!(
+            "ALTER TABLE {} ADD [ProcessedOnUtc] datetime2 NULL;  -- existing rows will then be sent",
+            quoted(table)
+        )),
+    }
+}
+
+/// Runs all checks for a mapped table.
+pub(super) fn check(table: &TableMapping, facts: &QueueFacts, polling: &Polling) -> Vec<Finding> {
+    let name = table.name();
+    let mut results = vec![findings::pollable_table(table)];
+    let mut missing_privileges = facts.not_updatable.clone();
+    if !facts.may_delete && table.keep() != Keep::Forever {
+        missing_privileges.push("DELETE".to_owned());
+    }
+    if !missing_privileges.is_empty() {
+        let missing_privileges = missing_privileges.join(", ");
+        results.push(Finding::error(
+            format!(
+                "User {} lacks privileges on table {name}: {missing_privileges}.",
+                facts.role
+            ),
+            sql(format!(
+                "GRANT {missing_privileges} ON {} TO {};",
+                quoted(name),
+                bracketed(&facts.role)
+            )),
+        ));
+    }
+    if let Some(statement) = pending_index_sql(table).filter(|_| !facts.has_pending_index) {
+        let fix = format!(
+            "SET QUOTED_IDENTIFIER, ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL ON;\n{statement}"
+        );
+        results.push(findings::no_pending_index(table, fix));
+    }
+    if facts.numbers == NumberSource::Application {
+        results.push(findings::numbered_by_application(table, "IDENTITY"));
+    }
+    let add_columns_sql = |columns| format!("ALTER TABLE {} ADD {columns};", quoted(name));
+    if table.attempts().is_none() {
+        let fix =
+            add_columns_sql("[Attempts] int NOT NULL DEFAULT 0, [LastError] nvarchar(500) NULL");
+        results.push(findings::no_attempts_column(table, polling, fix));
+    }
+    let fix = add_columns_sql("[CreatedOnUtc] datetime2 NOT NULL DEFAULT SYSUTCDATETIME()");
+    results.extend(findings::missing_timestamp_columns(table, fix));
+    results.push(findings::latency(table, polling, ""));
+    results
+}

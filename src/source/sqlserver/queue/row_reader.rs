@@ -1,0 +1,318 @@
+//! Read-only access to the stored rows of an outbox table.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use async_trait::async_trait;
+
+use super::Database;
+use super::conditions::{bracketed, quoted};
+use super::parameters::Parameters;
+use crate::model::Relation;
+use crate::source::DatabaseError;
+use crate::source::sqlserver::{SqlServerError, row_to_text, select_expression};
+use crate::source::table::{
+    FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader, TextVisitor,
+};
+
+const OPERATION: &str = "reading rows from the outbox table";
+/// Maximum rows per fetch. A statement can have at most 2,100 parameters.
+const MAX_FETCH_ROWS: usize = 1000;
+
+/// Reads rows from outbox tables, whether or not they have been delivered.
+///
+/// The last column in a selection's sort order must be unique. The reader first loads that column
+/// for all selected rows and then looks the rows up by those values, so that concurrent inserts
+/// and deletes cannot cause a row to be missed.
+pub struct RowReader {
+    database: Database,
+    current_scan: Mutex<Option<TableScan>>,
+}
+
+#[derive(Clone)]
+struct TableScan {
+    relation: Relation,
+    /// The index of the unique column.
+    key_index: usize,
+    /// The unique column's values for the rows that have not been read yet.
+    remaining_keys: VecDeque<String>,
+}
+
+impl RowReader {
+    /// Creates a reader for a connected database.
+    pub fn new(database: Database) -> Self {
+        Self {
+            database,
+            current_scan: Mutex::new(None),
+        }
+    }
+
+    fn lock_scan(&self) -> MutexGuard<'_, Option<TableScan>> {
+        self.current_scan
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the number of selected rows.
+    ///
+    /// # Errors
+    /// See [`open_scan`](Self::open_scan).
+    pub(crate) async fn count_rows(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+    ) -> Result<u64, SqlServerError> {
+        let mut parameters = Parameters::default();
+        let sql = format!(
+            "SELECT COUNT(*) FROM {} WHERE {}",
+            quoted(table.name()),
+            where_condition(selection, &mut parameters)?
+        );
+        let count = self
+            .database
+            .query_count(OPERATION, &sql, &parameters)
+            .await;
+        count.map_err(|error| self.add_privilege_hint(error, table))
+    }
+
+    /// Passes the given columns of each selected row to a callback, in no particular order.
+    ///
+    /// # Errors
+    /// See [`open_scan`](Self::open_scan).
+    pub(crate) async fn for_each_row(
+        &self,
+        table: &Table,
+        columns: &[&str],
+        selection: &RowSelection,
+        callback: &mut (dyn FnMut(Vec<Option<String>>) + Send),
+    ) -> Result<(), SqlServerError> {
+        let columns: Vec<String> = columns.iter().map(|name| bracketed(name)).collect();
+        let mut parameters = Parameters::default();
+        let sql = format!(
+            "SELECT {} FROM {} WHERE {}",
+            columns.join(", "),
+            quoted(table.name()),
+            where_condition(selection, &mut parameters)?
+        );
+        let (session, parameters) = (&self.database.session, parameters.values());
+        let query = session.for_each_row(OPERATION, &sql, &parameters, |row| {
+            callback(row_to_text(row))
+        });
+        query
+            .await
+            .map_err(|error| self.add_privilege_hint(error, table))
+    }
+
+    /// Starts a scan.
+    ///
+    /// # Errors
+    /// Fails if the user lacks the `SELECT` privilege, a column does not exist, or a value is
+    /// invalid for its column's type.
+    pub(crate) async fn open_scan(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+    ) -> Result<(), SqlServerError> {
+        let relation = &table.relation;
+        let order: Vec<String> = selection
+            .order_by
+            .iter()
+            .map(|item| bracketed(item))
+            .collect();
+        let last_sort_column = selection.order_by.last();
+        let key = relation
+            .columns
+            .iter()
+            .position(|item| Some(&item.name) == last_sort_column);
+        let (Some(key), Some(column)) = (key, order.last()) else {
+            return Err(SqlServerError::Unusable(format!(
+                "table {} has no column that uniquely identifies its rows",
+                relation.table
+            )));
+        };
+        let mut parameters = Parameters::default();
+        let sql = format!(
+            "SELECT {column} FROM {} WHERE {} ORDER BY {}",
+            quoted(&relation.table),
+            where_condition(selection, &mut parameters)?,
+            order.join(", ")
+        );
+        let parameters = parameters.values();
+        let mut remaining_keys = VecDeque::new();
+        let collect_key = |row| remaining_keys.extend(row_to_text(row).into_iter().flatten());
+        let result = self
+            .database
+            .session
+            .for_each_row(OPERATION, &sql, &parameters, collect_key)
+            .await;
+        result.map_err(|error| self.add_privilege_hint(error, table))?;
+        *self.lock_scan() = Some(TableScan {
+            relation: relation.clone(),
+            key_index: key,
+            remaining_keys,
+        });
+        Ok(())
+    }
+
+    /// Returns the next rows, or an empty vector at the end of the scan.
+    ///
+    /// # Errors
+    /// Fails if the connection is lost.
+    pub async fn fetch(
+        &self,
+        fetch_size: &mut FetchSize,
+    ) -> Result<Vec<StoredRow>, SqlServerError> {
+        loop {
+            let max_rows = fetch_size.rows().min(MAX_FETCH_ROWS);
+            let Some((sql, key, keys)) = self.next_batch(max_rows) else {
+                return Ok(Vec::new());
+            };
+            let mut parameters = Parameters::default();
+            let list = parameters.add_list(keys.iter().cloned());
+            let sql = format!("{sql} IN ({list})");
+            let parameters = parameters.values();
+            let results = self
+                .database
+                .session
+                .query(OPERATION, &sql, &parameters)
+                .await?;
+            let mut rows: Vec<StoredRow> = results
+                .into_iter()
+                .flatten()
+                .map(|row| StoredRow::from_texts(row_to_text(row)))
+                .collect();
+            // If every row in this batch has since been deleted, continue with the next batch.
+            if !rows.is_empty() {
+                let positions: HashMap<&str, usize> =
+                    keys.iter().map(String::as_str).zip(0..).collect();
+                rows.sort_by_key(|row| {
+                    let key = row.get(key).ok().flatten();
+                    key.and_then(|key| positions.get(key).copied())
+                });
+                fetch_size.learn(rows.iter());
+                return Ok(rows);
+            }
+        }
+    }
+
+    /// Returns the statement prefix, key column index and key values for the next batch.
+    fn next_batch(&self, max_rows: usize) -> Option<(String, usize, Vec<String>)> {
+        let mut scan = self.lock_scan();
+        let table = scan
+            .as_mut()
+            .filter(|table| !table.remaining_keys.is_empty())?;
+        let max_rows = max_rows.min(table.remaining_keys.len());
+        let keys = table.remaining_keys.drain(..max_rows).collect();
+        let columns = &table.relation.columns;
+        let select_list: Vec<String> = columns.iter().map(select_expression).collect();
+        let sql = format!(
+            "SELECT {} FROM {} WHERE {}",
+            select_list.join(", "),
+            quoted(&table.relation.table),
+            bracketed(&columns.get(table.key_index)?.name)
+        );
+        Some((sql, table.key_index, keys))
+    }
+
+    fn add_privilege_hint(&self, error: SqlServerError, table: &Table) -> SqlServerError {
+        match error.number() {
+            Some(229 | 230) => SqlServerError::Unusable(format!(
+                "permission denied for the outbox table; to read the table directly, GRANT SELECT ON {} TO the outboxd user",
+                quoted(table.name())
+            )),
+            _ => error,
+        }
+    }
+}
+
+#[async_trait]
+impl TableReader for RowReader {
+    fn max_listed_ids(&self) -> usize {
+        MAX_FETCH_ROWS
+    }
+
+    async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError> {
+        Ok(self.count_rows(table, selection).await?)
+    }
+
+    async fn visit(
+        &self,
+        table: &Table,
+        columns: &[&str],
+        selection: &RowSelection,
+        visitor: &mut RowVisitor<'_>,
+    ) -> Result<(), DatabaseError> {
+        let mut visitor = TextVisitor::new(visitor);
+        self.for_each_row(table, columns, selection, &mut |values| {
+            visitor.visit(values)
+        })
+        .await?;
+        visitor.finish()
+    }
+
+    async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError> {
+        Ok(self.open_scan(table, selection).await?)
+    }
+
+    async fn fetch(&self, fetch_size: &mut FetchSize) -> Result<Vec<StoredRow>, DatabaseError> {
+        Ok(Self::fetch(self, fetch_size).await?)
+    }
+}
+
+/// Builds the `WHERE` condition for a selection.
+fn where_condition(
+    selection: &RowSelection,
+    parameters: &mut Parameters,
+) -> Result<String, SqlServerError> {
+    let conditions = selection.conditions.iter();
+    let conditions = conditions.map(|condition| condition_sql(condition, parameters));
+    let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
+    Ok(match conditions.is_empty() {
+        true => "1 = 1".to_owned(),
+        false => conditions.join(" AND "),
+    })
+}
+
+fn condition_sql(
+    condition: &RowCondition,
+    parameters: &mut Parameters,
+) -> Result<String, SqlServerError> {
+    // Compare as text, because user input may not be a valid ID.
+    let mut list =
+        |texts: &[String]| parameters.add_list(texts.iter().map(|text| text.to_uppercase()));
+    let as_text = |column: &str| format!("UPPER(CAST({} AS nvarchar(4000)))", bracketed(column));
+    // Strip the UTC offset, because the columns have no time zone.
+    let strip_offset = |text: &str| text.strip_suffix("+00").unwrap_or(text).to_owned();
+    Ok(match condition {
+        RowCondition::OneOf { column, texts } => {
+            format!("{} IN ({})", as_text(column), list(texts))
+        }
+        RowCondition::NoneOf { column, texts } => format!(
+            "({} IS NULL OR {} NOT IN ({}))",
+            bracketed(column),
+            as_text(column),
+            list(texts)
+        ),
+        RowCondition::Since { column, text } => {
+            format!(
+                "{} >= {}",
+                bracketed(column),
+                parameters.add(strip_offset(text))
+            )
+        }
+        RowCondition::Until { column, text } => {
+            format!(
+                "{} < {}",
+                bracketed(column),
+                parameters.add(strip_offset(text))
+            )
+        }
+        RowCondition::Delivered(rows) => rows.0.clone(),
+        RowCondition::SinceTransaction(_) => {
+            return Err(SqlServerError::Unusable(
+                "SQL Server does not record which transaction wrote a row; select events with --since"
+                    .to_owned(),
+            ));
+        }
+    })
+}

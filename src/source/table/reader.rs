@@ -1,0 +1,68 @@
+//! The interface through which snapshots, `replay`, `audit` and `find` read stored rows.
+
+use async_trait::async_trait;
+
+use super::{FetchSize, InvalidRow, RowSelection, StoredRow, Table};
+use crate::source::DatabaseError;
+
+/// A callback that receives rows one at a time.
+pub type RowVisitor<'v> = dyn FnMut(&StoredRow) -> Result<(), InvalidRow> + Send + 'v;
+
+/// A read-only view of the rows of outbox tables, whether delivered or not.
+#[async_trait]
+pub trait TableReader: Send + Sync {
+    /// Returns the maximum number of IDs that a selection should list.
+    fn max_listed_ids(&self) -> usize;
+
+    /// Counts the selected rows.
+    async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError>;
+
+    /// Visits these columns of the selected rows, in no particular order.
+    async fn visit(
+        &self,
+        table: &Table,
+        columns: &[&str],
+        selection: &RowSelection,
+        visitor: &mut RowVisitor<'_>,
+    ) -> Result<(), DatabaseError>;
+
+    /// Starts an ordered scan of the selected rows.
+    async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError>;
+
+    /// Returns the next rows of the scan, or an empty vector at the end.
+    async fn fetch(&self, fetch_size: &mut FetchSize) -> Result<Vec<StoredRow>, DatabaseError>;
+
+    /// Ends the scan.
+    async fn close(&self) -> Result<(), DatabaseError> {
+        Ok(())
+    }
+
+    /// Releases all table locks. An open scan still returns its rows.
+    async fn release_locks(&self) -> Result<(), DatabaseError> {
+        Ok(())
+    }
+}
+
+/// An adapter that passes rows to a visitor until it fails, for drivers whose callbacks cannot
+/// fail.
+pub(in crate::source) struct TextVisitor<'a, 'v> {
+    visitor: &'a mut RowVisitor<'v>,
+    result: Result<(), InvalidRow>,
+}
+
+impl<'a, 'v> TextVisitor<'a, 'v> {
+    pub(in crate::source) fn new(visitor: &'a mut RowVisitor<'v>) -> Self {
+        let result = Ok(());
+        Self { visitor, result }
+    }
+
+    pub(in crate::source) fn visit(&mut self, values: Vec<Option<String>>) {
+        if self.result.is_ok() {
+            self.result = (self.visitor)(&StoredRow::from_texts(values));
+        }
+    }
+
+    pub(in crate::source) fn finish(self) -> Result<(), DatabaseError> {
+        Ok(self.result?)
+    }
+}

@@ -1,0 +1,93 @@
+//! A row that was read from a table.
+
+use tokio_postgres::SimpleQueryRow;
+
+use crate::model::{ErrorClass, Row, Value};
+use crate::source::DatabaseError;
+
+/// The error for a row with a missing value or a value that is not valid UTF-8.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidRow(String);
+
+impl From<InvalidRow> for DatabaseError {
+    fn from(error: InvalidRow) -> Self {
+        Self::new(ErrorClass::Retry, error)
+    }
+}
+
+/// A row from any database, with its values in the text format of PostgreSQL's logical replication.
+pub struct StoredRow(RowData);
+
+enum RowData {
+    /// A driver row, kept to avoid a copy, and the number of its values that belong to the row.
+    Driver(SimpleQueryRow, usize),
+    /// Values from another database, in the same format.
+    TextValues(Vec<Option<String>>),
+}
+
+impl StoredRow {
+    pub(in crate::source) fn new(row: SimpleQueryRow) -> Self {
+        let columns = row.len();
+        Self(RowData::Driver(row, columns))
+    }
+
+    /// Creates a row from another database's values, which must be in PostgreSQL's text format.
+    pub fn from_texts(values: Vec<Option<String>>) -> Self {
+        Self(RowData::TextValues(values))
+    }
+
+    /// Returns the number of values.
+    fn len(&self) -> usize {
+        match &self.0 {
+            RowData::Driver(_, columns) => *columns,
+            RowData::TextValues(values) => values.len(),
+        }
+    }
+
+    /// Removes the last value, and returns it if it can be parsed.
+    pub(in crate::source) fn pop<T: std::str::FromStr>(&mut self) -> Option<T> {
+        let last = self.len().checked_sub(1)?;
+        let value = self.get(last).ok()??.parse().ok();
+        match &mut self.0 {
+            RowData::Driver(_, columns) => *columns = last,
+            RowData::TextValues(values) => values.truncate(last),
+        }
+        value
+    }
+
+    /// Returns the values as a borrowed row.
+    ///
+    /// # Errors
+    /// Fails if a value is not valid UTF-8.
+    pub(crate) fn to_row(&self) -> Result<Row<'_>, InvalidRow> {
+        let value = |index| {
+            let value = self.get(index)?;
+            Ok(value.map_or(Value::Null, |text| Value::Text(text.as_bytes())))
+        };
+        (0..self.len()).map(value).collect()
+    }
+
+    /// Returns the value at `index`, or `None` for NULL.
+    ///
+    /// # Errors
+    /// Fails if the index is out of bounds or the value is not valid UTF-8.
+    #[doc(hidden)]
+    pub fn get(&self, index: usize) -> Result<Option<&str>, InvalidRow> {
+        match &self.0 {
+            RowData::Driver(row, _) => row
+                .try_get(index)
+                .map_err(|error| InvalidRow(error.to_string())),
+            RowData::TextValues(values) => match values.get(index) {
+                Some(text) => Ok(text.as_deref()),
+                None => Err(InvalidRow("the row has too few values".to_owned())),
+            },
+        }
+    }
+
+    /// Returns the total size of the values in bytes.
+    pub fn size(&self) -> usize {
+        let value = |index| self.get(index).ok().flatten();
+        (0..self.len()).filter_map(value).map(str::len).sum()
+    }
+}

@@ -1,0 +1,165 @@
+//! Applies the transforms before and after the router, and caches their results.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::problem::{EventProblem, TableProblem};
+use crate::model::TopicName;
+use crate::router::{
+    self, Chain, HeaderSource, PreRouteOutcome, RouteError, TransformHeader, TransformRecord,
+};
+
+/// The header added to an event whose primary key changed (`ChangeRecordEmitter`).
+pub(crate) const OLD_KEY_HEADER: &str = "__debezium.oldkey";
+
+/// Maximum number of cached results. The cache is cleared when it is full.
+const MAX_CACHED_RESULTS: usize = 10_000;
+
+/// A cache of transform results for one table. A result depends only on the topic and on whether
+/// the record has a value and an old key, so it is computed once per combination.
+pub(crate) struct TransformCache {
+    chain: Arc<Chain>,
+    /// The topic before routing, `<topic.prefix>.<schema>.<table>`.
+    source_topic: String,
+    /// The names of the headers that a record has before the router runs.
+    initial_headers: Vec<String>,
+    /// The names of the headers that the router adds.
+    added_headers: Vec<String>,
+    results: HashMap<(Arc<TopicName>, bool, bool), Arc<TransformResult>>,
+}
+
+/// The result of applying the transforms to a record.
+pub(crate) struct TransformResult {
+    pub(crate) topic: Arc<TopicName>,
+    pub(crate) headers: Vec<TransformedHeader>,
+    /// Whether a transform dropped the record.
+    pub(crate) is_dropped: bool,
+}
+
+pub(crate) struct TransformedHeader {
+    pub(crate) name: String,
+    pub(crate) source: HeaderValue,
+}
+
+pub(crate) enum HeaderValue {
+    /// An index into the input headers, which are ordered as follows: the initial headers, the old
+    /// key, then the headers added by the router.
+    Input(usize),
+    Literal(String),
+}
+
+impl TransformCache {
+    /// Creates the cache for a table, or returns `None` if the router is the only transform.
+    pub(crate) fn new(
+        chain: &Arc<Chain>,
+        source_topic: String,
+        initial_headers: Vec<String>,
+        added_headers: Vec<String>,
+    ) -> Result<Option<Self>, TableProblem> {
+        if chain.is_router_only() {
+            return Ok(None);
+        }
+        let transforms = Self {
+            chain: Arc::clone(chain),
+            source_topic,
+            initial_headers,
+            added_headers,
+            results: HashMap::new(),
+        };
+        let mut record = transforms.initial_record(false);
+        let chain = Arc::clone(&transforms.chain);
+        let outcome = chain.apply_before_router(&mut record);
+        match outcome.map_err(|error| TableProblem::Plan(router::PlanError::Transforms(error)))? {
+            PreRouteOutcome::Router => Ok(Some(transforms)),
+            PreRouteOutcome::PassedOver | PreRouteOutcome::Dropped => Err(TableProblem::Bypassed {
+                topic: record.topic,
+            }),
+        }
+    }
+
+    fn initial_record(&self, has_old_key: bool) -> TransformRecord<'_> {
+        let names = self.initial_headers.iter().map(String::as_str);
+        let old_key = has_old_key.then_some(OLD_KEY_HEADER);
+        let headers = names
+            .chain(old_key)
+            .enumerate()
+            .map(|(index, name)| TransformHeader {
+                name,
+                source: HeaderSource::Given(index),
+            });
+        TransformRecord {
+            topic: self.source_topic.clone(),
+            headers: headers.collect(),
+            is_tombstone: false,
+            is_event: true,
+        }
+    }
+
+    /// Returns the transform result for an event that the router sends to `topic`.
+    pub(crate) fn get_or_compute(
+        &mut self,
+        topic: &Arc<TopicName>,
+        is_tombstone: bool,
+        has_old_key: bool,
+    ) -> Result<Arc<TransformResult>, EventProblem> {
+        let key = (Arc::clone(topic), is_tombstone, has_old_key);
+        if let Some(result) = self.results.get(&key) {
+            return Ok(Arc::clone(result));
+        }
+        let (record, added_headers) = (self.initial_record(has_old_key), self.added_headers.iter());
+        let added_headers = added_headers.map(String::as_str);
+        let result = Arc::new(transform(
+            &self.chain,
+            record,
+            added_headers,
+            topic,
+            is_tombstone,
+        )?);
+        if self.results.len() >= MAX_CACHED_RESULTS {
+            self.results.clear();
+        }
+        self.results.insert(key, Arc::clone(&result));
+        Ok(result)
+    }
+}
+
+/// Runs a record through the transform chain, given the topic that the router chose and the
+/// headers that it added.
+pub(crate) fn transform<'n>(
+    chain: &'n Chain,
+    mut record: TransformRecord<'n>,
+    added_headers: impl Iterator<Item = &'n str>,
+    topic: &TopicName,
+    is_tombstone: bool,
+) -> Result<TransformResult, EventProblem> {
+    let first_added_index = record.headers.len();
+    chain
+        .apply_before_router(&mut record)
+        .map_err(RouteError::Transforms)?;
+    record.topic = topic.as_str().to_owned();
+    record.is_tombstone = is_tombstone;
+    for (index, name) in added_headers.enumerate() {
+        record.headers.push(TransformHeader {
+            name,
+            source: HeaderSource::Given(first_added_index + index),
+        });
+    }
+    let is_sent = chain
+        .apply_after_router(&mut record)
+        .map_err(RouteError::Transforms)?;
+    let headers = record.headers.into_iter().map(|header| TransformedHeader {
+        name: header.name.to_owned(),
+        source: match header.source {
+            HeaderSource::Given(index) => HeaderValue::Input(index),
+            HeaderSource::Literal(text) => HeaderValue::Literal(text.to_owned()),
+        },
+    });
+    Ok(TransformResult {
+        headers: headers.collect(),
+        topic: Arc::new(match is_sent {
+            true => router::valid_topic(record.topic)?,
+            false => topic.clone(),
+        }),
+        is_dropped: !is_sent,
+    })
+}

@@ -1,0 +1,177 @@
+//! Checks the dependency rules between modules.
+
+use super::imports::{module_path, referenced_paths};
+use super::read_sources;
+
+/// The modules that each top-level module may import.
+const ALLOWED_IMPORTS: [(&str, &[&str]); 13] = [
+    ("model", &[]),
+    ("tls", &[]),
+    ("token", &["model", "tls"]),
+    ("source", &["model", "tls", "token"]),
+    ("router", &["model"]),
+    ("convert", &["model"]),
+    ("sink", &["model", "tls", "token"]),
+    ("translate", &["model", "router", "convert"]),
+    (
+        "config",
+        &["model", "token", "source", "router", "convert", "sink"],
+    ),
+    ("ops", &["model"]),
+    (
+        "relay",
+        &[
+            "model",
+            "token",
+            "source",
+            "router",
+            "convert",
+            "sink",
+            "translate",
+            "config",
+            "ops",
+        ],
+    ),
+    (
+        "cli",
+        &[
+            "model", "tls", "source", "router", "convert", "sink", "config", "ops", "relay",
+        ],
+    ),
+    (
+        "compat",
+        &[
+            "model", "token", "source", "router", "convert", "sink", "config", "ops", "relay",
+        ],
+    ),
+];
+
+/// The layers of `relay`, highest first. A submodule may import only from lower layers.
+const RELAY_LAYERS: [&[&str]; 9] = [
+    &["run", "findings", "planned"],
+    &["cleanup"],
+    &["audit"],
+    &["replay"],
+    &["log", "poll", "changes"],
+    &["event", "supervisor"],
+    &["delivery"],
+    &["error", "backoff", "stop", "offsets", "recovery_command"],
+    &["failpoint"],
+];
+
+/// The layers of the shared submodules of `source`, highest first. All other submodules are
+/// database backends, which form one layer above these.
+const SOURCE_LAYERS: [&[&str]; 4] = [
+    &["poll"],
+    &["table"],
+    &["heartbeat"],
+    &["error", "origin", "peer", "waiting"],
+];
+/// The items that `source/mod.rs` re-exports from the shared submodules.
+const SOURCE_REEXPORTS: [&str; 4] = [
+    "DatabaseError",
+    "HeartbeatTarget",
+    "SourceOrigin",
+    "report_during",
+];
+
+/// The only database backend that each relay loop may reference.
+const LOOP_BACKENDS: [(&str, Option<&str>); 3] = [
+    ("log", Some("postgres")),
+    ("changes", Some("sqlserver")),
+    ("poll", None),
+];
+
+fn layer_index(layers: &[&[&str]], submodule: &str) -> Option<usize> {
+    layers.iter().position(|layer| layer.contains(&submodule))
+}
+
+fn is_database(submodule: &str) -> bool {
+    layer_index(&SOURCE_LAYERS, submodule).is_none() && !SOURCE_REEXPORTS.contains(&submodule)
+}
+
+fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
+    match (importer, path) {
+        // A module root re-exports its submodules.
+        (["relay"], ["relay", ..]) | (["source"], ["source", ..]) => true,
+        (["relay", from, ..], ["relay", to, ..]) => {
+            let layers = layer_index(&RELAY_LAYERS, from).zip(layer_index(&RELAY_LAYERS, to));
+            from == to || layers.is_some_and(|(from, to)| from < to)
+        }
+        (["source", from, ..], ["source", to, ..]) => {
+            let is_below = layer_index(&SOURCE_LAYERS, from) < layer_index(&SOURCE_LAYERS, to);
+            from == to || is_below || SOURCE_REEXPORTS.contains(to)
+        }
+        (["relay", "poll", "tests"], ["source", "memory", ..]) => true,
+        (["relay", from, ..], ["source", to, ..]) if is_database(to) => {
+            let mut loops = LOOP_BACKENDS.iter();
+            loops.all(|(name, database)| name != from || *database == Some(to))
+        }
+        ([from, ..], [to, ..]) => {
+            let mut modules = ALLOWED_IMPORTS.iter();
+            from == to || modules.any(|(name, below)| name == from && below.contains(to))
+        }
+        _ => true,
+    }
+}
+
+/// Returns the imports in a file that violate a layering rule.
+fn forbidden_imports(file: &str, text: &str) -> Vec<String> {
+    // Deprecated items are re-exported at their released paths, but are never used internally.
+    let text = text.replace("pub use crate::compat::", "pub use ");
+    let (importer, mut paths) = (module_path(file), referenced_paths(file, &text));
+    paths.retain(|path| !is_allowed(&importer, &Vec::from_iter(path.split("::"))));
+    paths
+}
+
+#[test]
+fn every_import_points_to_a_lower_layer() {
+    let mut violations = Vec::new();
+    for (file, text) in read_sources() {
+        let is_known = match module_path(&file)[..] {
+            ["relay", submodule, ..] => layer_index(&RELAY_LAYERS, submodule).is_some(),
+            [module, ..] => ALLOWED_IMPORTS.iter().any(|(name, _)| *name == module),
+            [] => true,
+        };
+        assert!(is_known, "{file} is not assigned to a layer");
+        violations.extend(
+            forbidden_imports(&file, &text)
+                .iter()
+                .map(|path| format!("{file} imports {path}")),
+        );
+    }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn forbidden_imports_are_reported() {
+    for (file, import) in [
+        ("relay/poll/table.rs", "crate::relay::log::findings::Shapes"),
+        ("relay/poll/table.rs", "super::super::changes::ChangeReader"),
+        (
+            "relay/changes.rs",
+            "super::{error::RelayError, poll::Outboxes}",
+        ),
+        ("relay/changes/peek.rs", "crate::relay::Peeked"),
+        ("relay/log/connector.rs", "crate::relay::cleanup"),
+        ("relay/supervisor.rs", "super::log::Connector"),
+        ("relay/error.rs", "super::delivery::ack"),
+        ("relay/poll/check.rs", "crate::source::postgres::Database"),
+        (
+            "relay/changes/window.rs",
+            "crate::source::postgres::FetchSize",
+        ),
+        ("source/cosmos/dead.rs", "crate::source::postgres::DeadRow"),
+        ("source/mysql/mod.rs", "super::sqlserver::quoted"),
+        ("source/poll/batch.rs", "crate::source::postgres::StoredRow"),
+        ("source/table/row.rs", "crate::source::poll::RowId"),
+        ("source/postgres/mod.rs", "crate::relay::Stop"),
+        ("cli/check.rs", "crate::compat::polling::PolledConfig"),
+    ] {
+        assert_eq!(
+            forbidden_imports(file, &format!("use {import};")).len(),
+            1,
+            "{file}: {import}"
+        );
+    }
+}

@@ -1,0 +1,273 @@
+//! Runs every command against every source, and generates the manual's table from the results.
+
+use std::any::Any;
+use std::process::Command;
+
+use crate::sqlserver::cdc::CdcFixture;
+use crate::support::cosmos::MockCosmos;
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::{CommandOutput, Setup};
+use crate::support::polled::PolledOutbox;
+use crate::support::services::{Services, scratch_dir};
+
+/// A connector with one pending event, and the servers that it needs.
+struct SourceFixture {
+    name: &'static str,
+    setup: Setup,
+    event: String,
+    /// The `init` arguments that select this source.
+    init: Vec<String>,
+    /// The option that selects the token provider for the database.
+    login_option: &'static str,
+    _servers: Box<dyn Any>,
+}
+
+fn init_arguments(database: &TestDatabase, mode: &str) -> Vec<String> {
+    let (port, name) = (database.services.pg_port, &database.name);
+    let url = format!("postgres://postgres:postgres@localhost:{port}/{name}");
+    let arguments = [
+        "--database",
+        &url,
+        "--brokers",
+        &database.services.kafka,
+        "--mode",
+        mode,
+    ];
+    arguments.map(str::to_owned).into()
+}
+
+async fn sources() -> [SourceFixture; 5] {
+    const SQL_LOGIN_OPTION: &str = "outboxd.database.login";
+    let sql_server = |name, is_polled| {
+        let mut captured = CdcFixture::with_changes();
+        captured.submit(0..1);
+        if is_polled {
+            captured.setup.use_polling();
+        }
+        SourceFixture {
+            name,
+            setup: captured.setup,
+            event: captured.written.remove(0),
+            init: vec!["--database=sqlserver://localhost".to_owned()],
+            login_option: SQL_LOGIN_OPTION,
+            _servers: Box::new(captured.mock),
+        }
+    };
+    let wal = TestDatabase::with_outbox(Services::shared()).await;
+    Setup::new(&wal)
+        .run_command("setup", &["--apply"])
+        .assert_exit(0, &[]);
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
+    let cosmos = MockCosmos::start(1, &[]);
+    let mut cosmos_setup = cosmos.connector_setup();
+    cosmos_setup.set("outboxd.topic.map", &format!("*={}", uuid::Uuid::new_v4()));
+    [
+        SourceFixture {
+            name: "PostgreSQL WAL",
+            setup: Setup::new(&wal),
+            event: wal.insert_event("CLM-1", "{}").await.to_string(),
+            init: init_arguments(&wal, "log"),
+            login_option: SQL_LOGIN_OPTION,
+            _servers: Box::new(wal),
+        },
+        SourceFixture {
+            name: "PostgreSQL polling",
+            setup: polled.instance_setup("single"),
+            event: polled
+                .database
+                .insert_event("CLM-1", "{}")
+                .await
+                .to_string(),
+            init: init_arguments(&polled.database, "poll"),
+            login_option: SQL_LOGIN_OPTION,
+            _servers: Box::new(polled),
+        },
+        sql_server("SQL Server CDC", false),
+        sql_server("SQL Server polling", true),
+        SourceFixture {
+            name: "Cosmos DB",
+            setup: cosmos_setup,
+            event: cosmos.write_orders(1, 1, 1).remove(0).1,
+            init: vec![format!("--database={}", cosmos.endpoint)],
+            login_option: "outboxd.cosmos.login",
+            _servers: Box::new(cosmos),
+        },
+    ]
+}
+
+fn outboxd() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_outboxd"))
+}
+
+/// A command, its extra arguments, and the exit codes and output fragment that are expected if the
+/// source supports the command. `$ID` stands for the event ID.
+type CommandCase = (&'static str, &'static str, &'static [i32], &'static str);
+
+/// The cases, ordered so that the event is pending before `run` and delivered after it.
+const CASES: [CommandCase; 15] = [
+    ("init", "", &[0], "outboxd run"),
+    ("setup", "", &[0], "--"),
+    ("setup --apply", "", &[0], ""),
+    ("explain", "", &[0], "honoured"),
+    ("check", "", &[0], "`outboxd run` can start"),
+    ("status", "", &[0], "pending         1 "),
+    ("report", "", &[0], "pending         1 "),
+    ("peek", "", &[0], "1. "),
+    ("adopt", "", &[0, 1], "Debezium's offset"),
+    ("run", "", &[0], ""),
+    ("audit", "--all", &[0], ""),
+    ("find", "$ID", &[0], "offset 0"),
+    ("replay", "--id $ID", &[0], "$ID"),
+    ("dead", "", &[0], "no dead rows"),
+    (
+        "skip",
+        "--lsn 0/1 --id $ID --reason test",
+        &[1],
+        "nothing was skipped",
+    ),
+];
+
+impl SourceFixture {
+    /// Runs the command and returns whether this source supports it.
+    async fn supports(&self, &(command, arguments, codes, expected): &CommandCase) -> bool {
+        let arguments = arguments.replace("$ID", &self.event);
+        let arguments: Vec<&str> = arguments.split_whitespace().collect();
+        let output = match command {
+            "run" => {
+                let mut outboxd = self.setup.spawn();
+                eventually("the event is delivered", async || {
+                    let (_, metrics) = outboxd.get("/metrics").await;
+                    let is_delivery = |line: &str| {
+                        line.starts_with("outboxd_events_delivered_total") && line.ends_with(" 1")
+                    };
+                    metrics.lines().any(is_delivery).then_some(())
+                })
+                .await;
+                assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+                return true;
+            }
+            "init" => {
+                let file = scratch_dir("init").join("connector.properties");
+                let mut init = outboxd();
+                CommandOutput::from_output(
+                    init.arg("init")
+                        .arg(file)
+                        .args(&self.init)
+                        .output()
+                        .unwrap(),
+                )
+            }
+            "dead" => self.setup.run_subcommand(&["dead", "list"], &[]),
+            _ => self
+                .setup
+                .run_subcommand(&Vec::from_iter(command.split(' ')), &arguments),
+        };
+        if output.code != 2 {
+            let has_output = output
+                .to_string()
+                .contains(&expected.replace("$ID", &self.event));
+            assert!(
+                codes.contains(&output.code) && has_output,
+                "{command} on {}: {output}",
+                self.name
+            );
+        }
+        output.code != 2
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn manual_lists_supported_commands_per_source() {
+    let sources = sources().await;
+    let names = sources.each_ref().map(|source| source.name).join(" | ");
+    let mut table = format!("| Command | {names} |\n|---|---|---|---|---|---|\n");
+    for case in &CASES {
+        table += &format!("| `{}` |", case.0);
+        for source in &sources {
+            table += if source.supports(case).await {
+                " yes |"
+            } else {
+                " no |"
+            };
+        }
+        table += "\n";
+    }
+    let manual = include_str!("../../../docs/operating.md");
+    assert!(
+        manual.contains(&format!("-->\n{table}\n")),
+        "docs/operating.md should have this table:\n{table}"
+    );
+
+    let help = CommandOutput::from_output(outboxd().arg("--help").output().unwrap()).stdout;
+    let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let commands = commands.map_while(|line| line.split_whitespace().next());
+    let without_row: Vec<&str> = commands
+        .filter(|command| CASES.iter().all(|case| case.0 != *command))
+        .collect();
+    assert_eq!(
+        without_row,
+        ["runbook", "alerts", "dashboard", "health", "help"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_expiry_metric_is_exported_for_every_source() {
+    const EXPIRY: u32 = 4_000_000_000;
+    let file = scratch_dir("token-metric").join("token");
+    let token = format!(r#"{{"access_token": "t0ken", "expires_on": {EXPIRY}}}"#);
+    std::fs::write(&file, token).unwrap();
+    for mut source in sources().await {
+        let setup = &mut source.setup;
+        setup
+            .connector
+            .retain(|key, _| !key.ends_with(".password") && !key.ends_with(".account.key"));
+        setup.set(source.login_option, "file");
+        setup.set(
+            &format!("{}.file", source.login_option),
+            file.to_str().unwrap(),
+        );
+        // The servers reject this token. The second connector keeps the process running after
+        // authentication fails.
+        setup
+            .other_connectors
+            .push(("other".to_owned(), setup.connector.clone()));
+        setup.other_connectors[0]
+            .1
+            .insert("slot.name".to_owned(), "other".into());
+        let outboxd = setup.spawn();
+        let series = r#"outboxd_token_expiry_timestamp_seconds,for="database""#;
+        let expiry = eventually(source.name, async || outboxd.metric(series).await).await;
+        assert_eq!(expiry, f64::from(EXPIRY), "{}", source.name);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_and_skip_suggest_setting_that_unblocks_change_table() {
+    const FIX: &str = "outboxd.poison.policy=dead-letter";
+    let mut captured = CdcFixture::with_changes();
+    captured.mock.write("CLM-1", "no topic has this name");
+    captured.submit(2..3);
+    let mut blocked = captured.setup.spawn();
+    blocked.wait_for_log("cannot be sent").await;
+    blocked.kill();
+
+    let skip = ["--lsn", "0/1", "--id", "1", "--reason", "test"];
+    for output in [
+        captured.setup.run_subcommand(&["dead", "list"], &[]),
+        captured.setup.run_command("skip", &skip),
+    ] {
+        assert_eq!(output.code, 2, "{output}");
+        assert!(
+            output.stderr.contains(FIX) && !output.stderr.contains("outboxd skip"),
+            "{output}"
+        );
+    }
+    let (key, value) = FIX.split_once('=').unwrap();
+    captured.setup.set(key, value);
+    captured
+        .setup
+        .set("outboxd.poison.topic", &format!("{}-dead", captured.topic));
+    let _outboxd = captured.setup.spawn();
+    assert_eq!(captured.wait_for_ids(), captured.written);
+}

@@ -1,0 +1,214 @@
+//! Tests that rotated user names and secrets are picked up without restarting the process.
+
+use std::path::{Path, PathBuf};
+
+use crate::support::database::TestDatabase;
+use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::services::{DedicatedKafka, Services, scratch_dir};
+use crate::support::{eventually, http, topic};
+
+/// A credentials file with a user name and a password, which is replaced atomically.
+struct CredentialsFile(PathBuf);
+
+impl CredentialsFile {
+    fn new(user: &str, password: &str) -> Self {
+        let secrets = Self(scratch_dir("secrets").join("login.properties"));
+        secrets.rotate(user, password);
+        secrets
+    }
+
+    fn rotate(&self, user: &str, password: &str) {
+        let temp_file = self.0.with_extension("new");
+        let text = format!("username={user}\npassword={password}\n");
+        std::fs::write(&temp_file, text).expect("write the secrets");
+        std::fs::rename(&temp_file, &self.0).expect("replace the secrets");
+    }
+
+    /// Returns the config provider placeholder for `key`.
+    fn placeholder(&self, key: &str) -> String {
+        format!("${{file:{}:{key}}}", path_str(&self.0))
+    }
+}
+
+fn path_str(file: &Path) -> &str {
+    file.to_str().expect("path should be valid UTF-8")
+}
+
+async fn restart(outboxd: &Outboxd) {
+    let address = outboxd.wait_for_http_address().await;
+    let (code, body) = http::request(&address, "POST", "/connectors/test/restart", "").await;
+    assert!((200..300).contains(&code), "{code}: {body}");
+}
+
+/// Mimics Vault's database secrets engine: each rotation creates a role and revokes the old one.
+#[tokio::test(flavor = "multi_thread")]
+async fn rotated_database_role_is_used_on_reconnect() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let role = |number: u32| format!("v-app-{number}-{}", database.name);
+    let create_role = async |number: u32| {
+        let role = role(number);
+        let sql = format!("CREATE ROLE \"{role}\" SUPERUSER LOGIN PASSWORD 'S3cr3t-{number}'");
+        database.execute(&sql).await;
+    };
+    create_role(1).await;
+    let secrets = CredentialsFile::new(&role(1), "S3cr3t-1");
+    let mut setup = Setup::new(&database);
+    setup.set("database.user", &secrets.placeholder("username"));
+    setup.set("database.password", &secrets.placeholder("password"));
+    let mut outboxd = setup.start().await;
+
+    create_role(2).await;
+    secrets.rotate(&role(2), "S3cr3t-2");
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let reconnects = outboxd.metric("outboxd_reconnects_total").await;
+    assert_eq!(
+        reconnects,
+        Some(0.0),
+        "the open session should survive the rotation"
+    );
+    let old_role = role(1);
+    database
+        .execute(&format!(
+            "ALTER ROLE \"{old_role}\" NOLOGIN;
+             SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{old_role}'"
+        ))
+        .await;
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
+    let log = outboxd.log();
+    assert!(
+        !log.contains("S3cr3t") && !log.contains("SQLSTATE 28"),
+        "{log}"
+    );
+    assert_eq!(outboxd.stop().await, 0);
+    for number in [1, 2] {
+        let role = role(number);
+        let drop_role = format!("REASSIGN OWNED BY \"{role}\" TO postgres; DROP ROLE \"{role}\"");
+        database.execute(&drop_role).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
+    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let listener = "listener.name.proxied";
+    let settings = [
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PROXIED:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
+        format!("{listener}.sasl.enabled.mechanisms=PLAIN"),
+        format!("{listener}.plain.sasl.jaas.config={plain} user_v-2=\"S3cr3t-2\";"),
+    ];
+    let arguments = settings
+        .iter()
+        .flat_map(|setting| ["--prop", setting.as_str()]);
+    let kafka = DedicatedKafka::start_with(&arguments.collect::<Vec<_>>());
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let secrets = CredentialsFile::new("v-1", "S3cr3t-1");
+    let (user, password) = (
+        secrets.placeholder("username"),
+        secrets.placeholder("password"),
+    );
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&kafka.second_address());
+    let jaas = format!("{plain} username=\"{user}\" password=\"{password}\";");
+    for (name, value) in [
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "PLAIN"),
+        ("sasl.jaas.config", &jaas),
+    ] {
+        setup.set(&format!("producer.override.{name}"), value);
+    }
+    let auth_fails = async |outboxd: &Outboxd| {
+        eventually("authentication fails", async || {
+            let (code, body) = outboxd.get("/health/ready").await;
+            let auth_fails = body.to_lowercase().contains("authentication");
+            (code == 503 && auth_fails).then_some(())
+        })
+        .await;
+    };
+
+    let mut outboxd = setup.start().await;
+    database.insert_event("CLM-1", "{}").await;
+    auth_fails(&outboxd).await;
+    secrets.rotate("v-2", "S3cr3t-2");
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+
+    secrets.rotate("v-3", "S3cr3t-3");
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
+    restart(&outboxd).await;
+    auth_fails(&outboxd).await;
+    secrets.rotate("v-2", "S3cr3t-2");
+    database.insert_event("CLM-3", "{}").await;
+    database.wait_until_confirmed().await;
+
+    let events = format!("{}.claim.events", database.name);
+    assert_eq!(
+        topic::count(&kafka.address(), &events),
+        3,
+        "there should be no duplicates"
+    );
+    let log = outboxd.log();
+    assert!(!log.contains("S3cr3t"), "{log}");
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+/// Kubernetes updates all files of a mounted secret, such as a user name and a password, atomically
+/// by replacing one symbolic link.
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_secret_rotation_never_mixes_credential_versions() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let dir = scratch_dir("volume");
+    let role = |version: &str| format!("{version}-{}", database.name);
+    let mount = |version: &str| {
+        let data = dir.join(version);
+        std::fs::create_dir_all(&data).expect("create the directory");
+        std::fs::write(data.join("username"), role(version)).expect("write the user");
+        std::fs::write(data.join("password"), version).expect("write the password");
+        let link = dir.join("new");
+        std::os::unix::fs::symlink(version, &link).expect("create the symlink");
+        std::fs::rename(&link, dir.join("..data")).expect("replace the symlink");
+    };
+    for version in ["one", "two"] {
+        let role = role(version);
+        let sql = format!("CREATE ROLE \"{role}\" SUPERUSER LOGIN PASSWORD '{version}'");
+        database.execute(&sql).await;
+    }
+    mount("one");
+    for key in ["username", "password"] {
+        std::os::unix::fs::symlink(format!("..data/{key}"), dir.join(key))
+            .expect("create the symlink");
+    }
+    let mut setup = Setup::new(&database);
+    for (key, name) in [
+        ("database.user", "username"),
+        ("database.password", "password"),
+    ] {
+        setup.set(key, &format!("${{dir:{}:{name}}}", path_str(&dir)));
+    }
+    let mut outboxd = setup.start().await;
+    let mut versions = ["two", "one"].into_iter().cycle();
+    let terminate_sessions = format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{}' AND application_name = 'outboxd'",
+        database.name
+    );
+    eventually("outboxd reconnects ten times", async || {
+        for version in versions.by_ref().take(200) {
+            mount(version);
+        }
+        database.execute(&terminate_sessions).await;
+        (outboxd.metric("outboxd_reconnects_total").await >= Some(10.0)).then_some(())
+    })
+    .await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let log = outboxd.log();
+    assert!(!log.contains("28P01"), "{log}");
+    assert_eq!(outboxd.stop().await, 0);
+    for version in ["one", "two"] {
+        let role = role(version);
+        let drop_role = format!("REASSIGN OWNED BY \"{role}\" TO postgres; DROP ROLE \"{role}\"");
+        database.execute(&drop_role).await;
+    }
+}

@@ -1,0 +1,39 @@
+//! Polling interface contract tests for Cosmos DB, against the mock.
+
+use outboxd::config::AnyConfig;
+use outboxd::source::cosmos::PARTITION_KEY;
+use outboxd::source::poll::{PollSource, Polling};
+
+use crate::poll::contract::{Fixture, contract_tests, load};
+use crate::support::cosmos::{MockCosmos, event_document};
+
+impl Fixture for MockCosmos {
+    const COLUMNS: [&str; 3] = ["id", PARTITION_KEY, "Payload"];
+
+    async fn create() -> Self {
+        Self::start(2, &[])
+    }
+
+    fn settings(&self) -> (Box<dyn PollSource>, Polling) {
+        let AnyConfig::Cosmos(config) = load(self.connector_setup()) else {
+            panic!("expected a Cosmos DB configuration");
+        };
+        (Box::new(config.source), config.polling)
+    }
+
+    async fn insert(&self, key: &str) -> String {
+        let document = event_document(key, "OrderPlaced", "{}");
+        let id = document["id"].as_str().unwrap().to_owned();
+        self.insert_documents(&[document]).await;
+        id
+    }
+
+    async fn set_payload(&self, id: &str, payload: &str) {
+        let mut documents = self.events().await.into_iter();
+        let mut document = documents.find(|candidate| candidate["id"] == id).unwrap();
+        document["Payload"] = payload.into();
+        self.insert_documents(&[document]).await;
+    }
+}
+
+contract_tests!(MockCosmos);

@@ -1,0 +1,127 @@
+//! Advancement of the confirmed LSN (rules R1 and R2).
+
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::Setup;
+use crate::support::second_slot::SecondSlot;
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::topic;
+use crate::support::workload::{Anomalies, Workload};
+
+/// Writes about `megabytes` MB to a table that is not captured.
+async fn write_unrelated_wal(database: &TestDatabase, megabytes: u32) {
+    database
+        .execute("CREATE TABLE IF NOT EXISTS elsewhere (content text)")
+        .await;
+    for _ in 0..megabytes {
+        // Hexadecimal digests compress poorly.
+        database
+            .execute(
+                "INSERT INTO elsewhere SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 32000) AS i GROUP BY i % 500",
+            )
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keepalives_do_not_confirm_unacknowledged_event() {
+    let kafka = DedicatedKafka::start_suspendable();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let setup = Setup::new(&database);
+    let mut outboxd = setup.start().await;
+    let second_slot = SecondSlot::create(&database).await;
+    let first = database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+
+    kafka.suspend();
+    let pending = database.insert_event("CLM-2", "{}").await;
+    let commit = second_slot
+        .commit_lsn(&database, &pending.to_string())
+        .await;
+    let mut samples = 0;
+    for _ in 0..50 {
+        write_unrelated_wal(&database, 1).await;
+        assert!(!database.is_confirmed(&commit).await, "sample {samples}");
+        samples += 1;
+    }
+    outboxd.kill();
+    let confirmed = database.slot_column("confirmed_flush_lsn").await;
+    println!(
+        "50 MB of unrelated WAL, {samples} samples: the confirmed LSN stayed at {confirmed:?}, \
+         before the commit at {commit}"
+    );
+    kafka.resume();
+
+    let _outboxd = setup.start().await;
+    database.wait_until_confirmed().await;
+    let records = topic::read_all(&kafka.address(), &format!("{}.claim.events", database.name));
+    let ids: Vec<String> = records.iter().map(|record| record.id()).collect();
+    assert!(ids.contains(&first.to_string()));
+    assert!(ids.contains(&pending.to_string()), "{ids:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_without_events_are_confirmed_in_order() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let _outboxd = Setup::new(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    // Whether published or not, updates and deletes neither produce events nor block confirmation.
+    database
+        .execute("UPDATE outbox SET type = 'Changed'; DELETE FROM outbox")
+        .await;
+    database.wait_until_confirmed().await;
+    let records = topic::read_all(
+        &database.services.kafka,
+        &format!("{}.claim.events", database.name),
+    );
+    assert_eq!(records.len(), 1);
+}
+
+/// BR-055: status updates and the stream share a connection without blocking each other.
+#[tokio::test(flavor = "multi_thread")]
+async fn frequent_status_updates_do_not_disrupt_streaming() {
+    const EVENTS: usize = 20_000;
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set("status.update.interval.ms", "10");
+    let mut outboxd = setup.start().await;
+    let load = Workload::start(&database, 4).await;
+    eventually("the workload commits enough events", async || {
+        (load.committed_events() > EVENTS).then_some(())
+    })
+    .await;
+    let (events, verdict) = load.finish_and_verify(&database).await;
+    println!("status updates every 10 ms: {events} events, {verdict:?}");
+    assert_eq!(verdict, Anomalies::default());
+    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert!(
+        outboxd.warnings_except_timeouts().is_empty(),
+        "{:?}",
+        outboxd.warnings_except_timeouts()
+    );
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn confirmed_lsn_never_decreases() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let _outboxd = Setup::new(&database).start().await;
+    let mut last = "0/0".to_owned();
+    for round in 0..50 {
+        database.insert_event(&format!("CLM-{round}"), "{}").await;
+        let advanced = format!(
+            "SELECT CASE WHEN confirmed_flush_lsn >= '{last}'::pg_lsn THEN confirmed_flush_lsn::text END
+             FROM pg_replication_slots WHERE slot_name = '{}'",
+            database.name
+        );
+        last = database
+            .query_text(&advanced)
+            .await
+            .expect("the confirmed LSN should not decrease");
+    }
+    eventually("the remaining events are confirmed", async || {
+        let end = database.wal_end().await;
+        database.is_confirmed(&end).await.then_some(())
+    })
+    .await;
+}

@@ -1,0 +1,78 @@
+//! Optional headers carry each event's WAL position so consumers can detect gaps and duplicates.
+
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+use crate::support::topic::{self, Record};
+
+fn position(record: &Record) -> [String; 3] {
+    ["lsn", "sequence", "commit.time"].map(|name| {
+        let header = record.header(&format!("__outboxd.position.{name}"));
+        header.expect(name)
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sequence_numbers_continue_across_reconnect_within_transaction() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let topic = format!("{}.claim.events", database.name);
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.position.headers", "true");
+    let mut outboxd = setup.start().await;
+    // Updates, deletes and rows of other tables do not count as events.
+    database
+        .execute(
+            "CREATE TABLE other (n int);
+             INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'k', 't', '{}' FROM generate_series(1, 100000);
+             INSERT INTO other VALUES (1);
+             DELETE FROM outbox WHERE aggregate_type = 'claim';
+             INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 't', '{}')",
+        )
+        .await;
+    let has_records = async || (topic::count(&database.services.kafka, &topic) > 0).then_some(());
+    eventually("the first events arrive", has_records).await;
+    database
+        .execute(&format!(
+            "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{}' AND active",
+            database.name
+        ))
+        .await;
+    database.insert_event("k", "{}").await;
+    database.wait_until_confirmed().await;
+
+    let records = topic::read_all(&database.services.kafka, &topic);
+    assert_eq!(records.len(), 100_002, "there should be no duplicates");
+    let positions: Vec<_> = records.iter().map(position).collect();
+    let (last, first_transaction) = positions.split_last().unwrap();
+    let [lsn, _, time] = &first_transaction[0];
+    for (number, actual) in first_transaction.iter().enumerate() {
+        assert_eq!(actual, &[lsn.clone(), number.to_string(), time.clone()]);
+    }
+    assert_eq!(last[1], "0");
+    assert!(last[0] != *lsn && last[2] > *time);
+    let committed: i64 = time.parse().unwrap();
+    let now = database
+        .query_text("SELECT (extract(epoch FROM now()) * 1000000)::bigint::text")
+        .await;
+    let now: i64 = now.unwrap().parse().unwrap();
+    assert!(committed <= now && now - committed < 3_600_000_000);
+    println!("first position: {:?}", positions[0]);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_headers_are_disabled_by_default() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let _outboxd = Setup::new(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let topic = format!("{}.claim.events", database.name);
+    let records = topic::read_all(&database.services.kafka, &topic);
+    assert!(
+        records[0]
+            .headers
+            .iter()
+            .all(|(name, _)| !name.contains("outboxd"))
+    );
+}

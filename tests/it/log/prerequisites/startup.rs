@@ -1,0 +1,365 @@
+//! Slot and publication problems that are detected at startup.
+
+use super::{exceed_wal_keep_size, lost_slot_message, replication_state};
+use crate::support::competing_reader::CompetingReader;
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::Setup;
+use crate::support::services::{DedicatedPostgres, Services};
+
+/// Runs the statements, then asserts that `run` exits with code 3, prints the expected text and
+/// changes nothing. `$N` is replaced with the name of the database, slot and publication.
+async fn assert_rejected_after(statements: &[&str], settings: &[(&str, &str)], expected: &[&str]) {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    for (key, value) in settings {
+        setup.set(key, value);
+    }
+    for sql in statements {
+        database.execute(&sql.replace("$N", &database.name)).await;
+    }
+    assert_startup_fails(&database, &setup, expected).await;
+}
+
+async fn assert_startup_fails(database: &TestDatabase, setup: &Setup, expected: &[&str]) {
+    let before = replication_state(database).await;
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
+    for fragment in expected {
+        let fragment = fragment.replace("$N", &database.name);
+        assert!(
+            output.contains(&fragment),
+            "{fragment} is missing from {output}"
+        );
+    }
+    assert_eq!(replication_state(database).await, before);
+}
+
+const CREATE_SLOT: &str = "SELECT pg_create_logical_replication_slot('$N', 'pgoutput')";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn physical_or_non_pgoutput_slot_is_rejected() {
+    assert_rejected_after(
+        &["SELECT pg_create_physical_replication_slot('$N')"],
+        &[],
+        &["slot $N is a physical slot", "slot.name"],
+    )
+    .await;
+    assert_rejected_after(
+        &["SELECT pg_create_logical_replication_slot('$N', 'test_decoding')"],
+        &[],
+        &["slot $N uses the plugin test_decoding"],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slot_of_another_database_is_rejected() {
+    let other = TestDatabase::empty(Services::shared()).await;
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    other.execute(&CREATE_SLOT.replace("$N", &other.name)).await;
+    let mut setup = Setup::new(&database);
+    setup.set("slot.name", &other.name);
+    let expected = format!("belongs to database {}", other.name);
+    assert_startup_fails(&database, &setup, &[&expected]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_phase_slot_is_rejected() {
+    assert_rejected_after(
+        &[
+            "CREATE PUBLICATION $N FOR TABLE outbox",
+            "SELECT pg_create_logical_replication_slot('$N', 'pgoutput', false, true)",
+        ],
+        &[],
+        &[
+            "two_phase is on",
+            "PREPARE TRANSACTION",
+            "pg_drop_replication_slot('$N')",
+        ],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_publication_is_not_created_if_slot_exists() {
+    for mode in ["filtered", "disabled", "all_tables"] {
+        assert_rejected_after(
+            &[CREATE_SLOT],
+            &[("publication.autocreate.mode", mode)],
+            &["Publication $N does not exist, although replication slot $N does"],
+        )
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_that_omits_events_is_rejected() {
+    for mode in ["filtered", "disabled"] {
+        assert_rejected_after(
+            &[
+                "CREATE TABLE other (n int); CREATE PUBLICATION $N FOR TABLE other",
+                CREATE_SLOT,
+            ],
+            &[("publication.autocreate.mode", mode)],
+            &[
+                "does not include table public.outbox",
+                r#"ADD TABLE "public"."outbox""#,
+            ],
+        )
+        .await;
+    }
+    assert_rejected_after(
+        &[
+            "CREATE PUBLICATION $N FOR TABLE outbox WITH (publish = 'update, delete')",
+            CREATE_SLOT,
+        ],
+        &[],
+        &[
+            "does not publish inserts",
+            "SET (publish = 'insert, update, delete')",
+        ],
+    )
+    .await;
+    assert_rejected_after(
+        &[
+            "CREATE PUBLICATION $N FOR TABLE outbox; ALTER TABLE outbox RENAME TO outbox_old",
+            CREATE_SLOT,
+        ],
+        &[],
+        &["Publication $N publishes public.outbox_old; was the outbox renamed?"],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_startup_problems_are_reported_together() {
+    assert_rejected_after(
+        &[
+            "CREATE PUBLICATION $N WITH (publish = 'delete')",
+            "SELECT pg_create_logical_replication_slot('$N', 'test_decoding')",
+        ],
+        &[],
+        &[
+            "test_decoding",
+            "does not include table public.outbox",
+            "does not publish inserts",
+        ],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_slot_is_recreated_only_in_when_needed_mode() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    // Existing text in the publication comment is preserved.
+    database
+        .execute(&format!(
+            "CREATE PUBLICATION {0} FOR TABLE outbox; COMMENT ON PUBLICATION {0} IS 'of the claims team'",
+            database.name
+        ))
+        .await;
+    assert_eq!(setup.start().await.stop().await, 0);
+    let comment = database.query_text("SELECT obj_description(oid) FROM pg_publication");
+    let comment = comment
+        .await
+        .expect("the publication should have a comment");
+    let parts: Vec<&str> = comment.split("; ").collect();
+    let marker = format!("outboxd slot={}", database.name);
+    assert_eq!(parts[..2], ["of the claims team", &marker]);
+    eventually("the slot is released and dropped", async || {
+        let drop_slot = format!("SELECT pg_drop_replication_slot('{}')", database.name);
+        database.client.batch_execute(&drop_slot).await.ok()
+    })
+    .await;
+    for mode in ["no_data", "initial"] {
+        setup.set("snapshot.mode", mode);
+        assert_startup_fails(
+            &database,
+            &setup,
+            &["slot $N is missing, although it was in use"],
+        )
+        .await;
+    }
+    setup.set("snapshot.mode", "when_needed");
+    let mut outboxd = setup.start().await;
+    assert!(
+        outboxd.log().contains("although it was in use"),
+        "{}",
+        outboxd.log()
+    );
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+/// The slot was created by Debezium or an administrator.
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_adopted_slot_is_reported_as_missing() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let publication = format!("CREATE PUBLICATION {name} FOR TABLE outbox");
+    database.execute(&publication).await;
+    database.execute(&CREATE_SLOT.replace("$N", name)).await;
+    let setup = Setup::new(&database);
+    let mut outboxd = setup.start().await;
+    eventually("the slot is recorded as in use", async || {
+        // Write events so that the slot advances past the creation of the publication.
+        database.insert_event("CLM-1", "{}").await;
+        database
+            .query_text("SELECT obj_description(oid) FROM pg_publication")
+            .await
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0);
+    eventually("the slot is released and dropped", async || {
+        let drop_slot = format!("SELECT pg_drop_replication_slot('{name}')");
+        database.client.batch_execute(&drop_slot).await.ok()
+    })
+    .await;
+    let missing = ["slot $N is missing, although it was in use"];
+    assert_startup_fails(&database, &setup, &missing).await;
+}
+
+/// BR-018.
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_slot_is_reported_with_gap_and_not_recreated() {
+    let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let mut setup = Setup::new(&database);
+    let mut outboxd = setup.start().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.stop().await, 0);
+    database.insert_event("CLM-2", "{}").await;
+    exceed_wal_keep_size(&database).await;
+    eventually("the slot is lost", async || {
+        (database.slot_column("wal_status").await? == "lost").then_some(())
+    })
+    .await;
+    setup.set("snapshot.mode", "initial");
+    assert_startup_fails(
+        &database,
+        &setup,
+        &[
+            lost_slot_message(),
+            "max_slot_wal_keep_size",
+            "bytes may be missing",
+            "pg_drop_replication_slot('$N')",
+        ],
+    )
+    .await;
+}
+
+/// BR-028: PostgreSQL 17 and earlier return an error; 18 and later skip the rows with a warning.
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_created_after_slot_is_detected() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    database.execute(&CREATE_SLOT.replace("$N", name)).await;
+    database.insert_event("CLM-1", "{}").await;
+    database
+        .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
+        .await;
+    let before = replication_state(&database).await;
+    let mut outboxd = Setup::new(&database).spawn();
+    outboxd.wait_for_log("Connector failed.").await;
+    outboxd
+        .wait_for_log("which was created or recreated later")
+        .await;
+    let (code, body) = outboxd.get("/health/ready").await;
+    assert_eq!(code, 503);
+    assert!(body.contains("pg_replication_slot_advance"), "{body}");
+    assert_eq!(outboxd.get("/health/live").await.0, 200);
+    let fatal = outboxd.metric("outboxd_errors_total,class=\"fatal\"").await;
+    assert_eq!(fatal, Some(1.0));
+    assert_eq!(replication_state(&database).await, before);
+
+    // The suggested fix works without a restart.
+    eventually("the slot is released and advanced", async || {
+        let advance = format!("SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())");
+        database.client.batch_execute(&advance).await.ok()
+    })
+    .await;
+    database.insert_event("CLM-2", "{}").await;
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.get("/health/ready").await.0, 200);
+}
+
+/// BR-022: a slot that is still being created has no position.
+#[tokio::test(flavor = "multi_thread")]
+async fn startup_waits_for_slot_creation_in_progress() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    database
+        .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
+        .await;
+    // Slot creation waits for open transactions.
+    let blocker = database.open_session().await;
+    blocker
+        .batch_execute("BEGIN; SELECT pg_current_xact_id()")
+        .await
+        .unwrap();
+    let session = database.open_session().await;
+    let creation = tokio::spawn({
+        let sql = CREATE_SLOT.replace("$N", name);
+        async move { session.batch_execute(&sql).await }
+    });
+    eventually("the slot is being created", async || {
+        database.slot_column("slot_name").await
+    })
+    .await;
+    assert_eq!(database.slot_column("confirmed_flush_lsn").await, None);
+    let mut outboxd = Setup::new(&database).spawn();
+    outboxd.wait_for_log("is not ready").await;
+    outboxd.wait_for_ready_status(503).await;
+    blocker.batch_execute("COMMIT").await.unwrap();
+    creation.await.unwrap().unwrap();
+    outboxd.wait_for_log("Streaming ").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+/// BR-028 in the reverse order: events are written, then the publication is recreated.
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_recreated_during_downtime_is_detected() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let setup = Setup::new(&database);
+    assert_eq!(setup.start().await.stop().await, 0);
+    database.insert_event("CLM-1", "{}").await;
+    database.execute(&format!("DROP PUBLICATION {name}")).await;
+    database.insert_event("CLM-2", "{}").await;
+    database
+        .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
+        .await;
+    let mut outboxd = setup.spawn();
+    outboxd
+        .wait_for_log("which was created or recreated later")
+        .await;
+    let body = outboxd.wait_for_ready_status(503).await;
+    assert!(body.contains("pg_replication_slot_advance"), "{body}");
+    assert!(!database.is_confirmed(&database.wal_end().await).await);
+}
+
+/// The slot is held by a different client. BR-017 covers waiting for another outboxd instance.
+#[tokio::test(flavor = "multi_thread")]
+async fn startup_waits_for_slot_held_by_another_client() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = Setup::new(&database);
+    assert_eq!(setup.start().await.stop().await, 0);
+    let reader = CompetingReader::start(&database).await;
+    let before = replication_state(&database).await;
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_log("application pg_recvlogical").await;
+    let (code, body) = outboxd.get("/health/ready").await;
+    assert_eq!(code, 503);
+    assert!(body.contains("pg_terminate_backend("), "{body}");
+    assert!(outboxd.metric("outboxd_errors_total,class=\"retry\"").await > Some(0.0));
+    assert_eq!(replication_state(&database).await, before);
+    drop(reader);
+    outboxd.wait_for_log("Streaming ").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+}

@@ -1,0 +1,150 @@
+//! Delivery failures are reported until the event is delivered.
+//!
+//! A broker that responds but does not accept the event is not considered healthy.
+
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::topic;
+
+/// Returns a setup with a short acknowledgement timeout, so that failures are reported quickly.
+fn setup(database: &TestDatabase) -> Setup {
+    let mut setup = Setup::new(database);
+    setup.set("outboxd.ready.max.unacknowledged.ms", "250");
+    setup
+        .environment
+        .push(("OUTBOXD_LOG".to_owned(), "info,outboxd=debug".to_owned()));
+    setup
+}
+
+/// Asserts that readiness, status and the log all report why the only event cannot be delivered,
+/// then applies the fix and asserts that the event arrives.
+async fn assert_reported_until_delivered(
+    outboxd: &mut Outboxd,
+    database: &TestDatabase,
+    expected: &[&str],
+    fix: impl AsyncFnOnce(),
+) {
+    let contains_expected = |body: &str| expected.iter().all(|fragment| body.contains(fragment));
+    eventually(&format!("readiness fails with {expected:?}"), async || {
+        let (code, body) = outboxd.get("/health/ready").await;
+        (code == 503 && contains_expected(&body)).then_some(())
+    })
+    .await;
+    // The error must persist regardless of the results of broker probes.
+    let probe_count = || {
+        let log = outboxd.log();
+        log.matches("A broker responded").count() + log.matches("No broker responded").count()
+    };
+    let before = probe_count();
+    eventually("the brokers are probed several times", async || {
+        let (code, body) = outboxd.get("/health/ready").await;
+        assert!(
+            code == 503 && contains_expected(&body),
+            "{body}\n{}",
+            outboxd.log()
+        );
+        (probe_count() >= before + 8).then_some(())
+    })
+    .await;
+    let (_, status) = outboxd.get("/connectors/test/status").await;
+    assert!(contains_expected(&status), "{status}");
+    let warnings = outboxd.warnings_and_errors();
+    // One warning for the delivery failure, and one for the retry if the producer failed.
+    assert!(matches!(warnings.len(), 1..=2), "{warnings:#?}");
+    assert!(
+        warnings.iter().all(|warning| contains_expected(warning)),
+        "{warnings:#?}"
+    );
+    assert!(!outboxd.log().contains("Delivery has resumed"));
+
+    fix().await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    outboxd.wait_for_log("Delivery has resumed").await;
+    let kafka = &database.services.kafka;
+    assert_eq!(topic::count(kafka, &topic_name(database)), 1);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+fn topic_name(database: &TestDatabase) -> String {
+    format!("{}.claim.events", database.name)
+}
+
+/// Such names collide in the broker's metrics, so the broker does not create the second topic.
+/// Clients are only informed that the topic does not exist.
+#[tokio::test(flavor = "multi_thread")]
+async fn topic_name_collision_is_reported_until_fixed() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let kafka = &database.services.kafka;
+    let other = topic_name(&database).replace('.', "_");
+    topic::create(kafka, &other, 1).await;
+    let mut outboxd = setup(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    let expected = [topic_name(&database), other.clone()];
+    let expected = expected.each_ref().map(String::as_str);
+    assert_reported_until_delivered(&mut outboxd, &database, &expected, async || {
+        topic::delete(kafka, &other).await;
+    })
+    .await;
+}
+
+/// The bootstrap address is reachable, but the broker advertises an unreachable address.
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_advertised_address_is_reported_until_fixed() {
+    let advertised_proxy = Proxy::new(Framing::Kafka).await;
+    let kafka = DedicatedKafka::start_behind_proxy(&advertised_proxy);
+    advertised_proxy.set_fault(Fault::Cut);
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    topic::create(&kafka.address(), &topic_name(&database), 1).await;
+    // Wait for the broker to accept writes, or its startup would be reported as another error.
+    topic::create(&kafka.address(), "started", 1).await;
+    topic::write(&kafka.address(), "started", "yes");
+    let mut setup = setup(&database);
+    setup.set_kafka_address(&kafka.second_address());
+    let mut outboxd = setup.start().await;
+    database.insert_event("CLM-1", "{}").await;
+    let address = advertised_proxy.address();
+    assert_reported_until_delivered(&mut outboxd, &database, &[&address], async || {
+        advertised_proxy.set_fault(Fault::None);
+    })
+    .await;
+}
+
+/// A client without Write permission on any topic cannot obtain a producer id.
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_write_permission_is_reported_until_fixed() {
+    let kafka = DedicatedKafka::start_with(&[
+        "--prop",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--prop",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    topic::create(&kafka.address(), &topic_name(&database), 1).await;
+    let deny_write = [
+        "--deny-principal",
+        "User:*",
+        "--operation",
+        "Write",
+        "--topic",
+        "*",
+    ];
+    let acls = |verb, rest: &[&str]| kafka.run_tool("acls", &[&[verb, "--force"], rest].concat());
+    for rest in [
+        "--allow-principal User:* --operation All --cluster --topic *",
+        "--deny-principal User:* --operation IdempotentWrite --cluster",
+    ] {
+        acls("--add", &rest.split(' ').collect::<Vec<_>>());
+    }
+    acls("--add", &deny_write);
+    let mut outboxd = setup(&database).start().await;
+    database.insert_event("CLM-1", "{}").await;
+    let expected = ["IdempotentWrite"];
+    assert_reported_until_delivered(&mut outboxd, &database, &expected, async || {
+        acls("--remove", &deny_write);
+    })
+    .await;
+}

@@ -1,0 +1,101 @@
+//! The CDC lifecycle of an outbox, from the first `check` to a premature cleanup.
+//!
+//! A real server runs its own capture job, which takes a few seconds for each step.
+
+use crate::sqlserver::server::TestServer;
+use crate::sqlserver_mock::application::{
+    ADD_SECOND_INSTANCE, CLEAN_UP, COUNT_CAPTURED_CHANGES, DROP_FIRST_INSTANCE,
+};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+use crate::support::{eventually, topic};
+
+pub fn cdc_setup(server: &TestServer, topic: &str) -> Setup {
+    let mut setup = server.setup();
+    for (key, value) in [
+        ("transforms", "outbox"),
+        (
+            "transforms.outbox.type",
+            "io.debezium.transforms.outbox.EventRouter",
+        ),
+        ("transforms.outbox.table.field.event.id", "MessageId"),
+        ("transforms.outbox.table.field.event.key", "PartitionKey"),
+        ("transforms.outbox.table.field.event.payload", "Payload"),
+        ("transforms.outbox.route.by.field", "Type"),
+        ("outboxd.topic.map", &format!("*={topic}")),
+    ] {
+        setup.set(key, value);
+    }
+    setup
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_arrive_once_and_in_order_across_capture_instances() {
+    let server = TestServer::with_messages().await;
+    server.enable_cdc().await;
+    let kafka = Services::shared().kafka;
+    let topic = format!("claims-{}", uuid::Uuid::new_v4().simple());
+    let setup = cdc_setup(&server, &topic);
+    let mut written = Vec::new();
+    let submit = async |written: &mut Vec<String>| {
+        for claim in 0..3 {
+            let claim = format!("CLM-{claim}");
+            written.push(server.write(&claim, "ClaimSubmitted").await.id);
+        }
+    };
+    let arrived = |count: usize| {
+        let records = topic::read_until(&kafka, &topic, |records| records.len() >= count);
+        let ids = records.iter().map(topic::Record::id);
+        ids.collect::<Vec<_>>()
+    };
+
+    submit(&mut written).await;
+    let mut outboxd = setup.spawn();
+    assert_eq!(arrived(3), written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+    submit(&mut written).await;
+    let mut outboxd = setup.spawn();
+    assert_eq!(arrived(6), written);
+    server.run(ADD_SECOND_INSTANCE).await;
+    submit(&mut written).await;
+    assert_eq!(arrived(9), written);
+    server.run(DROP_FIRST_INSTANCE).await;
+    submit(&mut written).await;
+    assert_eq!(arrived(12), written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+    let before = server.query_number(COUNT_CAPTURED_CHANGES).await;
+    submit(&mut written).await;
+    eventually("the changes are captured", async || {
+        (server.query_number(COUNT_CAPTURED_CHANGES).await == before + 3).then_some(())
+    })
+    .await;
+    server.run(CLEAN_UP).await;
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(3, &["were either removed from the change tables"]);
+    assert_eq!(
+        topic::count(&kafka, &topic),
+        12,
+        "there should be no duplicates"
+    );
+    server.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sql_suggested_by_check_enables_cdc() {
+    let server = TestServer::with_messages().await;
+    let setup = cdc_setup(&server, "claims");
+    for expected in ["sp_cdc_enable_db", "sp_cdc_enable_table"] {
+        let output = setup.run_command("check", &[]);
+        output.assert_exit(3, &[expected]);
+        // A user cannot grant privileges to itself.
+        let fix = output.suggested_sql();
+        for statement in fix.lines().filter(|line| !line.starts_with("GRANT")) {
+            server.run(statement).await;
+        }
+    }
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(0, &["has capture instances dbo_OutboxMessages"]);
+    server.assert_no_unknown_statements();
+}

@@ -1,0 +1,353 @@
+//! Reading an outbox from its CDC change tables.
+
+use crate::sqlserver_mock::outbox::{Table, WrittenMessage};
+use crate::sqlserver_mock::{DEADLOCK, FaultKind, MockSqlServer};
+use crate::support::eventually;
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+use crate::support::topic;
+
+/// A mock with one captured outbox table, a connector for it, and the destination topic.
+pub struct CdcFixture {
+    pub mock: MockSqlServer,
+    pub setup: Setup,
+    pub kafka: String,
+    pub topic: String,
+    pub written: Vec<String>,
+}
+
+/// Returns a connector that reads the mock's change tables.
+pub fn cdc_setup(mock: &MockSqlServer) -> Setup {
+    let mut setup = super::setup(mock);
+    for (key, value) in [
+        ("topic.prefix", "claims"),
+        ("transforms", "outbox"),
+        (
+            "transforms.outbox.type",
+            "io.debezium.transforms.outbox.EventRouter",
+        ),
+        ("transforms.outbox.table.field.event.id", "MessageId"),
+        ("transforms.outbox.table.field.event.key", "PartitionKey"),
+        ("transforms.outbox.table.field.event.payload", "Payload"),
+        ("transforms.outbox.route.by.field", "Type"),
+    ] {
+        setup.set(key, value);
+    }
+    setup
+}
+
+impl CdcFixture {
+    pub fn new() -> Self {
+        let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+        let topic = format!("claims-{}", uuid::Uuid::new_v4().simple());
+        let mut setup = cdc_setup(&mock);
+        setup.set("outboxd.topic.map", &format!("*={topic}"));
+        Self {
+            mock,
+            kafka: Services::shared().kafka,
+            setup,
+            topic,
+            written: Vec::new(),
+        }
+    }
+
+    pub fn with_changes() -> Self {
+        let fixture = Self::new();
+        fixture.mock.enable_cdc();
+        fixture
+    }
+
+    /// Writes an event for each claim and runs the capture job.
+    pub fn submit(&mut self, claims: std::ops::Range<usize>) {
+        for claim in claims {
+            let WrittenMessage { id, .. } =
+                self.mock.write(&format!("CLM-{claim}"), "ClaimSubmitted");
+            self.written.push(id);
+        }
+        self.mock.run_capture();
+    }
+
+    /// Waits until the topic has as many records as were written, and returns their ids.
+    pub fn wait_for_ids(&self) -> Vec<String> {
+        let count = self.written.len();
+        let records = topic::read_until(&self.kafka, &self.topic, |records| records.len() >= count);
+        records.iter().map(topic::Record::id).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_written_while_stopped_arrive_once_and_in_order() {
+    let mut fixture = CdcFixture::with_changes();
+    fixture.submit(1..4);
+    let mut outboxd = fixture.setup.spawn();
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    fixture.submit(4..6);
+    let mut outboxd = fixture.setup.spawn();
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    assert_eq!(topic::count(&fixture.kafka, &fixture.topic), 5);
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn second_capture_instance_takes_over_without_loss_or_duplicates() {
+    let mut fixture = CdcFixture::with_changes();
+    let mut outboxd = fixture.setup.spawn();
+    fixture.submit(0..50);
+    fixture.mock.add_instance(0, "_2");
+    fixture.submit(50..100);
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    fixture.mock.drop_instance();
+    fixture.submit(100..150);
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    assert_eq!(topic::count(&fixture.kafka, &fixture.topic), 150);
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_reset_and_deadlock_cause_no_duplicates() {
+    let mut fixture = CdcFixture::with_changes();
+    let mut outboxd = fixture.setup.spawn();
+    fixture.submit(0..10);
+    fixture.wait_for_ids();
+    fixture
+        .mock
+        .inject_fault("_CT] WHERE", FaultKind::ConnectionReset);
+    fixture.submit(10..20);
+    fixture.wait_for_ids();
+    fixture
+        .mock
+        .inject_fault("_CT] WHERE", FaultKind::Error(DEADLOCK));
+    fixture.submit(20..30);
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    eventually("both faults are triggered", async || {
+        fixture.mock.all_faults_triggered().then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    assert_eq!(topic::count(&fixture.kafka, &fixture.topic), 30);
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_recovers_unread_events_removed_by_cdc_cleanup() {
+    let mut fixture = CdcFixture::with_changes();
+    fixture.submit(1..3);
+    let mut outboxd = fixture.setup.spawn();
+    fixture.wait_for_ids();
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    fixture.submit(3..5);
+    fixture.mock.run_cleanup();
+    fixture.setup.worker = Some("producer.linger.ms=1".to_owned());
+    let (code, output) = fixture.setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
+    let update = "UPDATE [dbo].[outboxd_position] SET commit_lsn = 0x";
+    assert!(output.contains(update), "{output}");
+    let missing = ["were either removed from the change tables"];
+    fixture
+        .setup
+        .run_command("check", &[])
+        .assert_exit(3, &missing);
+
+    let (_, command) = output.split_once("outboxd audit ").expect("a command");
+    let (command, _) = command.split_once(" --send").expect("the --send flag");
+    assert!(command.contains(" --worker "), "{command}");
+    let quoted: Vec<&str> = command.split('\'').collect();
+    let [_, since, " --until ", until, _] = quoted[..] else {
+        panic!("{command}");
+    };
+    let times = ["--since", since, "--until", until];
+    let dry_run = fixture.setup.run_command("replay", &times);
+    dry_run.assert_exit(0, &["4 events would be sent again", &fixture.written[3]]);
+    let sent = fixture
+        .setup
+        .run_command("audit", &[&times[..], &["--send"]].concat());
+    sent.assert_exit(0, &["missing        2\n", "2 events sent"]);
+    fixture.mock.skip_gap();
+    fixture.submit(5..6);
+    let mut outboxd = fixture.setup.spawn();
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_counts_unread_and_uncaptured_events_as_pending() {
+    let mut fixture = CdcFixture::with_changes();
+    fixture.mock.backdate_captured_commits(3600);
+    // Advance past these events with an instance that does not send to Kafka.
+    fixture.submit(1..3);
+    let mut stdout_setup = cdc_setup(&fixture.mock);
+    stdout_setup.set("outboxd.sink.type", "stdout");
+    let mut outboxd = stdout_setup.spawn();
+    eventually("both events are printed", async || {
+        outboxd.stdout().contains(&fixture.written[1]).then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    fixture.submit(3..6);
+    let uncaptured = fixture.mock.write("CLM-6", "ClaimSubmitted").id;
+
+    let found = fixture.setup.run_command("find", &[&uncaptured]);
+    found.assert_exit(0, &["is pending"]);
+    let sent = fixture.setup.run_command("audit", &["--all", "--send"]);
+    sent.assert_exit(0, &["pending        4\nmissing        2\n"]);
+    fixture.written.push(uncaptured);
+    fixture.mock.run_capture();
+    let mut outboxd = fixture.setup.spawn();
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    let clean = fixture.setup.run_command("audit", &["--all"]);
+    clean.assert_exit(
+        0,
+        &["delivered      6\npending        0\nmissing        0\n"],
+    );
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_prints_sql_to_enable_cdc() {
+    let fixture = CdcFixture::new();
+    let output = fixture.setup.run_command("check", &[]);
+    output.assert_exit(3, &["EXEC sys.sp_cdc_enable_db;"]);
+    fixture.mock.state().cdc.is_enabled = true;
+    let output = fixture.setup.run_command("check", &[]);
+    output.assert_exit(
+        3,
+        &[
+            "@source_name = N'OutboxMessages'",
+            "CREATE TABLE [dbo].[outboxd_position]",
+        ],
+    );
+    fixture.mock.enable_cdc();
+    fixture
+        .setup
+        .run_command("check", &[])
+        .assert_exit(0, &["has capture instances dbo_OutboxMessages"]);
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn change_table_without_start_lsn_fails_check() {
+    let fixture = CdcFixture::with_changes();
+    fixture.mock.hide_start_lsns();
+    let output = fixture.setup.run_command("check", &[]);
+    output.assert_exit(
+        3,
+        &["reports no start position for capture instance dbo_OutboxMessages"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_show_pending_events_and_required_database_setup() {
+    let mut fixture = CdcFixture::with_changes();
+    fixture.submit(1..3);
+    let mut outboxd = fixture.setup.spawn();
+    fixture.wait_for_ids();
+    let status = fixture.setup.run_command("status", &[]);
+    status.assert_exit(
+        0,
+        &[
+            "read by         an outboxd instance",
+            "pending         0 events",
+        ],
+    );
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    fixture.submit(3..5);
+    fixture.mock.state().cdc.retention_minutes = Some(4320);
+    let expected = [
+        "dbo_OutboxMessages for dbo.OutboxMessages",
+        "read by         none",
+        "pending         2 events, oldest is",
+        "retention       72 h",
+    ];
+    fixture
+        .setup
+        .run_command("status", &[])
+        .assert_exit(0, &expected);
+    let status = fixture.setup.run_command("status", &["--json"]);
+    status.assert_exit(
+        0,
+        &["\"pending_events\": 2", "\"retention_seconds\": 259200"],
+    );
+    let peeked = fixture.setup.run_command("peek", &[]);
+    let pending = &fixture.written[2..];
+    peeked.assert_exit(
+        0,
+        &[&pending[0], &pending[1], "CLM-4", "committed at 00000027:"],
+    );
+    assert!(!peeked.stdout.contains(&fixture.written[1]), "{peeked}");
+    let expected = [
+        "EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'OutboxMessages'",
+        "CREATE TABLE [dbo].[outboxd_position]",
+        "GRANT SELECT ON SCHEMA::cdc TO [claims_relay];",
+    ];
+    fixture
+        .setup
+        .run_command("setup", &[])
+        .assert_exit(0, &expected);
+    fixture.mock.state().cdc.max_text_repl_size = Some(65536);
+    let expected = [
+        "more than 65536 bytes to Type or Payload",
+        "'max text repl size', -1",
+    ];
+    fixture
+        .setup
+        .run_command("check", &[])
+        .assert_exit(0, &expected);
+    fixture.mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disabling_capture_stops_delivery_and_leaves_gap() {
+    let mut fixture = CdcFixture::with_changes();
+    fixture.submit(1..3);
+    let mut outboxd = fixture.setup.spawn();
+    fixture.wait_for_ids();
+    fixture.mock.drop_instance();
+    fixture.submit(3..5);
+    outboxd
+        .wait_for_log("Change data capture is not enabled for dbo.OutboxMessages")
+        .await;
+    outboxd.wait_for_ready_status(503).await;
+    // The table is recreated, so its id differs from the one in the stored position.
+    if let Some(positions) = &mut fixture.mock.state().cdc.positions {
+        let ((connector, _), position) = positions.pop_first().expect("a position");
+        positions.insert((connector, 99), position);
+    }
+    fixture.mock.add_instance(0, "");
+    outboxd
+        .wait_for_log("written while the table was not being captured")
+        .await;
+    let sent = fixture.setup.run_command("audit", &["--all", "--send"]);
+    sent.assert_exit(0, &["2 events sent"]);
+    fixture.mock.skip_gap();
+    fixture.submit(5..6);
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_from_another_database_is_rejected() {
+    let mut fixture = CdcFixture::with_changes();
+    fixture
+        .setup
+        .set("table.include.list", "dbo.outboxmessages");
+    fixture.submit(1..3);
+    let copied = (("test".to_owned(), 1), 1 << 70);
+    fixture.mock.state().cdc.positions = Some([copied].into());
+    let output = fixture.setup.run_command("check", &[]);
+    output.assert_exit(
+        3,
+        &[
+            "was copied from another database",
+            "SET commit_lsn = 0x",
+            "errors: 1",
+        ],
+    );
+    assert_eq!(fixture.setup.run_until_exit().0, 3);
+    fixture.mock.skip_gap();
+    let _outboxd = fixture.setup.spawn();
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
+}

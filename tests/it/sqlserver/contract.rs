@@ -1,0 +1,48 @@
+//! Polling interface contract tests for SQL Server, against the mock.
+
+use outboxd::config::AnyConfig;
+use outboxd::source::poll::{PollSource, Polling};
+
+use super::setup;
+use crate::poll::contract::{Fixture, contract_tests, load};
+use crate::sqlserver_mock::MockSqlServer;
+use crate::sqlserver_mock::outbox::Table;
+use crate::sqlserver_mock::value::Value;
+
+const PAYLOAD: usize = 3;
+
+struct SqlServerFixture(MockSqlServer);
+
+impl Fixture for SqlServerFixture {
+    const COLUMNS: [&str; 3] = ["MessageId", "PartitionKey", "Payload"];
+
+    async fn create() -> Self {
+        Self(MockSqlServer::start(vec![Table::outbox_messages()]))
+    }
+
+    fn settings(&self) -> (Box<dyn PollSource>, Polling) {
+        let AnyConfig::SqlServer(config) = load(setup(&self.0)) else {
+            panic!("expected a SQL Server configuration");
+        };
+        (Box::new(config.source), config.polling.unwrap())
+    }
+
+    async fn insert(&self, key: &str) -> String {
+        self.0.write(key, "ClaimSubmitted");
+        self.0.messages().pop().unwrap().1
+    }
+
+    async fn set_payload(&self, id: &str, payload: &str) {
+        let index = self
+            .0
+            .messages()
+            .iter()
+            .position(|message| message.1 == id)
+            .unwrap();
+        let mut state = self.0.state();
+        let row = state.tables[0].rows.values_mut().nth(index).unwrap();
+        row.values[PAYLOAD] = Value::Text(payload.to_owned());
+    }
+}
+
+contract_tests!(SqlServerFixture);

@@ -1,0 +1,74 @@
+//! Handling of SQL Server error responses.
+
+use outboxd::model::ErrorClass;
+use outboxd::source::postgres::{Keep, Sharing};
+use outboxd::source::sqlserver::{Database, SqlServerLogin, SqlServerOptions};
+
+use super::queue::{queue, read_batch, row_numbers};
+use super::server::{self, connection_string};
+use crate::sqlserver_mock::outbox::Table;
+use crate::sqlserver_mock::{DATABASE, DEADLOCK, FAILOVER, FaultKind, MockSqlServer};
+
+fn options(mock: &MockSqlServer) -> SqlServerOptions {
+    server::options(&connection_string(mock), DATABASE)
+}
+
+async fn connect(mock: &MockSqlServer) -> Database {
+    Database::connect(&options(mock))
+        .await
+        .expect("the connection succeeds")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_password_is_fatal_and_redirect_is_followed() {
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    let mut wrong = options(&mock);
+    wrong.login = SqlServerLogin::Password {
+        user: "claims_relay".to_owned(),
+        password: "another".into(),
+    };
+    let error = Database::connect(&wrong)
+        .await
+        .err()
+        .expect("a login error");
+    assert_eq!(
+        (error.number(), error.class()),
+        (Some(18456), ErrorClass::Fatal)
+    );
+    assert!(error.is_login_failure());
+
+    let gateway = MockSqlServer::start(Vec::new());
+    gateway.redirect_to(&mock);
+    let database = connect(&gateway).await;
+    assert_eq!(database.server(), format!("localhost:{}", mock.port));
+    mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_received_before_error_are_discarded() {
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    let database = connect(&mock).await;
+    let queue = queue(&database, Keep::Days(7)).await;
+    let table = queue.relation().id;
+    let share = database.join(table, Sharing::Rows).await.unwrap();
+    mock.write("CLM-1", "ClaimSubmitted");
+    mock.inject_fault("UPDLOCK", FaultKind::ErrorAfterRows(FAILOVER));
+    let error = read_batch(&database, &queue, &share, &[])
+        .await
+        .err()
+        .expect("an error");
+    assert_eq!(
+        (error.number(), error.class()),
+        (Some(40197), ErrorClass::Retry)
+    );
+    mock.inject_fault("UPDLOCK", FaultKind::Error(DEADLOCK));
+    let error = read_batch(&database, &queue, &share, &[])
+        .await
+        .err()
+        .expect("an error");
+    assert_eq!(error.class(), ErrorClass::Retry);
+
+    let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
+    assert_eq!(row_numbers(&batch), [1]);
+    mock.assert_no_unknown_statements();
+}
