@@ -112,32 +112,32 @@ async fn rejected_secret_is_reported_with_server_reason() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_renew_under_load_and_delivery_resumes_after_expiry() {
-    // The client logs in again when a tenth of a token's life is left, and looks once a second for the next one.
-    // A broker refuses two logins within a second, so that tenth has to be well over a second.
+    // The client reauthenticates when a tenth of the token's lifetime remains, and checks for a new
+    // token once a second. A broker rejects two logins within a second, so that tenth must be
+    // well over a second.
     let tokens = TokenServer::start(Duration::from_secs(30)).await;
     let kafka = start_broker(&tokens);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let outboxd = setup_with_secret(&database, &kafka, &tokens).start().await;
-    let mut sent = 0;
-    let mut produce_until_token = async |number| {
-        eventually(&format!("token {number} is issued"), async || {
-            sent += 1;
-            database.insert_event(&format!("CLM-{sent}"), "{}").await;
-            (tokens.issued_count() >= number).then_some(())
-        })
-        .await;
-    };
-    produce_until_token(2).await;
-    // A broker that has just started can take longer than a probe's timeout for its first login.
-    let mut slow_first_login = outboxd.warnings_except_timeouts();
-    slow_first_login.retain(|line| line.contains("BrokerTransportFailure"));
-    // By now the first token has expired, and the client has logged in with the second.
-    produce_until_token(3).await;
+    // A broker that has just started is slow to authenticate and cannot assign producer IDs yet.
+    // Warnings about that precede the first delivery and are unrelated to renewal.
+    let mut sent = 1;
+    database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     outboxd.wait_for_ready_status(200).await;
-    let mut errors = outboxd.warnings_except_timeouts();
-    errors.retain(|line| !slow_first_login.contains(line));
-    assert!(errors.is_empty(), "{errors:?}");
+    let startup_warnings = outboxd.warnings_except_timeouts().len();
+    // Once two more tokens have been issued, the client has authenticated with the first of them.
+    let last_token = tokens.issued_count() + 2;
+    eventually("two more tokens are issued", async || {
+        sent += 1;
+        database.insert_event(&format!("CLM-{sent}"), "{}").await;
+        (tokens.issued_count() >= last_token).then_some(())
+    })
+    .await;
+    database.wait_until_confirmed().await;
+    outboxd.wait_for_ready_status(200).await;
+    let warnings = outboxd.warnings_except_timeouts();
+    assert_eq!(warnings[startup_warnings..], [""; 0]);
     let expiry = r#"outboxd_token_expiry_timestamp_seconds,for="kafka""#;
     assert!(outboxd.metric(expiry).await > Some(1e9));
 
