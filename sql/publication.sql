@@ -1,4 +1,4 @@
--- Creates the publication for the outbox. Run once, as the table owner:
+-- Creates the publication for the outbox. Run once, as a superuser, after sql/role.sql:
 --
 --   psql -d claims -f sql/publication.sql
 --
@@ -9,8 +9,14 @@
 -- or fails, depending on table.op.invalid.behavior); this requires the primary key. Deletes and
 -- truncates are not published, because cleaning up the outbox should not produce events.
 --
+-- The role owns the publication so that outboxd can store gaps in its comment. The previous owner can no
+-- longer alter it, unless it is a superuser or a member of the role. Without a superuser, as on managed
+-- services, use the SQL that `outboxd setup` prints instead.
+--
 -- Create the publication before the replication slot. Decoding uses the publication as it was at each
 -- WAL position, and fails on a row that was written before the publication existed.
 
 CREATE PUBLICATION claims_outbox_pub FOR TABLE public.outbox
     WITH (publish = 'insert, update');
+
+ALTER PUBLICATION claims_outbox_pub OWNER TO debezium;

@@ -22,6 +22,14 @@ use crate::source::postgres::{Database, Password, SourceError, SourceOptions, pa
 /// Interval between attempts to acquire a setup lock.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The explanation of a publication that could not be transferred.
+const OWNERSHIP_ADVICE: &str =
+    "    Events are delivered, but gaps are not stored and are lost at a restart.
+    The transfer needs a superuser or, unless the publication covers all tables or a schema, an
+    owner of the publication who can grant the role and CREATE on the database. A publication is
+    not taken from another connector's role. Run the output of `outboxd setup` in psql to see the
+    reason.";
+
 /// `outboxd setup`
 #[derive(Debug, Default, Args)]
 pub(super) struct SetupArgs {
@@ -164,6 +172,17 @@ impl SetupArgs {
                 );
                 return print_error(&message, Exit::Failed);
             }
+            if step.is_ownership_transfer {
+                match is_publication_owned(&database, config).await {
+                    Ok(true) => {}
+                    Ok(false) => {
+                        print_line(&format_args!("skipped: {}", step.description));
+                        print_line(&OWNERSHIP_ADVICE);
+                        continue;
+                    }
+                    Err(error) => return print_error(&error, Exit::Failed),
+                }
+            }
             print_line(&format_args!("done: {}", step.description));
             step.note
                 .lines()
@@ -238,6 +257,13 @@ impl SetupArgs {
             .with_login_url(url, password)
             .map_err(|error| error.to_string())
     }
+}
+
+/// Returns whether the connector's role has the privileges of the publication's owner.
+async fn is_publication_owned(database: &Database, config: &Config) -> Result<bool, SourceError> {
+    let facts = database.facts_for_role(&config.source).await?;
+    let publication = facts.stream.publication;
+    Ok(publication.is_some_and(|publication| publication.may_alter))
 }
 
 /// Formats text as an SQL comment.

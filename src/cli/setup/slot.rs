@@ -6,7 +6,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use super::statements::{SetupStep, extract_statement, notice, step};
+use super::statements::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::Config;
 use crate::model::TableName;
 use crate::source::postgres::{
@@ -57,7 +57,7 @@ pub(super) fn plan_steps(
     }
     let marker_step = step(
         format!("the slot marker on publication {publication}"),
-        (!is_marked).then(|| slot_marking(&config.source)),
+        (!is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
     );
     vec![slot, marker_step]
 }

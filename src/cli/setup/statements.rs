@@ -9,7 +9,9 @@ use crate::config::Config;
 use crate::model::TableName;
 use crate::relay::findings::{Severity, SlotUse, check_slot};
 use crate::router;
-use crate::source::postgres::{Facts, OutboxFacts, Password, quoted};
+use crate::source::postgres::{
+    Facts, OutboxFacts, Password, as_publication_owner_sql, publication_ownership_sql, quoted,
+};
 
 const OUTBOX_SQL: &str = include_str!("../../../sql/outbox.sql");
 pub(super) const ROLE_SQL: &str = include_str!("../../../sql/role.sql");
@@ -28,13 +30,16 @@ pub(super) struct SetupStep {
     pub(super) note: String,
     /// Whether the step is only an informational message and does not describe an object.
     pub(super) is_notice: bool,
+    /// Whether the step transfers the publication. Its statement also succeeds if the transfer is
+    /// not allowed, so the result must be checked.
+    pub(super) is_ownership_transfer: bool,
 }
 
 /// Returns the setup steps in execution order.
 ///
-/// The publication must be created before the slot, and the slot must exist before it is marked as
-/// in use. If `facts` is `None`, an empty database is assumed. `has_rows` indicates whether an
-/// outbox table may have rows.
+/// The publication must be created and transferred before the slot is created, or it would appear
+/// newer than the slot. The slot must exist before it is marked as in use. If `facts` is `None`, an
+/// empty database is assumed. `has_rows` indicates whether an outbox table may have rows.
 ///
 /// # Errors
 /// Fails if an existing object must not be modified, or if a name cannot be determined.
@@ -64,6 +69,7 @@ pub(super) fn plan_steps(
     steps.extend(plan_role_steps(facts, config));
     steps.extend(plan_grant_steps(facts, &tables, config));
     steps.push(plan_publication_step(facts, &tables, config));
+    steps.push(plan_ownership_step(facts, config));
     let names: Vec<&TableName> = tables.iter().map(|(name, _)| name).collect();
     steps.extend(slot::plan_steps(facts, &names, has_rows, config));
     Ok(steps)
@@ -75,6 +81,7 @@ pub(super) fn step(description: String, sql: Option<String>) -> SetupStep {
         sql,
         note: String::new(),
         is_notice: false,
+        is_ownership_transfer: false,
     }
 }
 
@@ -244,6 +251,10 @@ fn plan_publication_step(facts: Option<&Facts>, tables: &Tables<'_>, config: &Co
                 missing_tables.join(", ")
             )
         });
+        let sql = match publication.may_alter {
+            true => sql.map(|sql| as_owner(&sql, facts, config)),
+            false => sql,
+        };
         return step(description, sql);
     }
     if tables.is_empty() {
@@ -264,6 +275,43 @@ fn plan_publication_step(facts: Option<&Facts>, tables: &Tables<'_>, config: &Co
         sql = sql.replace(");", ", publish_via_partition_root = true);");
     }
     step(description, Some(sql))
+}
+
+fn plan_ownership_step(facts: Option<&Facts>, config: &Config) -> SetupStep {
+    let source = &config.source;
+    let publication = facts.and_then(|facts| facts.stream.publication.as_ref());
+    let is_owned =
+        is_superuser(facts) || publication.is_some_and(|publication| publication.may_alter);
+    let description = format!(
+        "ownership of publication {} for role {}",
+        source.publication, source.user
+    );
+    SetupStep {
+        note: format!(
+            "outboxd stores gaps in the publication's comment, which only the owner can set.\n\
+             The previous owner can no longer alter the publication, unless it is a superuser or a member of role {}.",
+            source.user
+        ),
+        is_ownership_transfer: true,
+        ..step(
+            description,
+            (!is_owned).then(|| publication_ownership_sql(source)),
+        )
+    }
+}
+
+/// Adapts a statement that changes the publication to the connector's role being its owner.
+pub(super) fn as_owner(sql: &str, facts: Option<&Facts>, config: &Config) -> String {
+    match is_superuser(facts) {
+        // The publication is never transferred to a superuser.
+        true => sql.to_owned(),
+        false => as_publication_owner_sql(&config.source, sql),
+    }
+}
+
+fn is_superuser(facts: Option<&Facts>) -> bool {
+    let role = facts.and_then(|facts| facts.role.as_ref());
+    role.is_some_and(|role| role.superuser)
 }
 
 /// Extracts the statement with the given prefix from an SQL file, without comments.
@@ -318,6 +366,11 @@ mod tests {
         assert!(
             marker_sql.contains("'outboxd slot=claims_outbox_slot'"),
             "{marker_sql}"
+        );
+        let ownership_sql = statements.remove(statements.len() - 2);
+        assert!(
+            ownership_sql.contains(r#"ALTER PUBLICATION "claims_outbox_pub" OWNER TO "debezium";"#),
+            "{ownership_sql}"
         );
         assert_eq!(
             statements,

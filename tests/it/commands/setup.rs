@@ -75,6 +75,39 @@ async fn assert_delivers(database: &TestDatabase, setup: &Setup) {
     assert_eq!(topic::count(&database.services.kafka, &topic), 1);
 }
 
+async fn publication_owner(database: &TestDatabase) -> String {
+    let owner = "SELECT pubowner::regrole::text FROM pg_publication";
+    database.query_text(owner).await.expect("a publication")
+}
+
+/// Creates the connector's role and an administrator like those of managed services, who owns the
+/// database and the outbox but is not a superuser. Returns the administrator's name and URL.
+async fn create_managed_roles(database: &TestDatabase, role: &str) -> (String, String) {
+    let (name, admin) = (&database.name, format!("{role}_admin"));
+    database
+        .execute(&format!(
+            "CREATE ROLE {admin} LOGIN CREATEROLE REPLICATION PASSWORD 'admin';
+             ALTER DATABASE {name} OWNER TO {admin};
+             ALTER TABLE outbox OWNER TO {admin};
+             SET ROLE {admin}; CREATE ROLE {role} LOGIN; RESET ROLE;
+             ALTER ROLE {role} REPLICATION"
+        ))
+        .await;
+    let url = format!(
+        "postgres://{admin}:admin@localhost:{}",
+        database.services.pg_port
+    );
+    (admin, url)
+}
+
+async fn drop_managed_roles(database: &TestDatabase, role: &str, admin: &str) {
+    drop_role(database, role).await;
+    database
+        .execute(&format!("REASSIGN OWNED BY {admin} TO postgres"))
+        .await;
+    drop_role(database, admin).await;
+}
+
 async fn drop_role(database: &TestDatabase, role: &str) {
     database
         .execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
@@ -98,6 +131,7 @@ async fn printed_script_creates_everything_and_contains_no_password() {
         "printing the script creates nothing"
     );
     psql(&database, &output.stdout);
+    assert_eq!(publication_owner(&database).await, role);
     assert_delivers(&database, &setup).await;
 
     // Run again as the connector's own role, which now exists. Nothing is left to do.
@@ -126,6 +160,7 @@ async fn apply_creates_missing_objects_and_reports_existing_ones() {
             "done: table public.outbox",
             "done: role",
             "done: publication",
+            "done: ownership of publication",
         ],
     );
     assert!(!output.stdout.contains("already exists"), "{output}");
@@ -159,6 +194,74 @@ async fn apply_creates_missing_objects_and_reports_existing_ones() {
         .assert_exit(3, &["was in use", "pg_create_logical_replication_slot"]);
     assert_eq!(database.slot_column("slot_name").await, None);
     drop_role(&database, &role).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn managed_administrator_transfers_publication_and_leaves_no_privilege() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let (mut setup, role) = setup_with_new_role(&database);
+    let (admin, url) = create_managed_roles(&database, &role).await;
+    let privileges = format!(
+        "SELECT concat(has_database_privilege('{role}', current_database(), 'CREATE'), count(*))
+         FROM pg_auth_members WHERE roleid = '{role}'::regrole"
+    );
+    let before = database.query_text(&privileges).await;
+    let arguments = ["--apply", "--as", &url];
+    let expected = ["done: ownership", "previous owner", "done: the slot marker"];
+    setup
+        .run_command("setup", &arguments)
+        .assert_exit(0, &expected);
+    assert_eq!(publication_owner(&database).await, role);
+
+    // The administrator can still add a table with `setup`.
+    setup.set("table.include.list", "public.outbox,public.second");
+    database
+        .execute(&format!(
+            "CREATE TABLE second (LIKE outbox INCLUDING ALL); ALTER TABLE second OWNER TO {admin}"
+        ))
+        .await;
+    let expected = ["done: publication", "already exists: ownership"];
+    setup
+        .run_command("setup", &arguments)
+        .assert_exit(0, &expected);
+    assert_eq!(database.query_text(&privileges).await, before);
+    drop_managed_roles(&database, &role, &admin).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_transfer_is_reported_as_skipped() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let (setup, role) = setup_with_new_role(&database);
+    let (admin, url) = create_managed_roles(&database, &role).await;
+    let name = &database.name;
+    database
+        .execute(&format!(
+            "CREATE PUBLICATION {name} FOR ALL TABLES; ALTER PUBLICATION {name} OWNER TO {admin}"
+        ))
+        .await;
+    let output = setup.run_command("setup", &["--apply", "--as", &url]);
+    output.assert_exit(0, &["skipped: ownership", "done: the slot marker"]);
+    assert!(!output.stdout.contains("done: ownership"), "{output}");
+    assert_eq!(publication_owner(&database).await, admin);
+    drop_managed_roles(&database, &role, &admin).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_is_not_taken_from_another_connector() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let arguments = ["--apply", "--as", &superuser_url(&database)];
+    let (first, first_role) = setup_with_new_role(&database);
+    first
+        .run_command("setup", &arguments)
+        .assert_exit(0, &["done: ownership"]);
+    let (mut second, second_role) = setup_with_new_role(&database);
+    second.set("slot.name", &format!("{}_b", database.name));
+    second
+        .run_command("setup", &arguments)
+        .assert_exit(0, &["skipped: ownership"]);
+    assert_eq!(publication_owner(&database).await, first_role);
+    drop_role(&database, &first_role).await;
+    drop_role(&database, &second_role).await;
 }
 
 /// Models a deployment in which the scripts are generated and reviewed before any of them runs.

@@ -40,6 +40,11 @@ async fn table_role_publication_slot_lag_and_cleanup_work_together() {
     psql(&database, "outbox.sql", &[]);
     psql(&database, "role.sql", &["password=it's"]);
     psql(&database, "publication.sql", &[]);
+    let owner = "SELECT pubowner::regrole::text FROM pg_publication";
+    assert_eq!(
+        database.query_text(owner).await.as_deref(),
+        Some("debezium")
+    );
     // Run twice: the script creates the slot only if it does not exist.
     psql(&database, "slot.sql", &[]);
     psql(&database, "slot.sql", &[]);
