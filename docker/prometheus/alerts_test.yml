@@ -680,3 +680,95 @@ tests:
       - expr: ALERTS{alertname="OutboxdChangesExpire",alertstate="firing"}
         eval_time: 10m
         exp_samples: []
+  - name: "OutboxdGapOpen fires: events are missing"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_open_gaps{connector="claims",state="missing"}'
+        values: '0x5 1x20'
+      - series: 'outboxd_open_gaps{connector="claims",state="unknown"}'
+        values: '0x26'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdGapOpen",alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdGapOpen",alertstate="firing",severity="page",connector="claims"}'
+            value: 1
+  - name: "OutboxdGapOpen fires: delivery is unknown"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_open_gaps{connector="claims",state="missing"}'
+        values: '0x26'
+      - series: 'outboxd_open_gaps{connector="claims",state="unknown"}'
+        values: '0x5 1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdGapOpen",alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdGapOpen",alertstate="firing",severity="page",connector="claims"}'
+            value: 1
+  - name: "OutboxdGapOpen does not fire: gap is being checked"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_open_gaps{connector="claims",state="missing"}'
+        values: '0x25'
+      - series: 'outboxd_open_gaps{connector="claims",state="checking"}'
+        values: '1x25'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdGapOpen",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+  - name: "OutboxdGapUnresolved fires"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_open_gaps{connector="claims",state="checking"}'
+        values: '0x5 1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdGapUnresolved",alertstate="firing"}
+        eval_time: 22m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdGapUnresolved",alertstate="firing",severity="warn",connector="claims",state="checking"}'
+            value: 1
+  - name: "OutboxdGapUnresolved does not fire: audited within 15 minutes"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_open_gaps{connector="claims",state="checking"}'
+        values: '0x5 1x10 0x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdGapUnresolved",alertstate="firing"}
+        eval_time: 16m
+        exp_samples: []
+  - name: "OutboxdCheckFailing fires"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_check_failing{connector="claims"}'
+        values: '0x5 1x20'
+      - series: 'outboxd_streaming{connector="claims"}'
+        values: '1x26'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdCheckFailing",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdCheckFailing",alertstate="firing",severity="warn",connector="claims"}'
+            value: 1
+  - name: "OutboxdCheckFailing does not fire: brief failure"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_check_failing{connector="claims"}'
+        values: '0x5 1x2 0x20'
+      - series: 'outboxd_streaming{connector="claims"}'
+        values: '1x28'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdCheckFailing",alertstate="firing"}
+        eval_time: 8m
+        exp_samples: []
+  - name: "OutboxdCheckFailing does not fire: not streaming"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_check_failing{connector="claims"}'
+        values: '1x25'
+      - series: 'outboxd_streaming{connector="claims"}'
+        values: '0x25'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdCheckFailing",alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []

@@ -9,18 +9,19 @@ use super::ConnectorInfo;
 use super::connect::EventFinder;
 use super::control::{Control, DesiredState};
 use super::counters::ActivityCounters;
+use super::gap_watch::GapWatch;
 use super::health::{ConnectorHealthState, Health};
 use super::interruptions::{Interruption, InterruptionKind, Interruptions};
 use super::metrics::{
-    CaptureMetrics, ConnectorMetrics, Handles, HealthSample, Metrics, QueueMetrics, Stages,
-    TableBacklog, TableMetrics, bool_to_f64, u64_to_f64, unix_seconds,
+    CaptureMetrics, ConnectorMetrics, Handles, HealthSample, Metrics, OVERFLOW_TOPIC_LABEL,
+    QueueMetrics, Stages, TableBacklog, TableMetrics, bool_to_f64, u64_to_f64, unix_seconds,
 };
 use super::recent_errors::RecentErrors;
 use super::slot_watch::SlotWatch;
 use super::status_summary::{StatusInput, StatusSummary};
 use super::trend::{Trend, TrendSample};
 use crate::model::{
-    CaptureView, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, SlotView,
+    CaptureView, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView, SlotView,
 };
 
 /// A handle for reporting a connector's state and reading its desired state.
@@ -44,6 +45,7 @@ struct StatusInner {
     interruptions: Mutex<Interruptions>,
     client: Mutex<Option<ClientStatistics>>,
     slot: Mutex<SlotWatch>,
+    gaps: Mutex<GapWatch>,
     trend: Mutex<Trend>,
     /// The backlog of each polled table.
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
@@ -71,6 +73,7 @@ impl ConnectorStatus {
             interruptions: Mutex::default(),
             client: Mutex::default(),
             slot: Mutex::default(),
+            gaps: Mutex::default(),
             trend: Mutex::default(),
             tables: Mutex::default(),
             finder: OnceLock::new(),
@@ -209,6 +212,24 @@ impl ConnectorStatus {
 
     fn set_state(&self, state: ConnectorHealthState) {
         self.shared.health.transition(|_| Some(state));
+    }
+
+    /// Reports all open gaps, and whether they are stored in the database. Readiness is not
+    /// affected.
+    pub(crate) fn set_gaps(&self, gaps: Vec<GapView>, is_stored: bool) {
+        let (registry, mut watch) = (&self.shared.registry, self.gap_watch());
+        registry.record_gaps(self.name(), &gaps, is_stored);
+        // Export the check's metric before its first failure.
+        registry.record_check(self.name(), watch.check_failure.is_some());
+        (watch.gaps, watch.is_stored) = (gaps, Some(is_stored));
+    }
+
+    /// Reports why the periodic check of the slot, the publication and the tables failed, or `None`
+    /// if it succeeded. Readiness is not affected.
+    pub(crate) fn set_check_failure(&self, reason: Option<&str>) {
+        let (registry, mut watch) = (&self.shared.registry, self.gap_watch());
+        registry.record_check(self.name(), reason.is_some());
+        watch.check_failure = reason.map(str::to_owned);
     }
 
     // === Metrics ===
@@ -401,6 +422,19 @@ impl ConnectorStatus {
         self.shared.metrics.events_by_topic()
     }
 
+    /// Returns the topics that this process has delivered to, up to the metric's limit of 1000.
+    pub(crate) fn delivered_topics(&self) -> Vec<String> {
+        let topics = self.events_by_topic().into_iter().map(|(topic, _)| topic);
+        topics
+            .filter(|topic| topic != OVERFLOW_TOPIC_LABEL)
+            .collect()
+    }
+
+    pub(super) fn gap_watch(&self) -> MutexGuard<'_, GapWatch> {
+        let gaps = self.shared.gaps.lock();
+        gaps.unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn recent_errors(&self) -> MutexGuard<'_, RecentErrors> {
         let recent_errors = self.shared.recent_errors.lock();
         recent_errors.unwrap_or_else(PoisonError::into_inner)
@@ -434,7 +468,9 @@ impl ConnectorStatus {
     /// Returns a one-line summary of the connector's state.
     pub(super) fn status_summary(&self, now: Instant) -> StatusSummary {
         let (health, tables) = (self.health(), self.tables());
+        let gaps = self.gap_watch().clone();
         StatusSummary::new(&StatusInput {
+            gaps: &gaps,
             state: &health.state(),
             is_live: health.check_live(now).is_ok(),
             is_ready: health.check_ready(now).is_ok(),

@@ -9,6 +9,7 @@ mod connector_info;
 mod connector_status;
 mod control;
 mod counters;
+mod gap_watch;
 mod health;
 mod http;
 mod interruptions;

@@ -185,7 +185,9 @@ impl Monitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{BrokerStatistics, ClientStatistics, ErrorClass, SlotView, WalStatus};
+    use crate::model::{
+        BrokerStatistics, ClientStatistics, ErrorClass, GapState, GapView, SlotView, WalStatus,
+    };
     use crate::ops::Stages;
 
     /// Returns the value of a series, given with its labels in the exposition format.
@@ -307,6 +309,45 @@ mod tests {
         assert_eq!(status("unreserved").as_deref(), Some("0"));
     }
 
+    #[test]
+    fn gaps_are_exported_once_reported_and_keep_readiness() {
+        let monitor = Monitor::new("2");
+        let connector = monitor.connector(ConnectorInfo::named("claims"));
+        connector.set_streaming(None);
+        let values = || {
+            [
+                r#"outboxd_open_gaps{connector="claims",state="missing"}"#,
+                r#"outboxd_open_gaps{connector="claims",state="unknown"}"#,
+                r#"outboxd_missing_events{connector="claims"}"#,
+                r#"outboxd_gaps_stored{connector="claims"}"#,
+                r#"outboxd_check_failing{connector="claims"}"#,
+            ]
+            .map(|series| value(&monitor, series).unwrap_or_default())
+        };
+        assert_eq!(values(), [""; 5]);
+        let gap = GapView {
+            id: 7,
+            state: GapState::Missing,
+            missing: 4,
+            description: "Text.".to_owned(),
+        };
+        connector.set_gaps(vec![gap], true);
+        connector.set_check_failure(Some("timed out"));
+        assert_eq!(values(), ["1", "0", "4", "1", "1"]);
+        assert!(monitor.ready().ok);
+        let overview = serde_json::to_value(monitor.overview()).expect("JSON");
+        let overview = &overview["connectors"][0];
+        assert_eq!(
+            overview["gaps"],
+            serde_json::json!([{"id": 7, "state": "missing", "missing": 4, "description": "Text."}])
+        );
+        assert_eq!(overview["gaps_stored"], true);
+        assert_eq!(overview["runbook"], "gap");
+        connector.set_gaps(Vec::new(), false);
+        connector.set_check_failure(None);
+        assert_eq!(values(), ["0"; 5]);
+    }
+
     /// A removed broker must not be reported as connected.
     #[test]
     fn removed_broker_metrics_become_nan() {
@@ -378,6 +419,7 @@ mod tests {
         let overflow =
             r#"outboxd_events_delivered_total{connector="claims",topic="(further topics)"}"#;
         assert_eq!(value(&monitor, overflow).as_deref(), Some("2000"));
+        assert_eq!(connector.delivered_topics().len(), 1000);
     }
 
     #[test]

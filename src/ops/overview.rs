@@ -4,6 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 
+use super::gap_watch::GAP_RUNBOOK;
 use super::health::ConnectorHealthState;
 use super::interruptions::InterruptionSummary;
 use super::metrics::TableBacklog;
@@ -12,7 +13,7 @@ use super::slot_watch::SlotObservation;
 use super::status_summary::StatusSummary;
 use super::trend::Point;
 use super::{ConnectorStatus, Runbook};
-use crate::model::{CaptureView, ClientStatistics};
+use crate::model::{CaptureView, ClientStatistics, GapView};
 
 /// Maximum number of topics listed in an overview.
 const MAX_TOPICS: usize = 20;
@@ -61,6 +62,10 @@ pub(super) struct Overview {
     /// Null until the slot has been queried, or if it does not exist.
     slot: Option<SlotOverview>,
     slot_missing: bool,
+    /// The open gaps in the stream.
+    gaps: Vec<GapOverview>,
+    /// Whether gaps survive a restart; null until they have been read, and for other sources.
+    gaps_stored: Option<bool>,
     /// The polled tables. A polling connector has no slot.
     tables: Vec<TableOverview>,
     /// CDC progress; null for other sources, or if the database is not responding.
@@ -78,6 +83,14 @@ pub(super) struct Overview {
     /// Recent interruptions, newest first.
     interruptions: Vec<InterruptionSummary>,
     trend: Vec<Point>,
+}
+
+#[derive(Debug, Serialize)]
+struct GapOverview {
+    id: u64,
+    state: &'static str,
+    missing: u64,
+    description: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -176,8 +189,13 @@ impl ConnectorStatus {
         };
         self.update_interruptions(now);
         let oldest = self.health().oldest_age(now);
+        let watch = self.gap_watch().clone();
+        let mut connector = self.ready(now);
+        if !watch.gaps.is_empty() {
+            connector.runbook.get_or_insert(GAP_RUNBOOK);
+        }
         Overview {
-            connector: self.ready(now),
+            connector,
             headline: self.status_summary(now),
             since: unix_seconds(self.health().state_since().1),
             source: info.source.clone(),
@@ -185,6 +203,8 @@ impl ConnectorStatus {
             slot_name: info.slot.clone(),
             slot,
             slot_missing,
+            gaps: watch.gaps.into_iter().map(GapOverview::from).collect(),
+            gaps_stored: watch.is_stored,
             tables: self
                 .tables()
                 .into_iter()
@@ -216,6 +236,17 @@ impl ConnectorStatus {
             last_error: self.recent_errors().all().pop(),
             interruptions: self.interruptions().all(),
             trend: self.trend().points(),
+        }
+    }
+}
+
+impl From<GapView> for GapOverview {
+    fn from(gap: GapView) -> Self {
+        Self {
+            id: gap.id,
+            state: gap.state.name(),
+            missing: gap.missing,
+            description: gap.description,
         }
     }
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::gap_watch::{GAP_RUNBOOK, GapWatch};
 use super::health::ConnectorHealthState;
 use super::slot_watch::SlotObservation;
-use crate::model::{SlotView, WalStatus, format_size};
+use crate::model::{GapState, SlotView, WalStatus, format_size};
 
 /// A short status label with its severity and notes.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -40,12 +41,14 @@ pub(super) struct StatusInput<'s> {
     pub(super) slot: (&'s str, Option<SlotObservation<'s>>),
     /// Whether other instances are handling all polled tables.
     pub(super) is_standby: bool,
+    pub(super) gaps: &'s GapWatch,
 }
 
 impl StatusSummary {
     pub(super) fn new(input: &StatusInput<'_>) -> Self {
-        let (mut label_text, mut severity) = select_label(input);
-        let mut notes = Vec::new();
+        let (mut label_text, mut severity) =
+            select_gap_label(input).unwrap_or_else(|| select_label(input));
+        let mut notes = gap_notes(input);
         let (name, observation) = &input.slot;
         if let Some(observation) = observation {
             let is_failed = matches!(input.state, ConnectorHealthState::Failed(_));
@@ -93,6 +96,54 @@ impl StatusSummary {
             notes,
         }
     }
+}
+
+/// Returns the label for an open gap or a failing check, unless the connector's state is more
+/// urgent.
+fn select_gap_label(input: &StatusInput<'_>) -> Option<(&'static str, StatusSeverity)> {
+    let is_streaming =
+        *input.state == ConnectorHealthState::Streaming && (input.is_ready || input.is_live);
+    if !is_streaming && !matches!(input.state, ConnectorHealthState::Standby(_)) {
+        return None;
+    }
+    match input.gaps.worst_state() {
+        Some(GapState::Missing) => Some(("events missing", StatusSeverity::Bad)),
+        Some(GapState::Unknown) => Some(("events may be missing", StatusSeverity::Bad)),
+        Some(GapState::Checking) => Some(("checking a gap", StatusSeverity::Wait)),
+        None => (is_streaming && input.gaps.check_failure.is_some())
+            .then_some(("unchecked", StatusSeverity::Wait)),
+    }
+}
+
+fn gap_notes(input: &StatusInput<'_>) -> Vec<String> {
+    let watch = input.gaps;
+    let mut notes: Vec<String> = watch
+        .gaps
+        .iter()
+        .map(|gap| format!("{} (See `outboxd runbook {GAP_RUNBOOK}`.)", gap.description))
+        .collect();
+    // In the other states the check does not run, so its last result is out of date.
+    let is_checking = matches!(
+        input.state,
+        ConnectorHealthState::Streaming
+            | ConnectorHealthState::Degraded(_)
+            | ConnectorHealthState::Finishing(_)
+    );
+    if is_checking && let Some(reason) = &watch.check_failure {
+        notes.push(format!(
+            "The slot, the publication and the tables cannot be checked: {}. Missing events are not detected \
+             until a check succeeds.",
+            reason.trim_end_matches('.')
+        ));
+    }
+    if watch.is_stored == Some(false) {
+        notes.push(
+            "Gaps are not stored, because the role does not own the publication. They are lost at a restart, and \
+             other replicas do not see them. outboxd check FILE prints the SQL that fixes this."
+                .to_owned(),
+        );
+    }
+    notes
 }
 
 fn select_label(input: &StatusInput<'_>) -> (&'static str, StatusSeverity) {
@@ -190,7 +241,7 @@ fn format_age(age: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Lsn;
+    use crate::model::{GapView, Lsn};
 
     const MIB: u64 = 1 << 20;
 
@@ -207,12 +258,21 @@ mod tests {
         state: &ConnectorHealthState,
         observation: Option<SlotObservation<'_>>,
     ) -> (&'static str, StatusSeverity, String) {
+        summarize_with_gaps(state, observation, &GapWatch::default())
+    }
+
+    fn summarize_with_gaps(
+        state: &ConnectorHealthState,
+        observation: Option<SlotObservation<'_>>,
+        gaps: &GapWatch,
+    ) -> (&'static str, StatusSeverity, String) {
         let summary = StatusSummary::new(&StatusInput {
             state,
             is_live: true,
             is_ready: *state == ConnectorHealthState::Streaming,
             slot: ("claims", observation),
             is_standby: false,
+            gaps,
         });
         (summary.headline, summary.tone, summary.notes.join("\n"))
     }
@@ -297,6 +357,81 @@ mod tests {
             disk_full_warning.contains("disk may fill")
                 && disk_full_warning.contains("pg_stat_activity"),
             "{disk_full_warning}"
+        );
+    }
+
+    fn watch_with(states: &[GapState]) -> GapWatch {
+        let gaps = states.iter().zip(1..).map(|(state, id)| GapView {
+            id,
+            state: *state,
+            missing: 0,
+            description: format!("Gap {id}."),
+        });
+        GapWatch {
+            gaps: gaps.collect(),
+            is_stored: Some(true),
+            check_failure: None,
+        }
+    }
+
+    #[test]
+    fn worst_gap_replaces_healthy_headlines() {
+        use GapState::{Checking, Missing, Unknown};
+        let standby = ConnectorHealthState::Standby("in use".to_owned());
+        for state in [ConnectorHealthState::Streaming, standby] {
+            for (gaps, expected) in [
+                (&[Checking][..], ("checking a gap", StatusSeverity::Wait)),
+                (
+                    &[Checking, Unknown],
+                    ("events may be missing", StatusSeverity::Bad),
+                ),
+                (&[Unknown, Missing], ("events missing", StatusSeverity::Bad)),
+            ] {
+                let (label, severity, notes) = summarize_with_gaps(&state, None, &watch_with(gaps));
+                assert_eq!((label, severity), expected);
+                assert_eq!(notes.matches("outboxd runbook gap").count(), gaps.len());
+            }
+        }
+    }
+
+    #[test]
+    fn gap_is_only_a_note_in_other_states() {
+        let watch = watch_with(&[GapState::Missing]);
+        for (state, expected) in [
+            (ConnectorHealthState::Paused, "paused"),
+            (ConnectorHealthState::Failed("x".to_owned()), "failed"),
+            (
+                ConnectorHealthState::Waiting("x".to_owned()),
+                "not delivering",
+            ),
+        ] {
+            let (label, _, notes) = summarize_with_gaps(&state, None, &watch);
+            assert_eq!(label, expected);
+            assert!(notes.starts_with("Gap 1."), "{notes}");
+        }
+    }
+
+    #[test]
+    fn unstored_gaps_add_a_note_and_keep_the_headline() {
+        let mut watch = watch_with(&[]);
+        watch.is_stored = Some(false);
+        let (label, severity, notes) =
+            summarize_with_gaps(&ConnectorHealthState::Streaming, None, &watch);
+        assert_eq!((label, severity), ("delivering", StatusSeverity::Good));
+        assert!(notes.contains("Gaps are not stored"), "{notes}");
+    }
+
+    #[test]
+    fn failing_check_is_shown_only_while_streaming() {
+        let mut watch = watch_with(&[]);
+        watch.check_failure = Some("timed out".to_owned());
+        let (label, severity, notes) =
+            summarize_with_gaps(&ConnectorHealthState::Streaming, None, &watch);
+        assert_eq!((label, severity), ("unchecked", StatusSeverity::Wait));
+        assert!(notes.contains("timed out"), "{notes}");
+        assert_eq!(
+            summarize_with_gaps(&ConnectorHealthState::Paused, None, &watch),
+            ("paused", StatusSeverity::Wait, String::new())
         );
     }
 

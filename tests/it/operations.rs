@@ -6,6 +6,7 @@ mod connect_rest;
 mod connector_names;
 mod dashboard;
 mod faults;
+mod gaps;
 mod health;
 mod https;
 mod logs;

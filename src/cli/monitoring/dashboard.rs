@@ -92,6 +92,12 @@ const PANELS: &[Panel] = &[
         ("increase(outboxd_reconnects_total{@}[$__rate_interval])", "reconnects, {{connector}}"),
         ("increase(outboxd_skipped_duplicates_total{@}[$__rate_interval])", "skipped duplicates, {{connector}}"),
     ]),
+    graph("Open gaps", "none", &[("outboxd_open_gaps{@}", "{{state}}, {{connector}}")]),
+    graph("Missing events", "none", &[("outboxd_missing_events{@}", "{{connector}}")]),
+    graph("Gap detection", "bool_yes_no", &[
+        ("outboxd_check_failing{@}", "check failing, {{connector}}"),
+        ("outboxd_gaps_stored{@}", "gaps stored, {{connector}}"),
+    ]),
     graph("Broker round trip", "s", &[("outboxd_broker_round_trip_seconds{@}", "{{broker}} {{quantile}}")]),
     graph("Broker throttling", "s", &[("outboxd_broker_throttle_seconds{@}", "{{broker}}")]),
     graph("Broker requests", "none", &[

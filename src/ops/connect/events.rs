@@ -67,8 +67,7 @@ pub(super) async fn events(
         (None, Some(key)) => EventQuery::Aggregate(key),
         (None, None) => EventQuery::Latest,
     };
-    let topics = connector.events_by_topic().into_iter();
-    let topics: Vec<String> = topics.map(|(topic, _)| topic).collect();
+    let topics = connector.delivered_topics();
     // Search on a separate thread so that the relay is not blocked.
     let result = tokio::task::spawn_blocking(move || finder(&query, &topics)).await;
     let internal_error = |reason| ApiError(StatusCode::INTERNAL_SERVER_ERROR, reason);

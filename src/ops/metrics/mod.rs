@@ -3,6 +3,7 @@
 mod capture;
 mod client;
 mod debezium;
+mod gaps;
 mod names;
 mod queue;
 mod slot;
@@ -41,7 +42,7 @@ const LATENCY_BUCKETS: [f64; 15] = [
 /// Maximum number of topic labels. Topic names come from the data, so additional topics share one
 /// label to bound memory use and cardinality.
 const MAX_TOPICS: usize = 1000;
-const OVERFLOW_TOPIC_LABEL: &str = "(further topics)";
+pub(super) const OVERFLOW_TOPIC_LABEL: &str = "(further topics)";
 
 /// The metrics registry. It is not global, so each test can create its own.
 pub(super) struct Metrics {

@@ -105,6 +105,12 @@ metrics! {
     SLOT_CATALOG_XMIN_AGE = gauge("outboxd_slot_catalog_xmin_age", Unit::Count, "Age in transactions of the slot's catalog_xmin, which prevents vacuum from removing catalog rows");
     SLOT_OBSERVED = gauge("outboxd_slot_observed_timestamp_seconds", Unit::Seconds, "Unix time at which the slot metrics were last refreshed");
 
+    // Gaps in the stream.
+    OPEN_GAPS = gauge("outboxd_open_gaps", Unit::Count, "Open gaps in the stream, by state: checking, missing, unknown");
+    MISSING_EVENTS = gauge("outboxd_missing_events", Unit::Count, "Events that are known to be missing in open gaps");
+    GAPS_STORED = gauge("outboxd_gaps_stored", Unit::Count, "1 if gaps are stored in the database, 0 if they are lost at a restart");
+    CHECK_FAILING = gauge("outboxd_check_failing", Unit::Count, "1 while the periodic check of the slot, the publication and the tables fails or times out");
+
     // Polled tables.
     OUTBOX_LAG = gauge("outbox_lag_seconds", Unit::Seconds, "Age of the oldest pending row in a polled table; 0 if no rows are pending");
     PENDING_ROWS = gauge("outboxd_pending_rows", Unit::Count, "Pending rows in a polled table, capped at 100,000");

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::gaps::{lose_event, wait_until_no_gap};
 use crate::sqlserver::cdc::CdcFixture;
 use crate::support::competing_reader::CompetingReader;
 use crate::support::cosmos::{MockCosmos, event_document};
@@ -172,6 +173,25 @@ async fn slot_at_risk_and_lost_slot_fire_alerts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unresolved_gap_and_missing_event_fire_alerts() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let outboxd = Setup::new(&database).start().await;
+    let rules = shortened_rules(&[]);
+    let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    wait_until_no_gap(&outboxd).await;
+    // The gap cannot be audited while this transaction is open.
+    let open = database.open_session().await;
+    let begin = "BEGIN; INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'CLM-2', 'T', '{}')";
+    open.batch_execute(begin).await.expect("BEGIN succeeds");
+    lose_event(&database, "CLM-3").await;
+    wait_for_alerts(&prometheus, &["OutboxdGapUnresolved"]).await;
+    open.batch_execute("COMMIT").await.expect("COMMIT succeeds");
+    wait_for_alerts(&prometheus, &["OutboxdGapOpen"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stalled_and_throttling_broker_fire_alerts() {
     let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
@@ -291,7 +311,11 @@ async fn unmonitored_slot_and_expiring_token_fire_alerts() {
     let terminate_sessions = "SELECT count(pg_terminate_backend(pid))::text FROM pg_stat_activity
                     WHERE application_name LIKE 'outboxd%' AND backend_type = 'client backend'";
     database.query_text(terminate_sessions).await;
-    wait_for_alerts(&prometheus, &["OutboxdSlotUnobserved"]).await;
+    wait_for_alerts(
+        &prometheus,
+        &["OutboxdSlotUnobserved", "OutboxdCheckFailing"],
+    )
+    .await;
     // The replication stream was not interrupted.
     assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
 }

@@ -58,10 +58,14 @@ async fn rules_and_documentation_match_exported_metrics() {
     setup.set("outboxd.database.login.file", password.to_str().unwrap());
     setup.set("outboxd.cleanup.after", "2 days");
     let outboxd = setup.start().await;
-    eventually("client, token and table metrics are exported", async || {
+    eventually("the optional metrics are exported", async || {
         let (_, text) = outboxd.get("/metrics").await;
         let has_broker_metrics = text.contains("outboxd_broker_up{");
-        let all = ["outboxd_token_expiry", "outboxd_table_rows{"];
+        let all = [
+            "outboxd_token_expiry",
+            "outboxd_table_rows{",
+            "outboxd_open_gaps{",
+        ];
         (has_broker_metrics && all.iter().all(|item| text.contains(item))).then_some(())
     })
     .await;

@@ -105,7 +105,10 @@ async fn page_matches_metrics_and_shows_failure_reason() {
         dom.contains(&events) && dom.contains(">delivering<"),
         "{dom}"
     );
-    assert!(dom.contains("✓ outboxd"), "the title shows the status");
+    assert!(
+        dom.contains("<title>✓ outboxd</title>"),
+        "the title shows the status"
+    );
     // The charts are drawn, and no external resources are referenced.
     assert_eq!(dom.matches("<figure").count(), 3, "{dom}");
     assert!(!dom.contains("https://"), "{dom}");
@@ -123,7 +126,7 @@ async fn page_matches_metrics_and_shows_failure_reason() {
         dom.contains(">failed<").then_some(dom)
     })
     .await;
-    assert!(dom.contains("✗ outboxd"), "{dom}");
+    assert!(dom.contains("<title>✗ outboxd</title>"), "{dom}");
     assert!(dom.contains("outboxd skip"), "the fix is shown: {dom}");
     assert!(!dom.contains("<b>x"), "untrusted input is escaped: {dom}");
     assert_eq!(metric(&outboxd, "outboxd_ready").await, 0);

@@ -13,6 +13,7 @@ use axum::routing::get;
 use serde_json::{Value, json};
 
 use super::{browse, save_screenshots};
+use crate::operations::gaps::{lose_event, wait_for_gap, wait_until_no_gap};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
@@ -305,6 +306,30 @@ async fn page_labels_every_state_correctly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn page_shows_open_gap_as_text_with_its_runbook() {
+    let (database, _setup, outboxd) = Setup::start_with_one_event().await;
+    wait_until_no_gap(&outboxd).await;
+    lose_event(&database, "CLM-2").await;
+    wait_for_gap(&outboxd, "missing").await;
+    let mut response = overview(&outboxd).await;
+    // A description can contain names from the database.
+    let notes = response["connectors"][0]["notes"].as_array_mut();
+    notes.expect("a list of notes").push(json!("<b>x"));
+    let address = serve(move |_| Some(response.clone())).await;
+    let dom = browse(&address, &["--dump-dom"]);
+    for fragment in [
+        "class=\"state bad\">events missing<",
+        "<title>✗ outboxd</title>",
+        "outboxd audit",
+        "href=\"runbooks/gap?connector=test\"",
+        "&lt;b&gt;x",
+    ] {
+        assert!(dom.contains(fragment), "{fragment}: {dom}");
+    }
+    save_screenshots(&address, "events-missing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn page_shows_failed_connector_and_then_unreachable_instance() {
     let databases = [
         TestDatabase::with_outbox(Services::shared()).await,
@@ -341,7 +366,9 @@ async fn page_shows_failed_connector_and_then_unreachable_instance() {
     let dom = browse(&address, &["--dump-dom"]);
     assert_eq!(dom.matches("class=\"state gone\"").count(), 3, "{dom}");
     assert!(!dom.contains(">delivering<"), "{dom}");
-    let shows_outage = dom.contains("no response since") && dom.contains("✗ outboxd");
-    assert!(shows_outage, "{dom}");
+    // The DOM includes the page's script, so match the markup around each text.
+    let badge = "class=\"state gone\">no response since ";
+    assert_eq!(dom.matches(badge).count(), 3, "{dom}");
+    assert!(dom.contains("<title>✗ outboxd</title>"), "{dom}");
     save_screenshots(&address, "outboxd-gone");
 }

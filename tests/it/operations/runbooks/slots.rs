@@ -1,8 +1,11 @@
 //! Tests of the runbooks for replication slots.
 
 use super::{READY, keys, setup, wait_for_delivery};
+use crate::operations::gaps::{wait_for_gap, wait_until_no_gap};
 use crate::support::database::TestDatabase;
+use crate::support::outboxd::Setup;
 use crate::support::runbook::RunbookRunner;
+use crate::support::service_bus::MockServiceBus;
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::{deduplicate, eventually};
 
@@ -65,13 +68,65 @@ async fn lost_slot_runbook_recovers_missing_events() {
     runbook.run_next_until("outboxd audit", &["lost", "missing        1\n"]);
     runbook.run_next("/pause");
     runbook.run_next("pg_create_logical_replication_slot");
+    runbook.skip_next("false, false, true");
     database.insert_event("CLM-3", "{}").await;
-    runbook.run_next_until("--send", &["pending        1\n", "1 event sent"]);
     runbook.run_next("/resume");
     wait_for_delivery(&outboxd, &database).await;
-    runbook.run_next_until("outboxd health", &["delivered      3\n"]);
+    runbook.set_variable("GAP", &wait_for_gap(&outboxd, "missing").await);
+    runbook.run_next("gaps list");
+    runbook.run_next("--send");
+    runbook.skip_next("outboxd replay");
+    runbook.run_next_until("outboxd health", &["No gap is open."]);
     runbook.assert_finished();
-    assert_eq!(keys(&database), ["CLM-1", "CLM-2", "CLM-3"]);
+    assert_eq!(keys(&database), ["CLM-1", "CLM-3", "CLM-2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_slot_runbook_supports_service_bus_and_failover_slots() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let bus = MockServiceBus::start(&["--queue", &format!("{}.claim.events", database.name)]);
+    let mut setup = Setup::new(&database);
+    bus.configure_sink(&mut setup);
+    let outboxd = setup.start().await;
+    let mut runbook = RunbookRunner::open("slot-lost", &database, &setup);
+    runbook.set_instance(&outboxd).await;
+    database.insert_event("CLM-1", "{}").await;
+    wait_for_delivery(&outboxd, &database).await;
+    wait_until_no_gap(&outboxd).await;
+
+    runbook.skip_next("outboxd audit");
+    runbook.run_next("/pause");
+    eventually("the slot is inactive", async || {
+        (database.slot_column("active").await.as_deref() == Some("false")).then_some(())
+    })
+    .await;
+    database.insert_event("CLM-2", "{}").await;
+    if postgres_version() >= 17 {
+        runbook.skip_next("'pgoutput')");
+        runbook.run_next("false, false, true");
+        let failover = database.slot_column("failover").await;
+        assert_eq!(failover.as_deref(), Some("true"));
+    } else {
+        runbook.run_next("'pgoutput')");
+        runbook.skip_next("false, false, true");
+    }
+    runbook.run_next("/resume");
+    wait_for_delivery(&outboxd, &database).await;
+    runbook.set_variable("GAP", &wait_for_gap(&outboxd, "unknown").await);
+    runbook.set_variable("SINCE", "yesterday");
+    runbook.run_next("gaps list");
+    runbook.skip_next("--send");
+    runbook.run_next("outboxd replay");
+    runbook.run_next_until("outboxd health", &["No gap is open."]);
+    runbook.assert_finished();
+    eventually("the lost event arrives", async || {
+        let accepted = bus.accepted();
+        accepted
+            .iter()
+            .any(|message| message.key == "CLM-2")
+            .then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
