@@ -8,6 +8,7 @@ use super::files::{ConfigFiles, FilesError};
 use crate::config::{
     self, AnyConfig, ConfigErrors, EnvFileError, Environment, Explanation, Finding, LoadedConfig,
 };
+use crate::relay::recovery_command;
 
 /// Sources of settings in addition to the connector file.
 #[derive(Debug, Default, Args)]
@@ -53,6 +54,7 @@ impl ConfigArgs {
     /// # Errors
     /// Fails if several connectors are found or the configuration is invalid, listing all errors.
     pub(super) fn load(&self, connector: Option<PathBuf>) -> Result<LoadedConfig, LoadError> {
+        recovery_command::remember_flags(&self.env_file, &self.overrides);
         let environment = self.environment()?;
         let files = self.files(connector.into_iter().collect(), &environment)?;
         let (connector, worker) = (files.single_connector()?, files.worker.as_deref());
@@ -66,6 +68,7 @@ impl ConfigArgs {
     /// # Errors
     /// Fails if all files are invalid, or if the connectors conflict with each other.
     pub(super) fn load_all(&self, connectors: Vec<PathBuf>) -> Result<LoadedConnectors, LoadError> {
+        recovery_command::remember_flags(&self.env_file, &self.overrides);
         let environment = self.environment()?;
         let files = self.files(connectors, &environment)?;
         let worker = files.worker.as_deref();

@@ -36,6 +36,11 @@ impl StatusArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
+        if self.for_upgrade && matches!(config.mode(), RelayMode::Cdc(_)) {
+            let message = "--for-upgrade does not apply to SQL Server change tables; run outboxd status \
+                           without it to see the pending events";
+            return print_error(&message, Exit::Usage);
+        }
         let summary = match block_on(Box::pin(summarize(&config))) {
             Ok(Ok(summary)) => summary,
             Ok(Err(error)) => return print_error(&error, Exit::Failed),

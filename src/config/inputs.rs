@@ -1,6 +1,7 @@
 //! Settings from environment variables and command-line arguments.
 
 use super::environment::Environment;
+use super::options;
 use super::origin::Origin;
 use super::raw::entry::{Entries, Entry};
 use super::report::ConfigReport;
@@ -43,4 +44,22 @@ pub(super) fn read_overrides(overrides: &[String], report: &mut ConfigReport) ->
         }
     }
     entries
+}
+
+/// Returns whether the value of a `--set` argument may be a secret, and so must not be printed.
+pub(crate) fn is_secret_override(key: &str, value: &str) -> bool {
+    options::contains_password(value) || (options::is_secret(key) && !is_reference(value))
+}
+
+/// Returns whether the value is a single `${...}` placeholder without a default value.
+fn is_reference(value: &str) -> bool {
+    let body = value.strip_prefix("${");
+    let Some(body) = body.and_then(|body| body.strip_suffix('}')) else {
+        return false;
+    };
+    // A default follows `:-`, or `:` after an upper-case name. Provider names are in lower case.
+    let has_default = body.split_once(':').is_some_and(|(name, rest)| {
+        rest.starts_with('-') || !name.contains(|c: char| c.is_ascii_lowercase())
+    });
+    !has_default && !body.contains('}')
 }

@@ -44,6 +44,7 @@ pub use explain::{ExplainedProperty, Explanation, explain, reference};
 pub use forms::mentions_connector;
 #[doc(hidden)] // public only for tests/fuzz
 pub use forms::{parse_keys, properties};
+pub(crate) use inputs::is_secret_override;
 pub use options::{KnownOption, OPTIONS, PropertyStatus, Section, Status};
 pub use origin::{Layer, Origin};
 pub use report::{ConfigErrors, ConfigFinding};

@@ -7,7 +7,7 @@
 //! - `poison` isolates a rejected record, and `dead_letter` builds its replacement.
 //! - `broker_watch` and `broker_health` monitor the brokers.
 //! - `producer` opens and replaces the producer.
-//! - `health` reports whether events can be delivered.
+//! - `health` reports whether events can be delivered, and `stuck` remembers a rejected event.
 //! - `wait` waits for the broker.
 
 pub mod ack;
@@ -22,6 +22,7 @@ pub(super) mod poison;
 mod producer;
 pub(super) mod resume;
 pub(super) mod send;
+mod stuck;
 #[cfg(test)]
 mod tests;
 mod wait;
@@ -44,6 +45,7 @@ use broker_watch::watch_brokers;
 use poison::{RowPosition, Suspects};
 use resume::{Continuity, ResumeHistory};
 use send::limit_batch_size;
+use stuck::StuckEvent;
 
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
@@ -81,6 +83,10 @@ pub(super) struct Delivery {
     batches: Batches,
     status: ConnectorStatus,
     stall_reason: BrokerHealth,
+    /// The event that is ending the current attempt.
+    rejected: Option<StuckEvent>,
+    /// The event that ended an earlier attempt, until it is delivered.
+    stuck: Option<StuckEvent>,
     /// Records to send one at a time, so that a failure identifies the rejected record.
     suspects: Option<Suspects>,
     /// The position of the most recently enqueued record.
@@ -129,6 +135,8 @@ impl Delivery {
             batches: Batches::new(Instant::now()),
             status,
             stall_reason: broker_health,
+            rejected: None,
+            stuck: None,
             suspects,
             last_enqueued: None,
             is_sent: false,
@@ -151,6 +159,7 @@ impl Delivery {
         if continuity != Continuity::Continues {
             self.window.forget_positions();
             self.suspects = None;
+            self.stuck = None;
         }
         continuity
     }
@@ -158,6 +167,7 @@ impl Delivery {
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
     pub(super) fn on_disconnected(&mut self) {
         self.disconnected_at.get_or_insert_with(Instant::now);
+        self.stuck = self.rejected.take().or(self.stuck.take());
         // If a record that did not fit into the sink's queue is resent, it gets a new number.
         if self.pending.take().is_some() {
             self.window.withdraw_last();
@@ -217,6 +227,9 @@ impl Delivery {
     /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
     pub(super) fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
         self.window.commit(end)?;
+        if let Some(stuck) = &mut self.stuck {
+            stuck.on_commit(end);
+        }
         self.resume.commit();
         self.resume.on_received(end);
         Ok(())
@@ -260,7 +273,15 @@ impl Delivery {
 
     /// Returns the reason delivery is stalled, if known.
     pub(super) fn stall_reason(&self) -> Option<String> {
-        self.stall_reason.reason()
+        let stuck_reason = || Some(self.stuck.as_ref()?.reason.clone());
+        self.stall_reason.reason().or_else(stuck_reason)
+    }
+
+    /// Records that the current row's event ends this attempt. Later attempts report the reason
+    /// until its transaction is confirmed.
+    pub(super) fn on_rejected(&mut self, reason: String) {
+        let commit = self.row_position().map(|position| position.begin.final_lsn);
+        self.rejected = commit.map(|commit| StuckEvent::new(reason, commit));
     }
 
     /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.

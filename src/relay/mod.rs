@@ -24,7 +24,7 @@ mod log;
 mod offsets;
 mod planned;
 mod poll;
-mod recovery_command;
+pub(crate) mod recovery_command;
 mod replay;
 mod run;
 mod stop;

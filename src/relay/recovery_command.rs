@@ -1,46 +1,144 @@
 //! Builds the commands that messages suggest for recovering missed events.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
-use crate::config::Common;
+use crate::config::{Common, is_secret_override};
 use crate::model::shell_word;
 use crate::sink::SinkOptions;
+
+/// The `--env-file` and `--set` flags of this process, each preceded by a space.
+static PROCESS_FLAGS: OnceLock<String> = OnceLock::new();
+
+/// Records the configuration flags of this process, so that suggested commands repeat them.
+pub(crate) fn remember_flags(env_files: &[PathBuf], overrides: &[String]) {
+    PROCESS_FLAGS.get_or_init(|| format_flags(env_files, overrides));
+}
+
+/// Returns `outboxd NAME FILE FLAGS ARGUMENTS` on one line, with the files and flags of this
+/// process. Paths are absolute, and a shell variable replaces each secret. The caller quotes
+/// `arguments`.
+pub(crate) fn command(config: &Common, name: &str, arguments: &str) -> String {
+    let flags = PROCESS_FLAGS.get().map_or("", String::as_str);
+    let separator = if arguments.is_empty() { "" } else { " " };
+    let files = file_args(config);
+    format!("outboxd {name}{files}{flags}{separator}{arguments}")
+}
 
 /// Returns the command that finds and sends undelivered events written by transaction `since` or
 /// later. If `since` is `None`, the audit command covers all events and only lists them.
 pub(crate) fn missing_events_command(config: &Common, since: Option<u32>) -> String {
     // A Kafka topic can be compared with the table. For other sinks, everything is resent.
-    let (command, range_args) = match (&config.sink, since) {
+    let (name, range_args) = match (&config.sink, since) {
         (SinkOptions::Kafka(_), Some(xid)) => ("audit", format!("--since-xid {xid} --send")),
         (SinkOptions::Kafka(_), None) => ("audit", "--all".to_owned()),
         (_, Some(xid)) => ("replay", format!("--since-xid {xid} --apply")),
         (_, None) => ("replay", "--since TIME --apply".to_owned()),
     };
-    format!("outboxd {command}{} {range_args}", file_args(config))
+    command(config, name, &range_args)
 }
 
 /// Returns the command that finds and sends undelivered events written between these times.
 pub(crate) fn time_range_command(config: &Common, since: &str, until: &str) -> String {
-    let (command, send_flag) = match config.sink {
+    let (name, send_flag) = match config.sink {
         SinkOptions::Kafka(_) => ("audit", "--send"),
         _ => ("replay", "--apply"),
     };
-    let file_args = file_args(config);
-    format!("outboxd {command}{file_args} --since '{since}' --until '{until}' {send_flag}")
+    let arguments = format!("--since '{since}' --until '{until}' {send_flag}");
+    command(config, name, &arguments)
 }
 
 /// Returns the connector's file arguments, each preceded by a space. The result is empty if the
 /// connector is configured only by environment variables.
 fn file_args(config: &Common) -> String {
-    let to_arg = |path: &Path| match path.to_string_lossy() {
+    let worker = config.worker.as_deref();
+    let worker = worker.map(|worker| format!(" --worker{}", path_arg(worker)));
+    path_arg(&config.file) + &worker.unwrap_or_default()
+}
+
+/// Returns the absolute path preceded by a space, or nothing for an empty path.
+fn path_arg(path: &Path) -> String {
+    // Symbolic links are kept, because Kubernetes replaces their targets on each update.
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    match path.to_string_lossy() {
         path if path.is_empty() => String::new(),
         // The command may appear in a single-line SQL comment.
         path if path.contains(char::is_control) => " FILE".to_owned(),
         path => format!(" {}", shell_word(&path)),
-    };
-    let worker = config
-        .worker
-        .as_deref()
-        .map(|worker| format!(" --worker{}", to_arg(worker)));
-    to_arg(&config.file) + &worker.unwrap_or_default()
+    }
+}
+
+fn format_flags(env_files: &[PathBuf], overrides: &[String]) -> String {
+    let env_files = env_files.iter();
+    let env_files = env_files.map(|path| format!(" --env-file{}", path_arg(path)));
+    let overrides = overrides.iter().filter_map(|text| override_arg(text));
+    env_files.chain(overrides).collect()
+}
+
+/// Returns the `--set` flag for `KEY=VALUE`, or `None` if the text cannot set an option.
+fn override_arg(text: &str) -> Option<String> {
+    let (key, value) = text.split_once('=')?;
+    let key = key.trim();
+    if key.is_empty() || key.contains(char::is_control) {
+        return None;
+    }
+    if !is_secret_override(key, value) && !value.contains(char::is_control) {
+        return Some(format!(" --set {}", shell_word(&format!("{key}={value}"))));
+    }
+    let variable = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    let variable = variable.to_ascii_uppercase();
+    Some(format!(" --set {}=\"${variable}\"", shell_word(key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flag(text: &str) -> String {
+        format_flags(&[], &[text.to_owned()])
+    }
+
+    #[test]
+    fn flags_are_quoted_and_paths_are_absolute() {
+        let directory = std::env::current_dir().unwrap();
+        let file = directory.join("a.env");
+        assert_eq!(
+            format_flags(&["a.env".into()], &["a=b".into(), "c=d e".into()]),
+            format!(
+                " --env-file {} --set a=b --set 'c=d e'",
+                shell_word(file.to_str().unwrap())
+            )
+        );
+        assert_eq!(path_arg(Path::new("")), "");
+    }
+
+    #[test]
+    fn secrets_and_line_breaks_are_replaced_by_shell_variables() {
+        assert_eq!(
+            flag("database.password=hush"),
+            r#" --set database.password="$DATABASE_PASSWORD""#
+        );
+        for text in [
+            "producer.override.sasl.jaas.config=Module required user=\"hush\";",
+            "outboxd.servicebus.connection.string=Endpoint=sb://hush",
+            "database.url=postgres://me:hush@db/claims",
+            "unknown.secret=hush",
+            "database.password=${PASSWORD:-hush}",
+            "database.password=${PASSWORD:hush}",
+            "database.password=${env:A}hush${env:B}",
+            "heartbeat.action.query=SELECT\nhush",
+        ] {
+            let flag = flag(text);
+            assert!(flag.contains("=\"$") && !flag.contains("hush"), "{flag}");
+        }
+        assert_eq!(flag("hush"), "");
+    }
+
+    #[test]
+    fn placeholders_for_secrets_are_printed() {
+        for value in ["${env:PASSWORD}", "${PASSWORD}", "${file:/run/db:key}"] {
+            let text = format!("database.password={value}");
+            assert_eq!(flag(&text), format!(" --set '{text}'"));
+        }
+    }
 }

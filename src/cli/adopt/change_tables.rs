@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{set_offset_command, stop_instructions};
 use crate::cli::{Exit, print_line, try_block_on};
 use crate::config::{FirstChange, OffsetStore, SqlServerConfig};
+use crate::relay::recovery_command::command;
 use crate::relay::{ChangesAdoption, OffsetLookup};
 
 pub(super) fn adopt(config: &SqlServerConfig) -> Exit {
@@ -54,7 +55,6 @@ fn format_summary(config: &SqlServerConfig, adoption: &ChangesAdoption) -> Strin
 }
 
 fn takeover_steps(config: &SqlServerConfig, adoption: &ChangesAdoption) -> String {
-    let file = config.file.display();
     let mut steps = vec![format!(
         "Stop Debezium permanently, then rerun this command: the offset changes while Debezium runs.\n\n{}\n",
         stop_instructions(config)
@@ -65,16 +65,16 @@ fn takeover_steps(config: &SqlServerConfig, adoption: &ChangesAdoption) -> Strin
             "Set outboxd's position to Debezium's offset:\n\n    {statements}\n"
         ));
     }
-    steps.push(format!("outboxd check {file}"));
-    steps.push(format!("outboxd run {file}"));
+    steps.push(command(config, "check", ""));
+    steps.push(command(config, "run", ""));
     numbered_list("To take over", &steps)
 }
 
 fn rollback_steps(config: &SqlServerConfig, adoption: &ChangesAdoption) -> String {
-    let (file, name) = (config.file.display(), &config.name);
+    let (adopt, name) = (command(config, "adopt", ""), &config.name);
     let mut steps = vec![
         "Stop outboxd with SIGTERM so that it saves its position.".to_owned(),
-        format!("Run outboxd adopt {file} again to get the final position."),
+        format!("Run {adopt} again to get the final position."),
     ];
     match (&config.offsets, adoption.stored) {
         (OffsetStore::Topic(_), Some(stored)) => {

@@ -6,6 +6,7 @@ use super::{set_offset_command, stop_instructions};
 use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::{Config, OffsetStore};
 use crate::model::Lsn;
+use crate::relay::recovery_command::command;
 use crate::relay::{Adoption, OffsetLookup};
 
 pub(super) fn adopt(config: &Config) -> Exit {
@@ -21,8 +22,7 @@ pub(super) fn adopt(config: &Config) -> Exit {
         &takeover_blockers(config, &adoption),
         "Never run both at the same time: a slot supports only one consumer.",
     );
-    let file = config.file.display().to_string();
-    print_line(&format_steps(config, &file, adoption.confirmed()));
+    print_line(&format_steps(config, adoption.confirmed()));
     exit
 }
 
@@ -88,10 +88,9 @@ fn takeover_blockers(config: &Config, adoption: &Adoption) -> Vec<String> {
 }
 
 /// Returns the takeover and rollback instructions.
-fn format_steps(config: &Config, file: &str, confirmed: Option<Lsn>) -> String {
-    let takeover = format!(
-        "To take over\n  1. Keep Debezium stopped.\n  2. outboxd check {file}\n  3. outboxd run {file}\n"
-    );
+fn format_steps(config: &Config, confirmed: Option<Lsn>) -> String {
+    let [check, run, adopt] = ["check", "run", "adopt"].map(|name| command(config, name, ""));
+    let takeover = format!("To take over\n  1. Keep Debezium stopped.\n  2. {check}\n  3. {run}\n");
     let name = &config.name;
     let rollback = match (&config.offsets, confirmed) {
         (OffsetStore::Topic(_), Some(confirmed)) => {
@@ -124,6 +123,6 @@ fn format_steps(config: &Config, file: &str, confirmed: Option<Lsn>) -> String {
     };
     format!(
         "{takeover}\nTo roll back\n  1. Stop outboxd with SIGTERM so that it confirms the delivered events.\n  \
-         2. Run outboxd adopt {file} again to get the final position.\n{rollback}"
+         2. Run {adopt} again to get the final position.\n{rollback}"
     )
 }

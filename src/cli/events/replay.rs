@@ -67,6 +67,7 @@ impl ReplayArgs {
         if self.apply {
             return Box::pin(send(config, replay, "sent again")).await;
         }
+        print_order_note(&replay);
         let partitions = PartitionCounts::fetch(config).await;
         let mut number = 0;
         let mut on_record = |record: Result<PeekedRecord, String>| {
@@ -96,6 +97,7 @@ pub(in crate::cli) async fn send(
     replay: relay::Replay,
     verb: &str,
 ) -> Result<Exit, RelayError> {
+    print_order_note(&replay);
     let total = replay.total();
     let connector = new_monitor().connector(connector_info(config));
     let stop = stop_on_ctrl_c(config);
@@ -141,6 +143,13 @@ pub(in crate::cli) async fn send(
             print_error(&summary, Exit::Failed);
             Err(error)
         }
+    }
+}
+
+/// Says so if several events are selected and their order is a guess.
+fn print_order_note(replay: &relay::Replay) {
+    if let Some(note) = replay.order_note().filter(|_| replay.total() > 1) {
+        print_line(&note);
     }
 }
 

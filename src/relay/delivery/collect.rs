@@ -78,6 +78,8 @@ impl Delivery {
                 Err(_) => self.window.fail(report.sequence),
             }
         }
+        let confirmed = self.confirmed().lsn();
+        self.stuck.take_if(|stuck| stuck.is_resolved(confirmed));
         self.publish_status();
         match self.sink.terminal_failure() {
             Some(failure) => Err(SinkError::Refused(failure).into()),

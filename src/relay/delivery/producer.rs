@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Delivery, Suspects, limit_batch_size};
+use super::{Delivery, StuckEvent, Suspects, limit_batch_size};
 use crate::config::DeliveryOptions;
 use crate::model::ConfirmedLsn;
 use crate::ops::ConnectorStatus;
@@ -70,7 +70,7 @@ impl Producer {
         let delivery = match self.delivery.take() {
             Some(delivery) => delivery,
             None => {
-                let rewind_reason = self.rewind_reason.take();
+                let rewind_reason = self.rewind_reason.clone();
                 let open_future = Delivery::open(
                     &self.options,
                     limits,
@@ -78,7 +78,12 @@ impl Producer {
                     rewind_reason,
                     suspects,
                 );
-                status.alive_during(open_future).await?
+                let mut delivery = status.alive_during(open_future).await?;
+                // Acknowledgements for the other suspects say nothing about the rejected one.
+                let commit = suspects.map(|suspects| suspects.last.begin.final_lsn);
+                let stuck = self.rewind_reason.take().zip(commit);
+                delivery.stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
+                delivery
             }
         };
         Ok(self.delivery.insert(delivery))
@@ -101,6 +106,9 @@ impl Producer {
     pub(crate) async fn discard(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
         let delivery = self.delivery.take()?;
         let mut outcome = DeliveryOutcome::new(&delivery);
+        if outcome.in_flight > 0 {
+            self.rewind_reason.get_or_insert_with(|| error.to_string());
+        }
         if error.has_poison_record_in_flight() {
             outcome.suspects = delivery.suspects();
             tracing::warn!(

@@ -165,6 +165,7 @@ impl Delivery {
         let mut previous = std::mem::replace(self, replacement);
         self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
         self.batches = previous.batches.successor();
+        self.stuck = previous.stuck.take();
         self.window.idle_position(previous.confirmed().lsn());
         if previous.window.in_transaction() {
             self.window.begin()?;

@@ -83,14 +83,25 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         failure: SendFailure,
     ) -> Result<(), RelayError> {
         let error = unsent::to_event_error(self.translator, event, location, failure);
-        match (error, self.poison) {
+        let result = match (error, self.poison) {
             (RelayError::Event(error), PoisonPolicy::DeadLetter(topic))
                 if error.is_caused_by_event() =>
             {
                 self.send_dead_letter(event, position, error, topic).await
             }
             (error, _) => Err(error),
+        };
+        // A stream cannot pass the event. Rows that are read from a table have their own retries.
+        let is_from_table = matches!(
+            location,
+            EventLocation::Table | EventLocation::Snapshot | EventLocation::Replay
+        );
+        if let Err(error @ RelayError::Event(_)) = &result
+            && !is_from_table
+        {
+            self.delivery.on_rejected(error.to_string());
         }
+        result
     }
 
     /// Sends a dead letter that explains why the event cannot be sent. Parts that make it too large

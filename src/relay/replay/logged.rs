@@ -1,26 +1,55 @@
 //! Finds events to replay in PostgreSQL tables that are streamed from the WAL.
 
+mod order;
+
 use super::selection::{SelectionColumns, sole_timestamp_column};
 use super::{Replay, SelectedRows, Selection};
 use crate::config::Config;
 use crate::relay::error::RelayError;
 use crate::source::poll::PollSource;
-use crate::source::postgres::{Database, PublicationFacts, RowReader};
+use crate::source::postgres::{Database, OrderFacts, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
+use order::{RowOrder, describe_guesses};
 
 /// Finds the selected events in the tables that the slot streams.
 pub(super) async fn find(config: &Config, filter: &Selection) -> Result<Replay, RelayError> {
     let database = Database::connect(&config.source).await?;
     let stream = database.facts(&config.source).await?.stream;
     let publication = stream.publication.as_ref();
+    let ids = stream.tables.iter().map(|outbox| outbox.table.id);
+    let mut order_facts = database.order_facts(ids).await?;
     let tables = stream.tables.into_iter();
     let tables = tables.map(|outbox| select_rows(config, filter, outbox, publication));
-    let tables = tables.collect::<Result<_, _>>()?;
+    let mut tables: Vec<SelectedRows> = tables.collect::<Result<_, _>>()?;
     let reader = Box::new(RowReader::begin_current(database).await?);
-    Replay::from_tables(config, config.source.origin(), reader, tables).await
+    let mut guesses = Vec::new();
+    for rows in &mut tables {
+        let facts = order_facts.remove(&rows.table.relation.id);
+        let order = choose_order(config, &reader, rows, facts.unwrap_or_default()).await?;
+        rows.selection.order_by = order.order_by;
+        guesses.extend(order.guess);
+    }
+    let mut replay = Replay::from_tables(config, config.source.origin(), reader, tables).await?;
+    replay.order_note = describe_guesses(guesses);
+    Ok(replay)
 }
 
-/// Selects the rows of one table, oldest first if the order can be determined.
+/// Returns the best order for the selected rows of one table.
+async fn choose_order(
+    config: &Config,
+    reader: &RowReader,
+    rows: &SelectedRows,
+    mut facts: OrderFacts,
+) -> Result<RowOrder, RelayError> {
+    let (configured, time_column) = (&config.source.snapshot_order, rows.time_column.as_deref());
+    if RowOrder::choose(configured, &facts, time_column).needs_commit_times() {
+        let has_all = reader.has_all_commit_times(&rows.table, &rows.selection);
+        facts.has_commit_times = has_all.await?;
+    }
+    Ok(RowOrder::choose(configured, &facts, time_column))
+}
+
+/// Selects the rows of one table, in no particular order.
 fn select_rows(
     config: &Config,
     filter: &Selection,
@@ -44,10 +73,7 @@ fn select_rows(
     conditions.extend(publication.and_then(|publication| publication.row_filter(&outbox)));
     let selection = RowSelection {
         conditions,
-        order_by: match config.source.snapshot_order.as_slice() {
-            [] => time_column.iter().cloned().collect(),
-            columns => columns.to_vec(),
-        },
+        order_by: Vec::new(),
     };
     Ok(SelectedRows {
         table: outbox.to_table(),

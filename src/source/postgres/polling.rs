@@ -3,11 +3,14 @@
 mod findings;
 
 use std::error::Error;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
+use tokio::task::JoinSet;
 
+use super::connect::login::wait_for_shutdown;
 use super::findings::{check_version, diagnose_login};
 use super::lock_wait::lock_waits;
 use super::{Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
@@ -30,6 +33,23 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 struct Session {
     database: Database,
     options: SourceOptions,
+    /// The task that detects a smart shutdown, which would wait for this session indefinitely.
+    shutdown_watch: Mutex<JoinSet<SourceError>>,
+}
+
+impl Session {
+    fn shutdown_watch(&self) -> MutexGuard<'_, JoinSet<SourceError>> {
+        let watch = self.shutdown_watch.lock();
+        watch.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails if the server is shutting down, so that the caller closes the session.
+    fn require_running_server(&self) -> Result<()> {
+        match self.shutdown_watch().try_join_next() {
+            Some(Ok(error)) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
 }
 
 #[async_trait]
@@ -61,6 +81,7 @@ impl PollSource for SourceOptions {
         Ok(Box::new(Session {
             database: Database::connect(self).await?,
             options: self.clone(),
+            shutdown_watch: Mutex::default(),
         }))
     }
 
@@ -128,6 +149,9 @@ impl PollSession for Session {
     }
 
     async fn prepare_for_delivery(&self) -> Result<()> {
+        let (options, server) = (self.options.clone(), self.database.server().clone());
+        self.shutdown_watch()
+            .spawn(async move { wait_for_shutdown(&options, &server).await });
         Ok(self.database.prepare_for_polling(STATEMENT_TIMEOUT).await?)
     }
 
@@ -138,6 +162,7 @@ impl PollSession for Session {
         cursor: &mut Cursor,
         request: ReadRequest<'_>,
     ) -> Result<Batch> {
+        self.require_running_server()?;
         let result = table
             .take(&self.database, share, cursor.plan(&request))
             .await?;
@@ -202,6 +227,7 @@ impl PollSession for Session {
     }
 
     async fn claim(&self, share: &mut Share) -> Result<usize> {
+        self.require_running_server()?;
         Ok(share.take(&self.database).await?)
     }
 
@@ -214,6 +240,7 @@ impl PollSession for Session {
     }
 
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
+        self.require_running_server()?;
         Ok(table.backlog(&self.database).await?)
     }
 

@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
+use crate::support::polled::PolledOutbox;
 use crate::support::services::{
     DedicatedKafka, DedicatedPostgres, Services, postgres_version, send_signal,
 };
@@ -155,4 +156,52 @@ async fn fast_shutdown_completes_with_idle_outbox() {
     assert_eq!(topic::count(&database.services.kafka, &topic), 2);
     println!("connection attempts during shutdown: {attempts:?}");
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+/// Starts an active and a standby instance, and asserts that a smart shutdown completes.
+async fn assert_smart_shutdown_completes(
+    postgres: &DedicatedPostgres,
+    database: &TestDatabase,
+    setups: [Setup; 2],
+    standby_message: &str,
+) {
+    let mut instances = [setups[0].start().await, setups[1].spawn()];
+    eventually("one instance stands by", async || {
+        let mut logs = instances.iter().map(|instance| instance.log());
+        logs.any(|log| log.contains(standby_message)).then_some(())
+    })
+    .await;
+    send_signal(&postgres.pid(), "TERM");
+    let terminate_self = "SELECT pg_terminate_backend(pg_backend_pid())";
+    let outcome = database.client.batch_execute(terminate_self).await;
+    outcome.expect_err("the session should be terminated");
+    eventually("the server stops", async || {
+        let has_stopped = !postgres.data_dir().join("postmaster.pid").exists();
+        has_stopped.then_some(())
+    })
+    .await;
+    for instance in &mut instances {
+        assert_eq!(instance.exit_status(), None, "{}", instance.log());
+    }
+    postgres.restart(&[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smart_shutdown_does_not_wait_for_standby_instance() {
+    let postgres = DedicatedPostgres::start();
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let setups = [Setup::new(&database), Setup::new(&database)];
+    assert_smart_shutdown_completes(&postgres, &database, setups, "Standing by").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smart_shutdown_does_not_wait_for_polling_instances() {
+    let postgres = DedicatedPostgres::start();
+    let polled = PolledOutbox::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let setups = [
+        polled.instance_setup("single"),
+        polled.instance_setup("single"),
+    ];
+    let message = "Another instance is publishing";
+    assert_smart_shutdown_completes(&postgres, &polled.database, setups, message).await;
 }

@@ -4,7 +4,7 @@ use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedKafka, Services, run_dev_script};
 use crate::support::topic::{self, Record};
-use crate::support::{deduplicate, http};
+use crate::support::{deduplicate, eventually, http};
 
 fn insert_event_sql(aggregate_type: &str, key: &str) -> String {
     format!(
@@ -172,4 +172,38 @@ async fn partition_added_late_causes_no_dead_letters() {
         },
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readiness_fails_across_retries_until_event_is_delivered() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let kafka = &database.services.kafka;
+    let [first, second] =
+        ["first", "second"].map(|kind| format!("{}.{kind}.events", database.name));
+    topic::create(kafka, &first, 1).await;
+    let mut setup = Setup::new(&database);
+    setup.set("producer.override.allow.auto.create.topics", "false");
+    setup.set("producer.override.topic.metadata.propagation.max.ms", "500");
+    let mut outboxd = setup.start().await;
+    // The first event is acknowledged again by a new producer, which must not restore readiness.
+    let inserts = [("first", "1"), ("second", "2")].map(|(kind, key)| insert_event_sql(kind, key));
+    database.execute(&inserts.concat()).await;
+    eventually("the event is rejected", async || {
+        let log = outboxd.log();
+        (log.contains("was rejected") || log.contains("Connector failed.")).then_some(())
+    })
+    .await;
+    outboxd.wait_for_ready_status(503).await;
+    eventually("the event is rejected three times", async || {
+        let (status, body) = outboxd.get("/health/ready").await;
+        assert_eq!(status, 503, "{body}\n{}", outboxd.log());
+        let errors = outboxd.metric("outboxd_errors_total,class=\"poison\"");
+        (errors.await? >= 3.0).then_some(())
+    })
+    .await;
+
+    topic::create(kafka, &second, 1).await;
+    outboxd.wait_for_ready_status(200).await;
+    assert_eq!(topic::count(kafka, &second), 1);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

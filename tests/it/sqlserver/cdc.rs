@@ -153,7 +153,8 @@ async fn audit_recovers_unread_events_removed_by_cdc_cleanup() {
 
     let (_, command) = output.split_once("outboxd audit ").expect("a command");
     let (command, _) = command.split_once(" --send").expect("the --send flag");
-    assert!(command.contains(" --worker "), "{command}");
+    assert!(command.contains(" --worker /"), "{command}");
+    assert!(command.contains(" --set bootstrap.servers="), "{command}");
     let quoted: Vec<&str> = command.split('\'').collect();
     let [_, since, " --until ", until, _] = quoted[..] else {
         panic!("{command}");
@@ -267,6 +268,9 @@ async fn commands_show_pending_events_and_required_database_setup() {
         .setup
         .run_command("status", &[])
         .assert_exit(0, &expected);
+    let upgrade = fixture.setup.run_command("status", &["--for-upgrade"]);
+    assert_eq!(upgrade.code, 2, "{upgrade}");
+    assert!(upgrade.stderr.contains("does not apply"), "{upgrade}");
     let status = fixture.setup.run_command("status", &["--json"]);
     status.assert_exit(
         0,

@@ -8,6 +8,7 @@ use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use secrecy::{ExposeSecret, SecretString};
 
+use crate::model::scale_interval;
 use crate::source::postgres::connect::auth::{Scram, md5};
 use crate::source::postgres::connect::connection::Connection;
 use crate::source::postgres::connect::frame::Inbound;
@@ -98,6 +99,21 @@ pub async fn check_accepts_connections(
     match tokio::time::timeout(options.connect_timeout, probe).await {
         Ok(Err(error)) if SourceError::is_cannot_connect_now(&error) => Err(error),
         _ => Ok(()),
+    }
+}
+
+/// Probes the server periodically, and returns its error once it rejects all connections.
+pub(in crate::source::postgres) async fn wait_for_shutdown(
+    options: &SourceOptions,
+    server: &Server,
+) -> SourceError {
+    const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+    loop {
+        tokio::time::sleep(scale_interval(PROBE_INTERVAL)).await;
+        match check_accepts_connections(options, server).await {
+            Err(error) if error.is_cannot_connect_now() => return error,
+            _ => {}
+        }
     }
 }
 

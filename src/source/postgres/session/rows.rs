@@ -3,6 +3,8 @@
 use async_trait::async_trait;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use super::row_order::sort_expression;
+use crate::model::{Column, ColumnType, TypeOid, canonical_uuid};
 use crate::source::DatabaseError;
 use crate::source::postgres::stream::session_settings;
 use crate::source::postgres::{Database, SourceError};
@@ -64,7 +66,7 @@ impl RowReader {
         let count = format!(
             "SELECT count(*) FROM {}{}",
             table.sql_target(),
-            selection.where_clause()
+            selection.where_clause(&typed_columns(table))
         );
         let row_security = self
             .session
@@ -104,7 +106,7 @@ impl RowReader {
             "DECLARE {CURSOR} NO SCROLL CURSOR WITH HOLD FOR SELECT {} FROM {}{}{}",
             names.join(", "),
             table.sql_target(),
-            selection.where_clause(),
+            selection.where_clause(&typed_columns(table)),
             selection.order_by_clause(),
         );
         let row_security = self
@@ -231,8 +233,9 @@ impl TableReader for RowReader {
 }
 
 impl RowSelection {
-    fn where_clause(&self) -> String {
-        let conditions: Vec<String> = self.conditions.iter().map(RowCondition::sql).collect();
+    fn where_clause(&self, columns: &[Column]) -> String {
+        let conditions = self.conditions.iter();
+        let conditions: Vec<String> = conditions.map(|condition| condition.sql(columns)).collect();
         match conditions.is_empty() {
             true => String::new(),
             false => format!(" WHERE {}", conditions.join(" AND ")),
@@ -243,19 +246,24 @@ impl RowSelection {
         if self.order_by.is_empty() {
             return String::new();
         }
-        let names = self.order_by.iter().map(|name| escape_identifier(name));
+        let names = self.order_by.iter().map(|name| sort_expression(name));
         let columns: Vec<String> = names.chain(["ctid".to_owned()]).collect();
         format!(" ORDER BY {}", columns.join(", "))
     }
 }
 
 impl RowCondition {
-    fn sql(&self) -> String {
-        match self {
-            Self::OneOf { column, texts } => in_list_condition(column, texts),
-            Self::NoneOf { column, texts } => {
-                format!("({}) IS NOT TRUE", in_list_condition(column, texts))
+    fn sql(&self, columns: &[Column]) -> String {
+        let one_of = |name: &str, texts: &[String]| {
+            match columns.iter().find(|column| column.name == name) {
+                Some(column) => one_of_condition(column, texts),
+                // The column is not published, so its type is unknown.
+                None => text_condition(name, texts),
             }
+        };
+        match self {
+            Self::OneOf { column, texts } => one_of(column, texts),
+            Self::NoneOf { column, texts } => format!("({}) IS NOT TRUE", one_of(column, texts)),
             Self::Since { column, text } => {
                 format!("{} >= {}", escape_identifier(column), escape_literal(text))
             }
@@ -268,13 +276,51 @@ impl RowCondition {
     }
 }
 
-pub(super) fn in_list_condition(column: &str, values: &[String]) -> String {
-    let values: Vec<String> = values.iter().map(|text| escape_literal(text)).collect();
-    format!(
-        "{}::text IN ({})",
-        escape_identifier(column),
-        values.join(", ")
-    )
+/// Returns the table's columns, with each domain replaced by its base type.
+fn typed_columns(table: &Table) -> Vec<Column> {
+    let mut columns = table.relation.columns.clone();
+    for column in &mut columns {
+        let facts = table.facts.column(&column.name);
+        if let Some(ColumnType::BuiltIn { oid, .. }) = facts.map(|facts| &facts.column_type) {
+            column.type_oid = *oid;
+        }
+    }
+    columns
+}
+
+/// Returns the condition that the column equals one of the values.
+///
+/// UUIDs, integers and strings are compared in the column's type, so that an index can be used.
+/// Values that are invalid for the type match no row. Other types are compared as text.
+pub(super) fn one_of_condition(column: &Column, values: &[String]) -> String {
+    let to_literal: fn(&str) -> Option<String> = match column.type_oid {
+        TypeOid::UUID => |text| canonical_uuid(text).map(|uuid| escape_literal(&uuid)),
+        // An index on any integer type supports comparisons with the others.
+        TypeOid::INT2 | TypeOid::INT4 | TypeOid::INT8 => {
+            |text| Some(text.trim().parse::<i64>().ok()?.to_string())
+        }
+        TypeOid::TEXT | TypeOid::VARCHAR | TypeOid::BPCHAR => text_literal,
+        _ => return text_condition(&column.name, values),
+    };
+    in_list(&escape_identifier(&column.name), values, to_literal)
+}
+
+fn text_condition(column: &str, values: &[String]) -> String {
+    let expression = format!("{}::text", escape_identifier(column));
+    in_list(&expression, values, text_literal)
+}
+
+/// Quotes the text, unless it contains NUL, which PostgreSQL cannot store.
+fn text_literal(text: &str) -> Option<String> {
+    (!text.contains('\0')).then(|| escape_literal(text))
+}
+
+fn in_list(expression: &str, values: &[String], to_literal: fn(&str) -> Option<String>) -> String {
+    let literals: Vec<String> = values.iter().filter_map(|text| to_literal(text)).collect();
+    match literals.is_empty() {
+        true => "false".to_owned(),
+        false => format!("{expression} IN ({})", literals.join(", ")),
+    }
 }
 
 #[cfg(test)]
@@ -285,7 +331,7 @@ mod tests {
     fn selection_quotes_identifiers_and_values() {
         let all_rows = RowSelection::default();
         assert_eq!(
-            (all_rows.where_clause(), all_rows.order_by_clause()),
+            (all_rows.where_clause(&[]), all_rows.order_by_clause()),
             (String::new(), String::new())
         );
         let filtered_rows = RowSelection {
@@ -302,9 +348,35 @@ mod tests {
             order_by: vec!["at".to_owned()],
         };
         assert_eq!(
-            filtered_rows.where_clause(),
-            r#" WHERE "Id"::text IN ('a', 'b''; DROP') AND "at" >= 'now'"#.replace("\\'", "'")
+            filtered_rows.where_clause(&[]),
+            r#" WHERE "Id"::text IN ('a', 'b''; DROP') AND "at" >= 'now'"#
         );
         assert_eq!(filtered_rows.order_by_clause(), r#" ORDER BY "at", ctid"#);
+    }
+
+    #[test]
+    fn values_are_compared_in_the_column_type() {
+        let uuid = "A0EEBC999C0B4EF8BB6D6BB9BD380A11";
+        for (type_oid, values, expected) in [
+            (
+                TypeOid::UUID,
+                [uuid, "7"],
+                r#""id" IN ('a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11')"#,
+            ),
+            (TypeOid::UUID, ["", "7"], "false"),
+            (TypeOid::INT4, ["-7", "7 OR true"], r#""id" IN (-7)"#),
+            (TypeOid::INT8, ["99999999999999999999", uuid], "false"),
+            (TypeOid::VARCHAR, ["a'", "b\0"], r#""id" IN ('a''')"#),
+            (TypeOid::DATE, ["a", "b"], r#""id"::text IN ('a', 'b')"#),
+        ] {
+            let column = Column {
+                name: "id".to_owned(),
+                type_oid,
+                type_modifier: -1,
+                is_key: true,
+            };
+            let values = values.map(str::to_owned);
+            assert_eq!(one_of_condition(&column, &values), expected);
+        }
     }
 }

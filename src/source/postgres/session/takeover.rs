@@ -7,8 +7,9 @@ use tokio_postgres::types::ToSql;
 
 use super::slot::DEAD_CLIENT_DETECTION;
 use crate::model::SlotName;
+use crate::source::postgres::connect::login::wait_for_shutdown;
 use crate::source::postgres::session::inspect::slot_mark;
-use crate::source::postgres::{Database, SourceError};
+use crate::source::postgres::{Database, SourceError, SourceOptions};
 
 /// Maximum interval between slot checks. Early checks are more frequent, because a consumer that
 /// has just exited holds the slot briefly. Waiting on a lock instead would hold back vacuum.
@@ -25,6 +26,16 @@ pub(super) fn standby_lock_key(slot: &SlotName) -> String {
 }
 
 impl Database {
+    /// Waits like [`wait_for_free_slot`](Self::wait_for_free_slot), but also fails if the server is
+    /// shutting down. The caller must then close this session, because a smart shutdown waits for it.
+    pub(crate) async fn stand_by(&self, options: &SourceOptions) -> Result<(), SourceError> {
+        tokio::select! {
+            outcome = self.wait_for_free_slot(&options.slot) => outcome,
+            // Boxed because the probe contains a whole handshake.
+            error = Box::pin(wait_for_shutdown(options, self.server())) => Err(error),
+        }
+    }
+
     /// Waits until the slot is inactive or has been dropped. While waiting, this session is listed
     /// as a standby of the slot.
     ///

@@ -1,0 +1,104 @@
+//! The evidence that PostgreSQL keeps of the order in which rows were written.
+
+use std::collections::HashMap;
+
+use postgres_protocol::escape::escape_identifier;
+
+use super::rows::RowReader;
+use crate::model::RelationId;
+use crate::source::postgres::{Database, SourceError};
+use crate::source::table::{DeliveredRows, RowCondition, RowSelection, Table};
+
+const COMMIT_TIME: &str = "pg_catalog.pg_xact_commit_timestamp(xmin)";
+
+/// A sequence that caches, cycles or descends does not number rows in order.
+const ORDER_FACTS: &str = "
+    SELECT t.id, pg_catalog.current_setting('track_commit_timestamp')::bool,
+           EXISTS (SELECT FROM (SELECT t.id UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree(t.id)) AS p (id)
+                   WHERE pg_catalog.pg_stat_get_tuples_updated(p.id) > 0),
+           (SELECT a.attname::text
+            FROM (SELECT d.refobjsubid, d.objid FROM pg_catalog.pg_depend d
+                  WHERE d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = t.id
+                    AND d.classid = 'pg_catalog.pg_class'::regclass AND d.deptype = 'i'
+                  UNION ALL
+                  SELECT f.adnum, d.refobjid FROM pg_catalog.pg_attrdef f
+                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_attrdef'::regclass AND d.objid = f.oid
+                  WHERE f.adrelid = t.id AND d.refclassid = 'pg_catalog.pg_class'::regclass
+                    AND pg_catalog.pg_get_expr(f.adbin, f.adrelid) ~ '^nextval[(][^()]*[)]$') AS n (attnum, sequence)
+            JOIN pg_catalog.pg_sequence s ON s.seqrelid = n.sequence
+            JOIN pg_catalog.pg_attribute a ON a.attrelid = t.id AND a.attnum = n.attnum
+            WHERE s.seqcache = 1 AND s.seqincrement > 0 AND NOT s.seqcycle AND a.attnotnull
+              AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
+            ORDER BY a.attnum LIMIT 1)
+    FROM pg_catalog.unnest($1::oid[]) AS t (id)";
+
+/// The ways in which the rows of a table can be ordered.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct OrderFacts {
+    /// Whether `track_commit_timestamp` is on.
+    pub(crate) has_commit_times: bool,
+    /// Whether the statistics count any update. An update replaces the row's transaction id.
+    pub(crate) has_updates: bool,
+    /// A column that a sequence numbers in ascending order.
+    pub(crate) sequence_column: Option<String>,
+}
+
+/// Entries for [`RowSelection::order_by`] that no user column can be named.
+impl OrderFacts {
+    /// The commit time of the row's transaction.
+    pub(crate) const COMMIT: &str = "\0commit";
+    /// The id of the row's transaction, which is assigned at its first write.
+    pub(crate) const TRANSACTION: &str = "xmin";
+    /// The number of the statement within its transaction.
+    pub(crate) const STATEMENT: &str = "cmin";
+}
+
+/// Returns the SQL for an entry of [`RowSelection::order_by`].
+pub(super) fn sort_expression(name: &str) -> String {
+    match name {
+        OrderFacts::COMMIT => COMMIT_TIME.to_owned(),
+        // A frozen row keeps its id, and its age turns negative after 2^31 transactions. As an
+        // unsigned number, the age is correct for 2^32.
+        OrderFacts::TRANSACTION => "pg_catalog.age(xmin)::int8 & 4294967295 DESC".to_owned(),
+        OrderFacts::STATEMENT => "cmin::text::int8".to_owned(),
+        column => escape_identifier(column),
+    }
+}
+
+impl Database {
+    /// Returns the ways in which each table can be ordered, using one statement.
+    pub(crate) async fn order_facts(
+        &self,
+        tables: impl Iterator<Item = RelationId>,
+    ) -> Result<HashMap<RelationId, OrderFacts>, SourceError> {
+        let ids: Vec<u32> = tables.map(|id| id.0).collect();
+        let operation = "determining the order of the outbox table's rows";
+        let rows = self.query(operation, ORDER_FACTS, &[&ids]).await?;
+        let entry = |row: &tokio_postgres::Row| {
+            let facts = OrderFacts {
+                has_commit_times: row.get(1),
+                has_updates: row.get(2),
+                sequence_column: row.get(3),
+            };
+            (RelationId(row.get(0)), facts)
+        };
+        Ok(rows.iter().map(entry).collect())
+    }
+}
+
+impl RowReader {
+    /// Returns whether every selected row has a commit time. It is missing for rows that predate
+    /// `track_commit_timestamp`, and vacuum eventually removes it.
+    pub(crate) async fn has_all_commit_times(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+    ) -> Result<bool, SourceError> {
+        let mut selection = selection.clone();
+        let is_missing = DeliveredRows(format!("{COMMIT_TIME} IS NULL"));
+        selection
+            .conditions
+            .push(RowCondition::Delivered(is_missing));
+        Ok(self.count_rows(table, &selection).await? == 0)
+    }
+}
