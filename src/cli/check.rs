@@ -96,12 +96,25 @@ pub(super) async fn check_connector(config: &AnyConfig) -> Vec<Finding> {
             RelayMode::Poll(config) => check_polled_tables(config, print_notice).await,
         }
     };
-    check_with_broker(config, Box::pin(database)).await
+    let cleanup_after = match config.mode() {
+        RelayMode::Log(config) => config.cleanup_after,
+        RelayMode::Cdc(_) | RelayMode::Poll(_) => None,
+    };
+    check_with_sink(config, cleanup_after, Box::pin(database)).await
 }
 
 /// Runs the `database` check concurrently with the broker check and merges their findings.
 pub(super) async fn check_with_broker(
     config: &Common,
+    database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
+) -> Vec<Finding> {
+    check_with_sink(config, None, database).await
+}
+
+/// Checks like [`check_with_broker`], and also checks the topics for cleanup if it is enabled.
+async fn check_with_sink(
+    config: &Common,
+    cleanup_after: Option<Duration>,
     database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
 ) -> Vec<Finding> {
     let brokers = async {
@@ -119,6 +132,16 @@ pub(super) async fn check_with_broker(
     findings.extend(routing_findings);
     if let Some(inspection) = brokers {
         findings.extend(findings::check_broker(&inspection, &topics));
+        if let (SinkOptions::Kafka(kafka), Ok(cluster)) = (&config.sink, &inspection) {
+            let check = findings::check_read_permissions(
+                kafka,
+                cluster,
+                &topics,
+                cleanup_after,
+                BROKER_TIMEOUT,
+            );
+            findings.extend(check.await);
+        }
     }
     if let SinkOptions::ServiceBus(bus) = &config.sink {
         findings.extend(check_service_bus(bus, config, &topics).await);

@@ -4,9 +4,11 @@
 //! source or its relay loop.
 
 mod broker;
+mod read_permissions;
 mod service_bus;
 
 pub use broker::{check_broker, topics};
+pub(crate) use read_permissions::check_read_permissions;
 pub use service_bus::check_service_bus;
 
 pub use super::error::PreflightError;

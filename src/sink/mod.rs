@@ -18,7 +18,9 @@ pub use kafka::{
     TopicCreation, TopicExtent, TopicGroup, TopicSettings, client_library_version,
     inspect as inspect_kafka, last_values, partition_of, read_topic, validate_setting,
 };
-pub(crate) use kafka::{Offsets, Span, read_span};
+#[cfg(test)]
+pub(crate) use kafka::PartitionState;
+pub(crate) use kafka::{Compaction, Offsets, Span, TopicReader, TopicState};
 pub use options::{FixedPartition, KafkaOptions, SinkOptions};
 pub use probe::Probe;
 pub use reports::{DeliveryReport, Reports};

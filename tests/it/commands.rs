@@ -1,6 +1,7 @@
 //! Tests of the commands other than `run`.
 
 mod audit;
+mod audit_permissions;
 mod by_source;
 mod check;
 mod fixes;

@@ -1,6 +1,7 @@
 //! Read-only inspection of a Kafka cluster's metadata and configuration.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -116,6 +117,15 @@ pub(super) fn metadata(
     settings: &KafkaClientSettings,
     timeout: Duration,
 ) -> Result<(Metadata, Vec<String>), BrokerError> {
+    cancellable_metadata(settings, timeout, &AtomicBool::new(false))
+}
+
+/// Fetches the metadata of all topics, and gives up early once `is_cancelled` is set.
+pub(super) fn cancellable_metadata(
+    settings: &KafkaClientSettings,
+    timeout: Duration,
+    is_cancelled: &AtomicBool,
+) -> Result<(Metadata, Vec<String>), BrokerError> {
     let settings = &settings.reload();
     let collector = ErrorCollector {
         errors: Mutex::default(),
@@ -133,7 +143,8 @@ pub(super) fn metadata(
             Ok(metadata) => return Ok((metadata, client.context().reasons())),
             Err(error) => error,
         };
-        if client.context().has_permanent_error() || Instant::now() >= deadline {
+        let is_over = Instant::now() >= deadline || is_cancelled.load(Ordering::Relaxed);
+        if is_over || client.context().has_permanent_error() {
             let failure = client.context().to_broker_error(&error);
             return Err(with_ca_source(failure, &settings.config));
         }

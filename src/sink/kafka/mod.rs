@@ -34,7 +34,9 @@ use partitions::OrderedPartitioner;
 pub use probe::KafkaProbe;
 pub use ranges::{SettingValidity, validate_setting};
 pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
-pub(crate) use read::{Offsets, Span, read_span};
+#[cfg(test)]
+pub(crate) use read::PartitionState;
+pub(crate) use read::{Compaction, Offsets, Span, TopicReader, TopicState};
 
 use super::failure::DeliveryFailure;
 use super::{DeliveryReport, FixedPartition, KafkaOptions, Reports, SinkError};

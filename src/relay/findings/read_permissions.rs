@@ -1,0 +1,75 @@
+//! Findings about reading records back from Kafka, as `audit`, gap checks and cleanup do.
+
+use std::time::Duration;
+
+use crate::model::{Finding, TopicName, advice};
+use crate::sink::{BrokerError, ClusterInfo, Compaction, KafkaOptions, TopicReader};
+
+const REQUIREMENT: &str = "`audit`, `find`, gap checks and cleanup need the Kafka permissions Read, Describe and \
+                           DescribeConfigs on the topics";
+
+/// Tests the permissions on the first of the topics that exists. If cleanup is enabled, also reports
+/// the topics whose compaction removes records before cleanup reads them.
+pub(crate) async fn check_read_permissions(
+    kafka: &KafkaOptions,
+    cluster: &ClusterInfo,
+    topics: &[TopicName],
+    cleanup_after: Option<Duration>,
+    timeout: Duration,
+) -> Vec<Finding> {
+    let names = topics.iter().map(ToString::to_string);
+    let existing: Vec<String> = names
+        .filter(|topic| cluster.topics.contains_key(topic))
+        .collect();
+    let Some(probed) = existing.first() else {
+        return vec![undecided("no topic of this connector is known to exist")];
+    };
+    let probe = async {
+        let reader = TopicReader::open(kafka, timeout).await?;
+        let can_read = reader.can_read(probed).await?;
+        Ok::<_, BrokerError>((reader, can_read))
+    };
+    let (reader, can_read) = match probe.await {
+        Ok(result) => result,
+        Err(error) => return vec![undecided(&error.reasons)],
+    };
+    let compaction = reader.compaction(&existing).await;
+    let denied = |problem: &str| {
+        Finding::warning(
+            format!("{REQUIREMENT}, but {problem}. Delivery is not affected."),
+            advice(reader.grant_command(&existing)),
+        )
+    };
+    let mut findings = vec![match (can_read, compaction.get(probed)) {
+        (false, _) => denied(&format!("Read is denied on {probed}")),
+        (true, Some(Compaction::Withheld)) => denied(&format!(
+            "DescribeConfigs is denied on {probed}, so a compacted record cannot be told from a missing one"
+        )),
+        (true, Some(_)) => Finding::ok(format!("{REQUIREMENT}; the client has them on {probed}.")),
+        (true, None) => Finding::ok(format!(
+            "{REQUIREMENT}; the client can read {probed}, but cannot tell whether it is compacted."
+        )),
+    }];
+    for (topic, compaction) in compaction {
+        if let Compaction::Enabled { min_lag } = compaction
+            && cleanup_after.is_some_and(|delay| min_lag <= delay)
+        {
+            findings.push(Finding::warning(
+                format!(
+                    "Topic {topic} is compacted, so outboxd.cleanup.after will not delete rows whose records have \
+                     been replaced by later ones with the same key."
+                ),
+                advice(
+                    "set the topic's min.compaction.lag.ms well above outboxd.cleanup.after, or delete old rows with sql/cleanup.sql",
+                ),
+            ));
+        }
+    }
+    findings
+}
+
+fn undecided(reason: &str) -> Finding {
+    Finding::ok(format!(
+        "{REQUIREMENT}; cannot tell whether the client has them: {reason}."
+    ))
+}

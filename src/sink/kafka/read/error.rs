@@ -1,0 +1,63 @@
+//! Failures to read a topic, and the command that grants the missing permissions.
+
+use rdkafka::ClientConfig;
+use rdkafka::error::KafkaError;
+
+use crate::sink::{BrokerError, BrokerErrorKind};
+
+/// An error that prevents reading topics to the end.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error(transparent)]
+    Client(#[from] KafkaError),
+    #[error("timed out reading topic {0}")]
+    Timeout(String),
+    #[error(
+        "cannot read to the end of topic {topic}, partition {partition}: another producer has an open \
+         transaction; try again after the transaction completes"
+    )]
+    OpenTransaction { topic: String, partition: i32 },
+    #[error("records were deleted from a topic while it was being read; try again")]
+    Truncated,
+    #[error("the Kafka client is not authorised to read topic {}", .0.join(", "))]
+    Denied(Vec<String>),
+    #[error("the read was cancelled")]
+    Cancelled,
+}
+
+impl ReadError {
+    /// Converts the error, and adds the remedy if a permission is missing.
+    pub(super) fn explain(&self, config: &ClientConfig) -> BrokerError {
+        match self {
+            Self::Denied(topics) => refusal(format_args!(
+                "{self}; it needs the Read and Describe permissions, and DescribeConfigs to recognise \
+                 compaction; grant them with: {}",
+                grant_command(config, topics)
+            )),
+            _ => refusal(self),
+        }
+    }
+}
+
+pub(super) fn refusal(error: impl std::fmt::Display) -> BrokerError {
+    BrokerError {
+        kind: BrokerErrorKind::Refused,
+        reasons: error.to_string(),
+    }
+}
+
+/// Returns the command that allows the client to read these topics. The broker decides the name of
+/// an authenticated client, so that name is a placeholder.
+pub(super) fn grant_command(config: &ClientConfig, topics: &[String]) -> String {
+    let protocol = config.get("security.protocol");
+    let principal = match protocol.is_none_or(|name| name.eq_ignore_ascii_case("plaintext")) {
+        true => "ANONYMOUS",
+        false => "YOUR_PRINCIPAL",
+    };
+    format!(
+        "kafka-acls.sh --bootstrap-server {} --add --allow-principal User:{principal} --operation Read \
+         --operation Describe --operation DescribeConfigs --topic {}",
+        config.get("bootstrap.servers").unwrap_or_default(),
+        topics.join(" --topic ")
+    )
+}

@@ -1,0 +1,241 @@
+//! Consumes the ranges of many partitions through one assignment.
+//!
+//! A partition usually finishes at its last record. If its last offsets are transaction markers or
+//! have been compacted away, only an end-of-partition event shows that it is complete, and the
+//! client reports that event with a partition number but no topic. A finished partition is therefore
+//! unassigned at once, which discards its queued events, and an event is trusted only if a single
+//! assigned partition has that number. Partitions that remain in doubt are read one after another.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+
+use super::ConsumedRecord;
+use super::cursor::Cursor;
+use super::error::ReadError;
+use super::lookup::{KafkaConsumer, Operation};
+
+/// The timeout of a single poll, which limits the delay of a cancellation.
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long to wait for the other partitions after a denial, to tell which topics were denied.
+const DENIAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The unfinished partitions that have the same number, as indexes of their cursors.
+#[derive(Default)]
+struct Lane {
+    assigned: BTreeSet<usize>,
+    /// The partitions that wait to be assigned alone.
+    deferred: Vec<usize>,
+    /// The number of end-of-partition events that could not be attributed.
+    ambiguous_ends: usize,
+}
+
+struct Fetch<'a> {
+    consumer: &'a KafkaConsumer,
+    cursors: &'a mut [Cursor],
+    lanes: BTreeMap<i32, Lane>,
+}
+
+/// Passes the records in the cursors' ranges to `visit` until it returns `Break`.
+pub(super) fn fetch(
+    operation: &Operation<'_>,
+    cursors: &mut [Cursor],
+    visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    let consumer = &operation.consumers.committed;
+    let mut fetch = Fetch {
+        consumer,
+        cursors,
+        lanes: BTreeMap::new(),
+    };
+    let result = fetch.run(operation, visit);
+    let unassigned = consumer.unassign();
+    result.and(unassigned.map_err(ReadError::from))
+}
+
+impl Fetch<'_> {
+    fn run(
+        &mut self,
+        operation: &Operation<'_>,
+        visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
+    ) -> Result<(), ReadError> {
+        let consumer = self.consumer;
+        let indexes = self.assign_all()?;
+        let mut last_activity = Instant::now();
+        // The client reports a denial once for each partition, without naming it.
+        let mut denials = 0;
+        while !self.lanes.is_empty() {
+            operation.check_cancelled()?;
+            let mut is_active = true;
+            match consumer.poll(POLL_TIMEOUT) {
+                Some(Ok(record)) => {
+                    let record = ConsumedRecord(&record);
+                    let topic = indexes.get(record.topic());
+                    if let Some(index) = topic.and_then(|topic| topic.get(&record.partition()))
+                        && self.advance(*index, &record)?
+                        && visit(&record).is_break()
+                    {
+                        return Ok(());
+                    }
+                }
+                Some(Err(KafkaError::PartitionEOF(number))) => self.reach_end(number)?,
+                Some(Err(KafkaError::MessageConsumption(code))) => match code {
+                    RDKafkaErrorCode::TopicAuthorizationFailed => denials += 1,
+                    RDKafkaErrorCode::AutoOffsetReset => return Err(ReadError::Truncated),
+                    _ if is_harmless(code) => is_active = false,
+                    _ => return Err(KafkaError::MessageConsumption(code).into()),
+                },
+                Some(Err(error)) => return Err(error.into()),
+                None => is_active = false,
+            }
+            if is_active {
+                last_activity = Instant::now();
+            }
+            if denials > 0 {
+                let silent = self.assigned().filter(|cursor| !cursor.has_seen_record);
+                if denials >= silent.count() || last_activity.elapsed() >= DENIAL_TIMEOUT {
+                    return Err(ReadError::Denied(self.stalled_topics()));
+                }
+            } else if !is_active && last_activity.elapsed() >= operation.timeout {
+                let topic = self.stalled_topics().into_iter().next();
+                return Err(ReadError::Timeout(topic.unwrap_or_default()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Assigns the unfinished partitions. Returns their indexes by topic and partition number.
+    fn assign_all(&mut self) -> Result<HashMap<String, BTreeMap<i32, usize>>, KafkaError> {
+        let mut indexes = HashMap::<_, BTreeMap<_, _>>::new();
+        for (index, cursor) in self.cursors.iter().enumerate() {
+            if !cursor.is_finished {
+                let (topic, number) = cursor.partition.clone();
+                indexes.entry(topic).or_default().insert(number, index);
+                self.lanes.entry(number).or_default().assigned.insert(index);
+            }
+        }
+        self.consumer.assign(&partition_list(self.assigned())?)?;
+        Ok(indexes)
+    }
+
+    /// Moves a cursor past a record. Returns whether the record is in its range.
+    fn advance(&mut self, index: usize, record: &ConsumedRecord<'_>) -> Result<bool, KafkaError> {
+        let cursor = self.cursors.get_mut(index);
+        let Some(cursor) = cursor.filter(|cursor| !cursor.is_finished) else {
+            return Ok(false);
+        };
+        let is_in_range = cursor.advance(record.offset(), || record.timestamp());
+        if cursor.is_finished {
+            let list = partition_list([&*cursor].into_iter())?;
+            self.consumer.incremental_unassign(&list)?;
+            if let Some(lane) = self.lanes.get_mut(&record.partition()) {
+                lane.assigned.remove(&index);
+            }
+            self.rearrange(record.partition())?;
+        }
+        Ok(is_in_range)
+    }
+
+    /// Handles an end-of-partition event from one of the assigned partitions with this number.
+    fn reach_end(&mut self, number: i32) -> Result<(), KafkaError> {
+        let Some(lane) = self.lanes.get_mut(&number) else {
+            return Ok(());
+        };
+        if lane.assigned.len() > 1 {
+            lane.ambiguous_ends += 1;
+        } else if let Some(cursor) = lane
+            .assigned
+            .pop_first()
+            .and_then(|index| self.cursors.get_mut(index))
+        {
+            cursor.finish();
+            let list = partition_list([&*cursor].into_iter())?;
+            self.consumer.incremental_unassign(&list)?;
+        }
+        self.rearrange(number)
+    }
+
+    /// Defers a lane's partitions once they all seem to be at their ends, and assigns the next
+    /// deferred partition when the lane is free. The count of events is only a hint, because a
+    /// growing partition reports its end repeatedly.
+    fn rearrange(&mut self, number: i32) -> Result<(), KafkaError> {
+        let Some(lane) = self.lanes.get_mut(&number) else {
+            return Ok(());
+        };
+        if !lane.assigned.is_empty() && lane.ambiguous_ends >= lane.assigned.len() {
+            // The position moves past transaction markers, but not past compacted offsets.
+            let positions = self.consumer.position()?;
+            let assigned = lane.assigned.iter();
+            let list = partition_list(assigned.filter_map(|index| self.cursors.get(*index)))?;
+            self.consumer.incremental_unassign(&list)?;
+            for index in std::mem::take(&mut lane.assigned) {
+                let Some(cursor) = self.cursors.get_mut(index) else {
+                    continue;
+                };
+                let position = positions.find_partition(&cursor.partition.0, number);
+                match position.map(|element| element.offset()) {
+                    Some(Offset::Offset(next))
+                        if cursor.has_seen_record && next >= cursor.unread.end =>
+                    {
+                        cursor.finish();
+                    }
+                    _ => lane.deferred.push(index),
+                }
+            }
+        }
+        if lane.assigned.is_empty() {
+            lane.ambiguous_ends = 0;
+            let Some(index) = lane.deferred.pop() else {
+                self.lanes.remove(&number);
+                return Ok(());
+            };
+            lane.assigned.insert(index);
+            let list = partition_list(self.cursors.get(index).into_iter())?;
+            self.consumer.incremental_assign(&list)?;
+        }
+        Ok(())
+    }
+
+    fn assigned(&self) -> impl Iterator<Item = &Cursor> {
+        let indexes = self.lanes.values().flat_map(|lane| &lane.assigned);
+        indexes.filter_map(|index| self.cursors.get(*index))
+    }
+
+    /// Returns the assigned topics that have returned no record, or all if each has returned one.
+    fn stalled_topics(&self) -> Vec<String> {
+        let has_silent = self.assigned().any(|cursor| !cursor.has_seen_record);
+        let stalled = self
+            .assigned()
+            .filter(|cursor| !(has_silent && cursor.has_seen_record));
+        let topics: BTreeSet<_> = stalled.map(|cursor| &cursor.partition.0).collect();
+        topics.into_iter().cloned().collect()
+    }
+}
+
+/// Returns whether the client recovers by itself, or the error concerns only the unused group.
+fn is_harmless(code: RDKafkaErrorCode) -> bool {
+    matches!(
+        code,
+        RDKafkaErrorCode::AllBrokersDown
+            | RDKafkaErrorCode::BrokerTransportFailure
+            | RDKafkaErrorCode::Resolve
+            | RDKafkaErrorCode::GroupAuthorizationFailed
+    )
+}
+
+/// Lists the cursors' partitions with their next offsets.
+fn partition_list<'c>(
+    cursors: impl Iterator<Item = &'c Cursor>,
+) -> Result<TopicPartitionList, KafkaError> {
+    let mut list = TopicPartitionList::new();
+    for cursor in cursors {
+        let (topic, number) = &cursor.partition;
+        let offset = Offset::Offset(cursor.unread.start);
+        list.add_partition(topic, *number).set_offset(offset)?;
+    }
+    Ok(list)
+}

@@ -1,0 +1,250 @@
+//! Batched queries for the partitions of topics and for their offsets.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use rdkafka::config::FromClientConfigAndContext;
+use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::metadata::MetadataTopic;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+
+use super::cursor::{Cursor, Partition};
+use super::error::ReadError;
+use super::{Span, TimeWindow};
+use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
+
+/// The timeout of a request's first attempt. It doubles up to [`MAX_ATTEMPT_TIMEOUT`], so that a
+/// cancellation is noticed soon but a slow broker can still answer.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub(super) type KafkaConsumer = BaseConsumer<QuietContext>;
+
+impl ConsumerContext for QuietContext {}
+
+/// One consumer for each isolation level, which librdkafka sets per client.
+pub(super) struct Consumers {
+    /// The consumer that fetches records.
+    pub(super) committed: KafkaConsumer,
+    /// The consumer whose end offsets include open transactions.
+    uncommitted: KafkaConsumer,
+}
+
+impl Consumers {
+    pub(super) fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
+        let mut config = settings.config.clone();
+        config.set("allow.auto.create.topics", "false");
+        config.set("isolation.level", "read_uncommitted");
+        let uncommitted = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
+        for (name, value) in [
+            ("isolation.level", "read_committed"),
+            // librdkafka assigns partitions only if it has a group id. The group is never joined.
+            ("group.id", "outboxd"),
+            ("enable.auto.commit", "false"),
+            ("enable.partition.eof", "true"),
+            // By default, the client silently skips to the end if its position has been deleted.
+            ("auto.offset.reset", "error"),
+            // The limit applies to all partitions together, because they share one queue.
+            ("queued.max.messages.kbytes", "16384"),
+            // By default, the client pauses for a second whenever the prefetch queue is full.
+            ("fetch.queue.backoff.ms", "10"),
+            ("fetch.wait.max.ms", "10"),
+        ] {
+            config.set(name, value);
+        }
+        let committed = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
+        Ok(Self {
+            committed,
+            uncommitted,
+        })
+    }
+}
+
+/// The clients and limits of one blocking operation.
+pub(super) struct Operation<'a> {
+    pub(super) consumers: &'a Consumers,
+    pub(super) timeout: Duration,
+    pub(super) is_cancelled: &'a AtomicBool,
+}
+
+impl Operation<'_> {
+    /// Returns a cursor for each partition of the topics that exist.
+    pub(super) fn plan(&self, spans: &BTreeMap<String, Span>) -> Result<Vec<Cursor>, ReadError> {
+        let Consumers {
+            committed,
+            uncommitted,
+        } = self.consumers;
+        let partitions = self.partitions(spans.keys())?;
+        let all = |offset| partitions.iter().map(move |partition| (partition, offset));
+        let ends = self.list_offsets(uncommitted, all(Offset::End))?;
+        self.wait_until_visible(&ends)?;
+        let by_time = |bound: fn(&TimeWindow) -> Option<i64>| {
+            let queries = partitions.iter().filter_map(|partition| {
+                let Span::Time(window) = spans.get(&partition.0)? else {
+                    return None;
+                };
+                Some((partition, Offset::Offset(bound(window)?.max(0))))
+            });
+            self.list_offsets(committed, queries)
+        };
+        let starts = by_time(|window| window.since)?;
+        let stops = by_time(|window| window.until)?;
+        // Queried last, so that a deletion during the other queries is noticed.
+        let lows = self.list_offsets(committed, all(Offset::Beginning))?;
+        let cursors = partitions.iter().filter_map(|partition| {
+            let find = |offsets: &BTreeMap<Partition, i64>| offsets.get(partition).copied();
+            let (low, end) = (find(&lows)?, find(&ends)?);
+            let (wanted, last) = match spans.get(&partition.0)? {
+                Span::Time(window) => {
+                    let start = find(&starts).unwrap_or(low).min(end);
+                    (start..find(&stops).unwrap_or(end), window.last)
+                }
+                Span::Offsets { from, to } => {
+                    let [from, to] = [from, to].map(|at| at.get(&partition.1).copied());
+                    (from.unwrap_or(0)..to.unwrap_or(0), None)
+                }
+            };
+            Some(Cursor::new(partition.clone(), low..end, wanted, last))
+        });
+        Ok(cursors.collect())
+    }
+
+    /// Returns a cursor that tests the permission to read a topic, even an empty one.
+    pub(super) fn plan_probe(&self, topic: &String) -> Result<Vec<Cursor>, ReadError> {
+        let partitions = self.partitions([topic].into_iter())?;
+        let first = partitions.iter().take(1).map(|first| (first, Offset::End));
+        let ends = self.list_offsets(&self.consumers.committed, first)?;
+        let probe = |(partition, end)| Cursor::probe(partition, end);
+        Ok(ends.into_iter().map(probe).collect())
+    }
+
+    pub(super) fn check_cancelled(&self) -> Result<(), ReadError> {
+        match self.is_cancelled.load(Ordering::Relaxed) {
+            true => Err(ReadError::Cancelled),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the current partitions of the topics that exist.
+    fn partitions<'t>(
+        &self,
+        topics: impl Iterator<Item = &'t String>,
+    ) -> Result<Vec<Partition>, ReadError> {
+        let consumer = &self.consumers.committed;
+        let listing = self.retry(|timeout| Ok(consumer.fetch_metadata(None, timeout)?))?;
+        let listed = listing.topics().iter();
+        let listed: BTreeMap<_, _> = listed.map(|topic| (topic.name(), topic)).collect();
+        let (mut partitions, mut denied) = (Vec::new(), Vec::new());
+        for topic in topics {
+            let numbers = match listed.get(topic.as_str()) {
+                Some(entry) if entry.error().is_none() => partition_numbers(entry),
+                // The listing omits the topics that the client may not describe.
+                _ => self.retry(|timeout| {
+                    let metadata = consumer.fetch_metadata(Some(topic), timeout)?;
+                    let entry = metadata.topics().first();
+                    partition_numbers(entry.ok_or_else(|| ReadError::Timeout(topic.clone()))?)
+                }),
+            };
+            match numbers {
+                Ok(numbers) => partitions.extend(numbers.iter().map(|id| (topic.clone(), *id))),
+                Err(ReadError::Denied(topics)) => denied.extend(topics),
+                Err(error) => return Err(error),
+            }
+        }
+        match denied.is_empty() {
+            true => Ok(partitions),
+            false => Err(ReadError::Denied(denied)),
+        }
+    }
+
+    /// Waits until no open transaction hides a record before these end offsets.
+    fn wait_until_visible(&self, ends: &BTreeMap<Partition, i64>) -> Result<(), ReadError> {
+        self.retry(|_| {
+            let queries = ends.keys().map(|partition| (partition, Offset::End));
+            let stable = self.list_offsets(&self.consumers.committed, queries)?;
+            match ends.iter().find(|(at, end)| stable.get(*at) < Some(*end)) {
+                None => Ok(()),
+                Some(((topic, partition), _)) => Err(ReadError::OpenTransaction {
+                    topic: topic.clone(),
+                    partition: *partition,
+                }),
+            }
+        })
+    }
+
+    /// Resolves timestamps and logical offsets, with one request per broker. A timestamp after the
+    /// last record resolves to `i64::MAX`.
+    fn list_offsets<'p>(
+        &self,
+        consumer: &KafkaConsumer,
+        queries: impl Iterator<Item = (&'p Partition, Offset)>,
+    ) -> Result<BTreeMap<Partition, i64>, ReadError> {
+        let queries: Vec<_> = queries.collect();
+        if queries.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let mut is_retry = false;
+        self.retry(|timeout| {
+            if std::mem::replace(&mut is_retry, true) {
+                // The cached partitions or leaders may be out of date.
+                consumer.fetch_metadata(None, timeout)?;
+            }
+            let mut list = TopicPartitionList::with_capacity(queries.len());
+            for ((topic, number), offset) in &queries {
+                list.add_partition(topic, *number).set_offset(*offset)?;
+            }
+            let list = consumer.offsets_for_times(list, timeout)?;
+            let mut offsets = BTreeMap::new();
+            for (element, (partition, query)) in list.elements().iter().zip(&queries) {
+                // A partition without a leader keeps the value of the query.
+                element.error()?;
+                let offset = match (element.offset(), query) {
+                    (Offset::Offset(offset), _) => offset,
+                    (Offset::End, Offset::Offset(_)) => i64::MAX,
+                    _ => return Err(ReadError::Timeout(partition.0.clone())),
+                };
+                offsets.insert((*partition).clone(), offset);
+            }
+            Ok(offsets)
+        })
+    }
+
+    /// Repeats a request until it succeeds, is denied, or the operation's timeout expires.
+    fn retry<T>(
+        &self,
+        mut request: impl FnMut(Duration) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        let started_at = Instant::now();
+        let mut timeout = FIRST_ATTEMPT_TIMEOUT;
+        loop {
+            self.check_cancelled()?;
+            // Polling serves the token callback and discards old errors. Nothing is assigned.
+            for consumer in [&self.consumers.committed, &self.consumers.uncommitted] {
+                while consumer.poll(Duration::from_millis(1)).is_some() {}
+            }
+            match request(timeout) {
+                Err(error @ ReadError::Denied(_)) => return Err(error),
+                Err(_) if started_at.elapsed() < self.timeout => std::thread::sleep(RETRY_DELAY),
+                result => return result,
+            }
+            timeout = MAX_ATTEMPT_TIMEOUT.min(timeout * 2);
+        }
+    }
+}
+
+/// Returns a topic's partition numbers, or none if the topic does not exist.
+fn partition_numbers(topic: &MetadataTopic) -> Result<Vec<i32>, ReadError> {
+    match topic.error().map(RDKafkaErrorCode::from) {
+        None => Ok(topic.partitions().iter().map(|entry| entry.id()).collect()),
+        Some(RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::InvalidTopic) => {
+            Ok(Vec::new())
+        }
+        Some(RDKafkaErrorCode::TopicAuthorizationFailed) => {
+            Err(ReadError::Denied(vec![topic.name().to_owned()]))
+        }
+        Some(code) => Err(KafkaError::MetadataFetch(code).into()),
+    }
+}
