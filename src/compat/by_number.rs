@@ -99,8 +99,17 @@ impl postgres::Database {
         ids: (&Column, &[String]),
         routes: (&str, &[String]),
     ) -> Result<u64, SourceError> {
+        let columns = outbox.relation().columns;
+        let Some(route) = columns.iter().find(|column| column.name == routes.0) else {
+            let problem = format!("table {} has no column {}", outbox.table.name, routes.0);
+            return Err(SourceError::Unusable(problem));
+        };
+        // An id that is not a UUID could also belong to another producer's event.
+        let mut uuids = ids.1.to_vec();
+        uuids.retain(|id| postgres::can_store_uuid(ids.0) && uuid::Uuid::try_parse(id).is_ok());
         let mut versions = Vec::new();
-        self.for_each_event(outbox, ids, routes, |version, _| versions.push(version))
+        let on_row = |version, _: &_| versions.push(version);
+        self.for_each_event(outbox, (ids.0, &uuids), Some((route, routes.1)), on_row)
             .await?;
         self.delete_versions(outbox, ids.0, &Vec::from_iter(&versions))
             .await

@@ -7,15 +7,18 @@
 //! Cleanup consumes the topics with that delay, reading each record once.
 //!
 //! - `progress` tracks the read position in each topic.
+//! - `survey` scans a table, rarely, for its topics and size.
+//! - `deletion` deletes the rows of a batch of records.
 //! - `proof` matches records to rows.
 //! - `check` reports problems that prevent cleanup.
 
 mod check;
+mod deletion;
 mod progress;
 mod proof;
+mod survey;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::mpsc;
@@ -23,25 +26,23 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 pub use check::check_cleanup;
+use deletion::{Batcher, Deleter};
 pub(super) use progress::CleanupProgress;
-use proof::{Fingerprint, verify_rows};
+use progress::TopicProgress;
+use survey::{CleanupTable, Surveyor};
 
-use super::audit::topics::{event_of, read_span};
-use super::audit::{CLOCKS_MS, ZONES_MS};
+use super::audit::proof::connector_name;
+use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error};
 use super::error::RelayError;
-use super::replay::sole_timestamp_column;
-use crate::config::Config;
-use crate::model::{Column, ErrorChain, Lsn, RepeatLimiter, scale_interval};
-use crate::ops::{ConnectorStatus, TableMetrics};
-use crate::relay::event::{event_from_row, translation};
-use crate::sink::{ConsumedRecord, KafkaOptions, SinkOptions, TopicExtent};
-use crate::source::postgres::{Database, OutboxFacts, RowVersion, SourceError, StoredRow};
-use crate::translate::{EventTranslator, Position};
+use crate::config::{Config, PoisonPolicy};
+use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
+use crate::ops::ConnectorStatus;
+use crate::relay::event::translation;
+use crate::sink::{KafkaOptions, SinkOptions, Span, TopicReader, TopicState};
+use crate::source::postgres::{Database, SourceError};
 
 /// The maximum interval between cleanup runs.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
-/// The number of rows deleted per transaction.
-const DELETE_BATCH_ROWS: usize = 1000;
 
 struct CleanupTask {
     config: Config,
@@ -49,29 +50,6 @@ struct CleanupTask {
     delay: Duration,
     progress: CleanupProgress,
     status: ConnectorStatus,
-}
-
-/// An outbox table being cleaned up.
-struct CleanupTable {
-    outbox: OutboxFacts,
-    id_column: Column,
-    /// The routing column. `routes` maps each topic to the column values that route to it.
-    route_column: String,
-    routes: BTreeMap<String, Vec<String>>,
-    metrics: TableMetrics,
-}
-
-/// The ids and fingerprints of a batch of records from one topic.
-#[derive(Default)]
-struct RecordBatch {
-    ids: Vec<String>,
-    fingerprints: Vec<Fingerprint>,
-}
-
-/// A collector that forwards a topic's records in batches.
-struct Batcher {
-    batch: RecordBatch,
-    sender: mpsc::Sender<RecordBatch>,
 }
 
 /// Starts the cleanup task if cleanup is enabled. Dropping the returned set stops the task.
@@ -122,233 +100,162 @@ impl CleanupTask {
         let source = &self.config.source;
         let database = Database::connect(source).await?;
         database.prepare_for_cleaning().await?;
-        let until = unix_millis(SystemTime::now())
-            - i64::try_from(self.delay.as_millis()).unwrap_or(i64::MAX);
+        let until = unix_millis(SystemTime::now()) - self.delay_millis();
         let mut translator = translation::translator(&self.config, "")?;
-        let (mut tables, mut oldest) = (Vec::new(), None);
-        let mut has_unknown_age = false;
-        for outbox in database.stream_facts(source).await?.tables {
-            let relation = outbox.relation();
-            translator.register_relation(&relation, &outbox.facts)?;
-            let plan = translator.plan(relation.id);
-            let columns = plan.and_then(|plan| {
-                let column = |index: usize| relation.columns.get(index);
-                Some((column(plan.id_column())?, column(plan.route_column())?))
-            });
-            let Some((id, route)) = columns else {
-                continue;
-            };
-            let configured_column = self.config.router.timestamp_column.clone();
-            let time_column = configured_column.or_else(|| sole_timestamp_column(&outbox));
-            let rows = database.rows_by_route(&outbox, &route.name, time_column.as_deref());
-            let (mut count, mut table_oldest) = (0, None::<f64>);
-            let mut routes = BTreeMap::<_, Vec<_>>::new();
-            for group in rows.await? {
-                count += group.rows;
-                has_unknown_age |= group.oldest.is_none();
-                table_oldest = table_oldest
-                    .into_iter()
-                    .chain(group.oldest)
-                    .reduce(f64::min);
-                let value = group.route.unwrap_or_default();
-                for destination in translator.destinations(relation.id, &value) {
-                    routes
-                        .entry(destination.topic.to_string())
-                        .or_default()
-                        .push(value.clone());
-                }
-            }
-            let metrics = self.status.table_metrics(&outbox.table.name.to_string());
-            metrics.set_size(count, table_oldest);
-            metrics.record_cleanup(last_success);
-            oldest = oldest.into_iter().chain(table_oldest).reduce(f64::min);
-            let (id, route) = (id.clone(), route.name.clone());
-            tables.push(CleanupTable {
-                outbox,
-                id_column: id,
-                route_column: route,
-                routes,
-                metrics,
-            });
-        }
-        // A record is never older than its row.
-        let oldest =
-            oldest.filter(|_| !has_unknown_age && self.config.router.timestamp_column.is_none());
-        let oldest = oldest.map(|seconds| (seconds * 1000.0) as i64 - CLOCKS_MS);
-        let topics: BTreeSet<&String> = tables
-            .iter()
-            .flat_map(|table| table.routes.keys())
-            .collect();
-        for topic in topics {
-            self.clean_topic(&database, &mut translator, &tables, topic, (oldest, until))
-                .await?;
-        }
+        let delivered_topics = self.status.delivered_topics();
+        let surveyor = Surveyor::new(self, &database, delivered_topics.len());
+        let mut tables = surveyor.load_tables(&mut translator).await?;
         for table in &tables {
+            table.metrics.record_cleanup(last_success);
+        }
+        let surveyed = tables.iter().flat_map(|table| table.survey.topics.keys());
+        let surveyed: BTreeSet<String> = surveyed.cloned().collect();
+        let learned = self.select_learned_topics(delivered_topics, &surveyed, &tables, until);
+        if !surveyed.is_empty() || !learned.is_empty() {
+            let reader = TopicReader::open(&self.kafka, READ_TIMEOUT).await;
+            let reader = reader.map_err(read_error)?;
+            let mut deleter = Deleter::new(&database, &mut translator, &mut tables, until);
+            self.clean_topics(&reader, &mut deleter, &surveyed).await?;
+            if let Err(error) = self.clean_topics(&reader, &mut deleter, &learned).await {
+                // The topics may receive only logical messages. A new survey decides whether they
+                // matter, and if so, the next run reports the error.
+                tracing::debug!("Could not clean up new topics: {}", ErrorChain(&error));
+                for topic in &learned {
+                    self.progress.with(topic, |topic| topic.is_ignored = true);
+                }
+                self.progress.surveys().clear();
+                return Ok(());
+            }
+        }
+        for table in &mut tables {
+            surveyor.settle(&mut translator, table).await?;
             table.metrics.record_cleanup(SystemTime::now());
         }
         Ok(())
     }
 
-    /// Deletes the rows whose records reached this topic before `until`. `oldest` is a lower bound
-    /// on the timestamps of those records.
-    async fn clean_topic(
+    /// Returns the topics that may have rows although no survey has found any.
+    fn select_learned_topics(
         &self,
-        database: &Database,
-        translator: &mut EventTranslator,
+        mut delivered: Vec<String>,
+        surveyed: &BTreeSet<String>,
         tables: &[CleanupTable],
-        topic: &str,
-        (oldest, until): (Option<i64>, i64),
-    ) -> Result<(), RelayError> {
-        let (since, span) = self.progress.with(topic, |progress| {
-            let span = match self.config.router.timestamp_column {
-                Some(_) => progress.span_by_observed_offsets(until),
-                None => progress.by_timestamp(oldest.map(|oldest| oldest - ZONES_MS), until),
-            };
-            (progress.until.or(oldest), span)
+        until: i64,
+    ) -> BTreeSet<String> {
+        // With event timestamps, a record's delay only starts when its topic is first read.
+        let horizon = match self.config.router.timestamp_column {
+            Some(_) => until.saturating_add(self.delay_millis()),
+            None => until,
+        };
+        if tables.iter().all(|table| table.survey.covers(horizon)) {
+            return BTreeSet::new();
+        }
+        if let PoisonPolicy::DeadLetter(dead_letters) = &self.config.poison {
+            delivered.retain(|topic| topic != dead_letters.as_str());
+        }
+        delivered.retain(|topic| {
+            !surveyed.contains(topic) && !self.progress.with(topic, |topic| topic.is_ignored)
         });
+        delivered.into_iter().collect()
+    }
+
+    /// Deletes the rows whose records reached these topics long enough ago.
+    async fn clean_topics(
+        &self,
+        reader: &TopicReader,
+        deleter: &mut Deleter<'_>,
+        topics: &BTreeSet<String>,
+    ) -> Result<(), RelayError> {
+        let until = deleter.until;
+        // A record is never older than its row.
+        let oldest = survey::oldest_row(deleter.tables);
+        let oldest = oldest.map(|oldest| oldest.saturating_sub(CLOCK_SKEW_MS + TIME_ZONE_MS));
+        let next_span = |progress: &mut TopicProgress| match self.config.router.timestamp_column {
+            Some(_) => progress.span_by_observed_offsets(until),
+            None => progress.by_timestamp(oldest, until),
+        };
+        let spans: Vec<(String, Span)> = topics
+            .iter()
+            .map(|topic| (topic.clone(), self.progress.with(topic, next_span)))
+            .collect();
         let (sender, mut batches) = mpsc::channel(1);
         let read_records = async {
-            let batcher = Batcher {
-                batch: RecordBatch::default(),
-                sender,
-            };
-            let (batcher, read_result) =
-                read_span(&self.kafka, topic, span.clone(), batcher, Batcher::push).await?;
-            // The receiver is closed if a deletion has failed.
-            let _ = batcher.sender.send(batcher.batch).await;
-            Ok::<_, RelayError>(read_result)
+            let batcher = Batcher::new(connector_name(&self.config), sender);
+            let read = reader.read(spans.clone(), batcher, Batcher::push).await;
+            let (batcher, states) = read.map_err(read_error)?;
+            batcher.flush().await;
+            Ok::<_, RelayError>(states)
         };
+        let batch_deleter = &mut *deleter;
         // Completing this future closes the channel, which stops the reader.
         let delete_rows = async move {
-            let mut unverified_count = 0;
             while let Some(records) = batches.recv().await {
                 let started_at = Instant::now();
-                unverified_count +=
-                    delete_verified_rows(database, translator, tables, topic, &records).await?;
+                batch_deleter.delete_verified_rows(&records).await?;
                 // Sleep for as long as the deletion took, to leave capacity for other clients.
                 sleep(started_at.elapsed()).await;
             }
-            Ok::<_, SourceError>(unverified_count)
+            Ok::<_, SourceError>(())
         };
-        let (read_result, unverified_count) = tokio::join!(read_records, delete_rows);
-        if let unverified_count @ 1.. = unverified_count? {
-            tracing::warn!(
-                "{unverified_count} outbox rows were not deleted even though topic {topic} contains records with the \
-                 same ids: the key, value or headers differ, or there are fewer records than rows. Either an id \
-                 was reused, or a row or the configuration changed after delivery. When the rows are no longer \
-                 needed, delete them by age with sql/cleanup.sql."
-            );
+        let (states, deletion) = tokio::join!(read_records, delete_rows);
+        deletion?;
+        deleter.report_unverified_rows();
+        let mut states = states?;
+        let now = unix_millis(SystemTime::now());
+        for (topic, span) in spans {
+            let state = states.remove(&topic).unwrap_or_default();
+            let partitions = state.partitions.iter();
+            let ends = partitions.map(|(number, partition)| (*number, partition.end_offset));
+            let oldest_row = survey::oldest_row_of_topic(deleter.tables, &topic);
+            self.progress.with(&topic, |progress| {
+                report_lost_records(&topic, &state, (oldest_row, until), progress);
+                progress.advance(span, until, (now, ends.collect()));
+            });
         }
-        let (extent, end_offsets) = read_result?.unzip();
-        warn_if_records_removed(topic, extent.as_ref(), since);
-        let observation = (
-            unix_millis(SystemTime::now()),
-            end_offsets.unwrap_or_default(),
-        );
-        self.progress
-            .with(topic, |progress| progress.advance(span, until, observation));
         Ok(())
     }
+
+    fn delay_millis(&self) -> i64 {
+        i64::try_from(self.delay.as_millis()).unwrap_or(i64::MAX)
+    }
 }
 
-/// Deletes the rows whose delivery is verified by `records`. Returns the number of remaining rows
-/// that share an id with one of the records.
-async fn delete_verified_rows(
-    database: &Database,
-    translator: &mut EventTranslator,
-    tables: &[CleanupTable],
+/// Warns, once per topic and cause, that rows stay because their records are gone.
+fn report_lost_records(
     topic: &str,
-    records: &RecordBatch,
-) -> Result<usize, SourceError> {
-    let (mut rows, mut unverified_count) = (Vec::new(), 0);
-    for table in tables {
-        let Some(routes) = table.routes.get(topic) else {
-            continue;
-        };
-        let on_row = |version, row: &StoredRow| match fingerprint(translator, table, row, topic) {
-            Some(fingerprint) => rows.push((table.outbox.table.id, version, fingerprint)),
-            None => unverified_count += 1,
-        };
-        database
-            .for_each_event(
-                &table.outbox,
-                (&table.id_column, &records.ids),
-                (&table.route_column, routes),
-                on_row,
-            )
-            .await?;
-    }
-    let verdicts = verify_rows(&records.fingerprints, rows.iter().map(|(.., row)| row));
-    for table in tables {
-        let versions = rows
-            .iter()
-            .zip(&verdicts)
-            .filter_map(|((id, version, _), is_verified)| {
-                (*is_verified && *id == table.outbox.table.id).then_some(version)
-            });
-        let versions: Vec<&RowVersion> = versions.collect();
-        let deletion = database.delete_versions(&table.outbox, &table.id_column, &versions);
-        table.metrics.record_deleted(deletion.await?);
-    }
-    Ok(unverified_count + verdicts.iter().filter(|is_verified| !**is_verified).count())
-}
-
-/// Returns the fingerprint of the record that the row would produce in this topic, if any.
-fn fingerprint(
-    translator: &mut EventTranslator,
-    table: &CleanupTable,
-    row: &StoredRow,
-    topic: &str,
-) -> Option<Fingerprint> {
-    let event = event_from_row(table.outbox.table.id, row).ok()?;
-    let (id, _) = translator.identify(&event)?;
-    let translated = translator
-        .translate(&event, Position::from_table_row(Lsn::ZERO, 0))
-        .ok()??;
-    let record = translated.record();
-    let headers = record
-        .headers
-        .iter()
-        .map(|header| (header.name, header.value));
-    (record.topic == topic).then(|| Fingerprint::new(&id, record.key, record.value, headers))
-}
-
-impl Batcher {
-    fn push(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
-        // A dead letter is not proof of delivery.
-        if let Some((id, false)) = event_of(record) {
-            let id = String::from_utf8_lossy(&id).into_owned();
-            let fingerprint = Fingerprint::new(&id, record.key(), record.value(), record.headers());
-            self.batch.fingerprints.push(fingerprint);
-            self.batch.ids.push(id);
-        }
-        if self.batch.ids.len() < DELETE_BATCH_ROWS {
-            return ControlFlow::Continue(());
-        }
-        match self.sender.blocking_send(std::mem::take(&mut self.batch)) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(_) => ControlFlow::Break(()),
-        }
-    }
-}
-
-/// Warns if records have been removed from the topic, because their rows can never be cleaned up.
-fn warn_if_records_removed(topic: &str, extent: Option<&TopicExtent>, since: Option<i64>) {
-    let removed_until = extent
-        .into_iter()
-        .flat_map(|extent| extent.removed_until.values());
-    let removed_until = removed_until
-        .copied()
-        .flatten()
-        .filter(|until| *until < i64::MAX - 1)
-        .max();
-    if let (Some(removed_until), Some(since)) = (removed_until, since)
-        && removed_until > since + CLOCKS_MS
-    {
+    state: &TopicState,
+    (oldest_row, until): (Option<i64>, i64),
+    progress: &mut TopicProgress,
+) {
+    if state.is_compacted == Some(true) && !progress.has_reported_compaction {
+        progress.has_reported_compaction = true;
         tracing::warn!(
-            "Topic {topic} no longer contains the records for some rows that are still in the outbox. Delivery \
-             cannot be verified, so these rows will not be deleted. Set outboxd.cleanup.after to less than the \
-             topic's retention period, or delete rows by age with sql/cleanup.sql."
+            "Topic {topic} is compacted. Rows whose records are compacted away before cleanup reads them will not \
+             be deleted. Make sure that the topic's min.compaction.lag.ms is longer than outboxd.cleanup.after, or \
+             delete rows by age with sql/cleanup.sql."
+        );
+    }
+    let partitions = state.partitions.values();
+    let removed_until = partitions.filter_map(|partition| partition.removed_until);
+    let has_lost_records = match oldest_row {
+        Some(oldest) => removed_until
+            .max()
+            .is_some_and(|removed| removed.min(until) > oldest.saturating_add(CLOCK_SKEW_MS)),
+        // Without the rows' ages, an emptied partition is more likely to be idle.
+        None => removed_until
+            .filter(|removed| *removed < i64::MAX)
+            .any(|removed| {
+                progress
+                    .until
+                    .is_some_and(|since| removed > since + CLOCK_SKEW_MS)
+            }),
+    };
+    if has_lost_records && !progress.has_reported_removal {
+        progress.has_reported_removal = true;
+        tracing::warn!(
+            "Topic {topic} may no longer contain the records for some rows that are still in the outbox. Such rows \
+             will not be deleted, because their delivery cannot be verified. Set outboxd.cleanup.after to less than \
+             the topic's retention period, or delete rows by age with sql/cleanup.sql."
         );
     }
 }

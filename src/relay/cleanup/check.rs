@@ -3,8 +3,8 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::Config;
-use crate::model::{Finding, advice, sql};
-use crate::source::postgres::{Database, SourceError, StreamFacts, can_store_uuid, quoted};
+use crate::model::{Finding, TypeOid, advice, sql};
+use crate::source::postgres::{Database, SourceError, StreamFacts, quoted};
 
 /// Checks for problems that prevent cleanup, and for other jobs that delete outbox rows.
 ///
@@ -32,13 +32,40 @@ pub async fn check_cleanup(
         let table = &outbox.table.name;
         let mut columns = outbox.columns.iter().map(|column| &column.column);
         let id = columns.find(|column| column.name == config.router.id_column);
-        if id.is_some_and(|id| !can_store_uuid(id)) {
+        let number_types = [
+            TypeOid::INT2,
+            TypeOid::INT4,
+            TypeOid::INT8,
+            TypeOid::NUMERIC,
+        ];
+        let has_numeric_ids = id.is_some_and(|id| number_types.contains(&id.type_oid));
+        if has_numeric_ids && config.context_headers.is_none() {
             findings.push(Finding::warning(
                 format!(
-                    "outboxd.cleanup.after will not delete rows from {table}: the event ids are not UUIDs, so another \
-                     producer's record with the same id could be mistaken for proof of delivery."
+                    "outboxd.cleanup.after will not delete rows from {table}: the event ids are numbers and the records \
+                     do not name their connector, so another producer's record could be mistaken for proof of delivery."
                 ),
-                advice("delete old rows with sql/cleanup.sql, or use UUIDs as event ids"),
+                advice("set extended.headers.enabled=true, or delete old rows with sql/cleanup.sql"),
+            ));
+        }
+        if let Some(id) = id
+            && !database.has_lookup_index(outbox, &id.name).await?
+        {
+            // PostgreSQL cannot index a partitioned table concurrently.
+            let concurrently = match outbox.table.partitioned {
+                true => "",
+                false => "CONCURRENTLY ",
+            };
+            findings.push(Finding::warning(
+                format!(
+                    "Column {} of {table} has no index, so cleanup reads the whole table for each batch of records.",
+                    id.name
+                ),
+                sql(format!(
+                    "CREATE INDEX {concurrently}ON {} ({});",
+                    quoted(table),
+                    escape_identifier(&id.name)
+                )),
             ));
         }
         let facts = database.cleaning_facts(outbox, role).await?;

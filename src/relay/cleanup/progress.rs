@@ -1,13 +1,18 @@
 //! Tracks the cleanup read position in each topic and selects the records to read next.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::survey::Survey;
+use crate::model::RelationId;
 use crate::sink::{Offsets, Span, TimeWindow};
 
-/// The cleanup progress of all topics, preserved across reconnects.
+/// The cleanup progress of all topics and tables, preserved across reconnects.
 #[derive(Clone, Default)]
-pub(in crate::relay) struct CleanupProgress(Arc<Mutex<BTreeMap<String, TopicProgress>>>);
+pub(in crate::relay) struct CleanupProgress {
+    topics: Arc<Mutex<BTreeMap<String, TopicProgress>>>,
+    surveys: Arc<Mutex<HashMap<RelationId, Survey>>>,
+}
 
 /// The cleanup progress of one topic. Times are milliseconds since the Unix epoch.
 #[derive(Debug, Default)]
@@ -18,12 +23,20 @@ pub(super) struct TopicProgress {
     offsets: Offsets,
     /// Past observations of the topic's end offsets, oldest first.
     end_offset_history: VecDeque<(i64, Offsets)>,
+    /// Whether the topic could not be read while no table was known to have rows for it.
+    pub(super) is_ignored: bool,
+    pub(super) has_reported_compaction: bool,
+    pub(super) has_reported_removal: bool,
 }
 
 impl CleanupProgress {
     pub(super) fn with<T>(&self, topic: &str, f: impl FnOnce(&mut TopicProgress) -> T) -> T {
-        let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         f(topics.entry(topic.to_owned()).or_default())
+    }
+
+    pub(super) fn surveys(&self) -> MutexGuard<'_, HashMap<RelationId, Survey>> {
+        self.surveys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

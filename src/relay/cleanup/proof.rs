@@ -2,11 +2,10 @@
 //!
 //! The id alone is not enough: several rows can share an id, and a row can change after it is sent.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
-use crate::relay::event::ids::decode_id;
+use crate::relay::audit::proof::{Digest, Evidence, Origin};
 
 /// Headers that describe the process or the position, not the event.
 const VOLATILE_HEADERS: [&str; 2] = ["__debezium.context.", "__outboxd.position."];
@@ -14,17 +13,15 @@ const VOLATILE_HEADERS: [&str; 2] = ["__debezium.context.", "__outboxd.position.
 /// Hashes of a record's contents, or of the record that a row would produce.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fingerprint {
-    /// The hash of the id, key and value.
-    content: u64,
+    /// The digest of the topic, id, key and value.
+    content: Digest,
     /// The hashes of each header's name and value.
     headers: Vec<(u64, u64)>,
 }
 
 impl Fingerprint {
     pub(super) fn new<'h>(
-        id: &str,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
+        content: Digest,
         headers: impl Iterator<Item = (&'h str, Option<&'h [u8]>)>,
     ) -> Self {
         let headers = headers.filter(|(name, _)| {
@@ -33,13 +30,9 @@ impl Fingerprint {
                 .any(|prefix| name.starts_with(prefix))
         });
         Self {
-            content: hash((
-                id,
-                key.map(strip_json_wrapper),
-                value.map(strip_json_wrapper),
-            )),
+            content,
             headers: headers
-                .map(|(name, value)| (hash(name), hash(value.map(strip_json_wrapper))))
+                .map(|(name, value)| (hash(name), hash(value)))
                 .collect(),
         }
     }
@@ -61,7 +54,7 @@ pub(super) fn verify_rows<'r>(
     records: &[Fingerprint],
     rows: impl Iterator<Item = &'r Fingerprint>,
 ) -> Vec<bool> {
-    let mut by_content: HashMap<u64, Vec<(usize, &Fingerprint)>> = HashMap::new();
+    let mut by_content: HashMap<Digest, Vec<(usize, &Fingerprint)>> = HashMap::new();
     // For each row: the number of matching records, and the maximum number of rows matched by any
     // one of those records.
     let mut tallies = Vec::new();
@@ -89,12 +82,16 @@ pub(super) fn verify_rows<'r>(
         .collect()
 }
 
-/// Strips `JsonConverter` quotes or schema, so that changing the converter does not block cleanup.
-fn strip_json_wrapper(bytes: &[u8]) -> Cow<'_, [u8]> {
-    match bytes.starts_with(b"\"") || bytes.starts_with(br#"{"schema":"#) {
-        true => decode_id(bytes),
-        false => Cow::Borrowed(bytes),
-    }
+/// Returns whether a record can prove that one of this connector's rows was delivered.
+pub(super) fn is_proof(evidence: &Evidence<'_>) -> bool {
+    let is_number = |id: &[u8]| id.iter().all(|byte| b"0123456789-.".contains(byte));
+    !evidence.is_dead_letter
+        && match evidence.origin {
+            Origin::Own => true,
+            // Other producers count from 1 too.
+            Origin::Unnamed => !is_number(&evidence.id),
+            Origin::Other => false,
+        }
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -104,12 +101,44 @@ fn hash(value: impl Hash) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::OutgoingRecord;
 
     fn event(key: &str, value: &str, headers: &[(&str, &str)]) -> Fingerprint {
         let headers = headers
             .iter()
             .map(|(name, value)| (*name, Some(value.as_bytes())));
-        Fingerprint::new("id", Some(key.as_bytes()), Some(value.as_bytes()), headers)
+        Fingerprint::new(digest(key, value), headers)
+    }
+
+    fn digest(key: &str, value: &str) -> Digest {
+        let record = OutgoingRecord {
+            topic: "topic",
+            partition: None,
+            key: Some(key.as_bytes()),
+            value: Some(value.as_bytes()),
+            timestamp: None,
+            headers: Default::default(),
+        };
+        Digest::of_row(b"id", &record)
+    }
+
+    #[test]
+    fn numeric_id_is_proof_only_if_record_names_connector() {
+        for (id, origin, is_dead_letter, expected) in [
+            ("17", Origin::Own, false, true),
+            ("17", Origin::Own, true, false),
+            ("17", Origin::Unnamed, false, false),
+            ("evt_17", Origin::Unnamed, false, true),
+            ("evt_17", Origin::Other, false, false),
+        ] {
+            let evidence = Evidence {
+                id: id.as_bytes().into(),
+                digest: digest("a", "1"),
+                is_dead_letter,
+                origin,
+            };
+            assert_eq!(is_proof(&evidence), expected, "{id}");
+        }
     }
 
     #[test]
@@ -123,9 +152,10 @@ mod tests {
             event("b", "1", &[("type", "x")]),
             event("a", "2", &[("type", "x")]),
             event("a", "1", &[("type", "y")]),
+            event("\"a\"", "1", &[("type", "x")]),
             event(
-                "\"a\"",
-                r#"{"schema":{},"payload":"1"}"#,
+                "a",
+                "1",
                 &[
                     ("type", "x"),
                     ("added", "z"),
@@ -135,7 +165,7 @@ mod tests {
         ];
         assert_eq!(
             verify_rows(&[record], rows.iter()),
-            [false, false, false, true]
+            [false, false, false, false, true]
         );
     }
 

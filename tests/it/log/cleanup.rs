@@ -15,6 +15,14 @@ async fn remaining_keys(database: &TestDatabase) -> Option<String> {
     database.query_text(sql).await
 }
 
+/// Waits until no row has this key, and returns the keys that remain.
+async fn wait_until_deleted(database: &TestDatabase, key: &str) -> String {
+    eventually(&format!("row {key} is deleted"), async || {
+        Some(remaining_keys(database).await.unwrap_or_default()).filter(|keys| !keys.contains(key))
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_delivered_rows_are_deleted() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -145,12 +153,16 @@ async fn check_reports_missing_privilege_and_unsafe_cron_job() {
     database.execute(&grant).await;
     let output = setup.run_command("check", &[]);
     assert!(!output.stdout.contains("GRANT DELETE"), "{output}");
-    assert!(!output.stdout.contains("not UUIDs"), "{output}");
+    assert!(!output.stdout.contains("ids are numbers"), "{output}");
+    assert!(!output.stdout.contains("CREATE INDEX"), "{output}");
     // Numeric IDs can collide with those of another producer.
     let numeric_ids = "ALTER TABLE outbox ALTER COLUMN id TYPE bigint USING 1";
     database.execute(numeric_ids).await;
     let output = setup.run_command("check", &[]);
-    assert!(output.stdout.contains("not UUIDs"), "{output}");
+    assert!(output.stdout.contains("ids are numbers"), "{output}");
+    setup.set("extended.headers.enabled", "true");
+    let output = setup.run_command("check", &[]);
+    assert!(!output.stdout.contains("ids are numbers"), "{output}");
     database
         .execute(&format!("DROP OWNED BY {name}; DROP ROLE {name}"))
         .await;
@@ -228,4 +240,125 @@ async fn old_event_timestamp_does_not_shorten_retention() {
         "{:?}",
         written_at.elapsed()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_with_text_ids_are_deleted() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    database
+        .execute("ALTER TABLE outbox ALTER COLUMN id TYPE text")
+        .await;
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.cleanup.after", "1 second");
+    let _outboxd = setup.start().await;
+    // Without context headers, the record with id 7 could be another producer's.
+    database
+        .execute("INSERT INTO outbox VALUES ('7', 'claim', 'number', 't', '{}'), ('evt_0''1', 'claim', 'text', 't', '{}')")
+        .await;
+    assert_eq!(wait_until_deleted(&database, "text").await, "number");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn integer_id_needs_record_of_same_connector() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    database
+        .execute(
+            "ALTER TABLE outbox ALTER COLUMN id TYPE int USING 1;
+             INSERT INTO outbox VALUES (1, 'claim', 'other', 't', '{}'), (2, 'claim', 'unnamed', 't', '{}')",
+        )
+        .await;
+    let claims = format!("{}.claim.events", database.name);
+    topic::create(&database.services.kafka, &claims, 1).await;
+    for (id, key, connector) in [
+        ("1", "other", Some("another")),
+        ("2", "unnamed", None),
+        ("not a number", "invalid", None),
+    ] {
+        let mut headers = OwnedHeaders::new().insert(Header {
+            key: "id",
+            value: Some(id),
+        });
+        if connector.is_some() {
+            headers = headers.insert(Header {
+                key: "__debezium.context.connectorLogicalName",
+                value: connector,
+            });
+        }
+        let record = BaseRecord::to(&claims).key(key).payload("{}");
+        topic::write_record(&database.services.kafka, record.headers(headers));
+    }
+    let mut setup = Setup::new(&database);
+    setup.set("extended.headers.enabled", "true");
+    setup.set("outboxd.cleanup.after", "1 second");
+    let _outboxd = setup.start().await;
+    database
+        .execute("INSERT INTO outbox VALUES (3, 'claim', 'sent', 't', '{}')")
+        .await;
+    assert_eq!(wait_until_deleted(&database, "sent").await, "other unnamed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_table_is_not_scanned_to_find_new_topics() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let insert_unsent = "INSERT INTO outbox SELECT gen_random_uuid(), 'unsent', 'x', 't', '{}' FROM generate_series(1, 5000)";
+    database.execute(insert_unsent).await;
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.cleanup.after", "1 second");
+    let outboxd = setup.start().await;
+    let rows = "outboxd_table_rows,table=\"public.outbox\"";
+    let wait_for_rows = async |expected: f64| {
+        eventually("the table is surveyed", async || {
+            (outboxd.metric(rows).await? == expected).then_some(())
+        })
+        .await;
+    };
+    wait_for_rows(5000.0).await;
+    let send_and_wait = async |route: &str| {
+        let insert = format!(
+            "INSERT INTO outbox VALUES (gen_random_uuid(), '{route}', '{route}', 't', '{{}}')"
+        );
+        database.execute(&insert).await;
+        wait_until_deleted(&database, route).await;
+    };
+    // The first deletion is followed by a second survey.
+    let delete_unsent =
+        "DELETE FROM outbox WHERE id IN (SELECT id FROM outbox WHERE aggregate_id = 'x' LIMIT 1)";
+    database.execute(delete_unsent).await;
+    send_and_wait("first").await;
+    wait_for_rows(4999.0).await;
+    // Any later survey would notice this deletion.
+    database.execute(delete_unsent).await;
+    send_and_wait("second").await;
+    send_and_wait("third").await;
+    assert_eq!(outboxd.metric(rows).await, Some(4999.0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compacted_topic_and_missing_index_are_reported() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    database
+        .execute("ALTER TABLE outbox DROP CONSTRAINT outbox_pkey, ADD seq bigserial PRIMARY KEY")
+        .await;
+    let claims = format!("{}.claim.events", database.name);
+    let compact = [("cleanup.policy", "compact")];
+    topic::create_with_config(&database.services.kafka, &claims, 1, &compact).await;
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.cleanup.after", "1 second");
+    let mut outboxd = setup.start().await;
+    for key in ["first", "second"] {
+        database.insert_event(key, "{}").await;
+        wait_until_deleted(&database, key).await;
+    }
+    assert_eq!(outboxd.stop().await, 0);
+    let compacted = format!("Topic {claims} is compacted");
+    let log = outboxd.log();
+    assert_eq!(log.matches(&compacted).count(), 1, "{log}");
+
+    database.insert_event("sample", "{}").await;
+    let index = "CREATE INDEX CONCURRENTLY ON \"public\".\"outbox\" (\"id\");";
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(0, &[&compacted, index]);
+    database.execute(index).await;
+    let output = setup.run_command("check", &[]);
+    assert!(!output.stdout.contains("CREATE INDEX"), "{output}");
 }

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::rows::in_list_condition;
+use super::rows::one_of_condition;
 use crate::model::{Column, TypeOid};
 use crate::source::postgres::stream::TEXT_FORMAT_SETTINGS;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, StoredRow};
@@ -81,17 +81,58 @@ impl Database {
             .collect())
     }
 
-    /// Passes each row with one of these ids and routes to the callback, in the stream's format.
+    /// Returns the size in bytes of each table with its partitions, without reading it.
+    pub(crate) async fn table_sizes(
+        &self,
+        tables: &[OutboxFacts],
+    ) -> Result<Vec<i64>, SourceError> {
+        let ids: Vec<u32> = tables.iter().map(|outbox| outbox.table.id.0).collect();
+        let sql = "SELECT COALESCE((SELECT sum(pg_catalog.pg_relation_size(relid)) FROM pg_catalog.pg_partition_tree(t.id::regclass)),
+                                   pg_catalog.pg_relation_size(t.id::regclass), 0)::bigint
+                   FROM unnest($1::oid[]) WITH ORDINALITY AS t(id, n) ORDER BY n";
+        let rows = self
+            .query("measuring the outbox tables", sql, &[&ids])
+            .await?;
+        Ok(rows.iter().map(|row| row.get(0)).collect())
+    }
+
+    /// Returns whether the table, or each of its partitions, has an index that finds a row by
+    /// this column.
+    pub(crate) async fn has_lookup_index(
+        &self,
+        outbox: &OutboxFacts,
+        column: &str,
+    ) -> Result<bool, SourceError> {
+        let sql = "SELECT COALESCE(bool_and(EXISTS (
+                       SELECT FROM pg_catalog.pg_index i
+                       JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+                       JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
+                       JOIN pg_catalog.pg_am m ON m.oid = x.relam
+                       WHERE i.indrelid = c.oid AND a.attname::text = $2 AND i.indisvalid AND i.indpred IS NULL
+                         AND m.amname IN ('btree', 'hash'))), true)
+                   FROM pg_catalog.pg_class c
+                   WHERE c.relkind = 'r'
+                     AND c.oid IN (SELECT $1::oid UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree($1::oid::regclass))";
+        let operation = "checking the outbox table's indexes";
+        let row = self
+            .query_one(operation, sql, &[&outbox.table.id.0, &column])
+            .await?;
+        Ok(row.get(0))
+    }
+
+    /// Passes each row with one of these ids, and one of the routes if given, to the callback, in
+    /// the stream's format.
     pub(crate) async fn for_each_event(
         &self,
         outbox: &OutboxFacts,
         (id, ids): (&Column, &[String]),
-        routes: (&str, &[String]),
+        routes: Option<(&Column, &[String])>,
         mut on_row: impl FnMut(RowVersion, &StoredRow),
     ) -> Result<(), SourceError> {
-        let Some(condition) = events_condition((id, ids), routes) else {
-            return Ok(());
-        };
+        let mut condition = one_of_condition(id, ids);
+        if let Some((route, routes)) = routes {
+            condition = format!("{condition} AND {}", one_of_condition(route, routes));
+        }
         let columns = outbox.relation().columns;
         let columns: Vec<String> = columns
             .iter()
@@ -192,36 +233,6 @@ fn row_version(id: &Column) -> String {
         "pg_catalog.concat_ws(' ', ctid, tableoid, xmin, {})",
         escape_identifier(&id.name)
     )
-}
-
-/// Returns the condition that matches these ids and routes, or `None` if none of the ids is a UUID.
-fn events_condition(
-    (id, ids): (&Column, &[String]),
-    (route, routes): (&str, &[String]),
-) -> Option<String> {
-    // Cast to the column's type so that the index is used.
-    let type_name = match id.type_oid {
-        TypeOid::UUID => "uuid",
-        TypeOid::BPCHAR => "bpchar",
-        _ => "text",
-    };
-    // An id that is not a UUID could also belong to another producer's event.
-    let ids = ids
-        .iter()
-        .filter(|value| can_store_uuid(id) && is_uuid(value));
-    let ids: Vec<String> = ids.map(|id| escape_literal(id)).collect();
-    (!ids.is_empty()).then(|| {
-        format!(
-            "{} = ANY (ARRAY[{}]::{type_name}[]) AND {}",
-            escape_identifier(&id.name),
-            ids.join(", "),
-            in_list_condition(route, routes)
-        )
-    })
-}
-
-fn is_uuid(id: &str) -> bool {
-    uuid::Uuid::try_parse(id).is_ok()
 }
 
 /// Returns whether the column type can store globally unique ids (UUIDs, as opposed to numbers).

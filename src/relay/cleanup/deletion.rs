@@ -1,0 +1,195 @@
+//! Collects records into batches, and deletes the rows whose delivery a batch proves.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use tokio::sync::mpsc;
+
+use super::proof::{Fingerprint, is_proof, verify_rows};
+use super::survey::CleanupTable;
+use crate::model::{Lsn, RelationId};
+use crate::relay::audit::proof::{Digest, Evidence};
+use crate::relay::event::event_from_row;
+use crate::sink::ConsumedRecord;
+use crate::source::postgres::{Database, RowVersion, SourceError, StoredRow};
+use crate::translate::{EventTranslator, Position};
+
+/// The number of rows deleted per transaction.
+const DELETE_BATCH_ROWS: usize = 1000;
+
+/// A batch of records from any number of topics.
+#[derive(Default)]
+pub(super) struct RecordBatch {
+    ids_by_topic: BTreeMap<String, BTreeSet<String>>,
+    fingerprints: Vec<Fingerprint>,
+}
+
+/// A collector that forwards records in batches.
+pub(super) struct Batcher {
+    connector: String,
+    batch: RecordBatch,
+    sender: mpsc::Sender<RecordBatch>,
+}
+
+/// The deletions of one cleanup run.
+pub(super) struct Deleter<'a> {
+    database: &'a Database,
+    translator: &'a mut EventTranslator,
+    pub(super) tables: &'a mut [CleanupTable],
+    /// The time before which a record must have been delivered, in Unix milliseconds.
+    pub(super) until: i64,
+    /// For each topic, the number of kept rows that share an id with one of its records.
+    unverified_rows: BTreeMap<String, usize>,
+}
+
+/// A row whose id occurs in a record of the row's topic.
+struct Candidate {
+    table: RelationId,
+    version: RowVersion,
+    topic: String,
+    fingerprint: Fingerprint,
+}
+
+impl Batcher {
+    pub(super) fn new(connector: String, sender: mpsc::Sender<RecordBatch>) -> Self {
+        Self {
+            connector,
+            batch: RecordBatch::default(),
+            sender,
+        }
+    }
+
+    pub(super) fn push(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
+        if let Some(evidence) = Evidence::of_record(record, &self.connector).filter(is_proof)
+            && let Ok(id) = str::from_utf8(&evidence.id)
+        {
+            let ids = self.batch.ids_by_topic.entry(record.topic().to_owned());
+            ids.or_default().insert(id.to_owned());
+            let fingerprint = Fingerprint::new(evidence.digest, record.headers());
+            self.batch.fingerprints.push(fingerprint);
+        }
+        if self.batch.fingerprints.len() < DELETE_BATCH_ROWS {
+            return ControlFlow::Continue(());
+        }
+        match self.sender.blocking_send(std::mem::take(&mut self.batch)) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    }
+
+    /// Forwards the last batch and closes the channel.
+    pub(super) async fn flush(self) {
+        // The receiver is closed if a deletion has failed.
+        let _ = self.sender.send(self.batch).await;
+    }
+}
+
+impl<'a> Deleter<'a> {
+    pub(super) fn new(
+        database: &'a Database,
+        translator: &'a mut EventTranslator,
+        tables: &'a mut [CleanupTable],
+        until: i64,
+    ) -> Self {
+        Self {
+            database,
+            translator,
+            tables,
+            until,
+            unverified_rows: BTreeMap::new(),
+        }
+    }
+
+    /// Deletes the rows whose delivery is verified by `records`.
+    pub(super) async fn delete_verified_rows(
+        &mut self,
+        records: &RecordBatch,
+    ) -> Result<(), SourceError> {
+        let rows = self.find_candidates(records).await?;
+        let fingerprints = rows.iter().map(|row| &row.fingerprint);
+        let verdicts = verify_rows(&records.fingerprints, fingerprints);
+        let mut verified = Vec::new();
+        for (row, is_verified) in rows.into_iter().zip(verdicts) {
+            match is_verified {
+                true => verified.push(row),
+                false => *self.unverified_rows.entry(row.topic).or_default() += 1,
+            }
+        }
+        for table in self.tables.iter_mut() {
+            let rows = verified.iter();
+            let rows = rows.filter(|row| row.table == table.outbox.table.id);
+            let versions: Vec<&RowVersion> = rows.map(|row| &row.version).collect();
+            let deleted = self
+                .database
+                .delete_versions(&table.outbox, &table.id_column, &versions)
+                .await?;
+            table.metrics.record_deleted(deleted);
+            table.has_deletions |= deleted > 0;
+        }
+        Ok(())
+    }
+
+    /// Logs the rows that were kept since the last report.
+    pub(super) fn report_unverified_rows(&mut self) {
+        for (topic, count) in std::mem::take(&mut self.unverified_rows) {
+            tracing::warn!(
+                "{count} outbox rows were not deleted even though topic {topic} contains records with the \
+                 same ids: the key, value or headers differ, or there are fewer records than rows. Either an id \
+                 was reused, or a row or the configuration changed after delivery. When the rows are no longer \
+                 needed, delete them by age with sql/cleanup.sql."
+            );
+        }
+    }
+
+    async fn find_candidates(
+        &mut self,
+        records: &RecordBatch,
+    ) -> Result<Vec<Candidate>, SourceError> {
+        let mut candidates = Vec::new();
+        for table in self.tables.iter() {
+            // Rows written after the survey can route to any topic.
+            let has_all_topics = table.survey.covers(self.until);
+            let ids: Vec<String> = records
+                .ids_by_topic
+                .iter()
+                .filter(|(topic, _)| !has_all_topics || table.survey.topics.contains_key(*topic))
+                .flat_map(|(_, ids)| ids.iter().cloned())
+                .collect();
+            if ids.is_empty() {
+                continue;
+            }
+            let on_row = |version, row: &StoredRow| {
+                let id = table.outbox.table.id;
+                candidates.extend(to_candidate(self.translator, records, (id, version), row));
+            };
+            self.database
+                .for_each_event(&table.outbox, (&table.id_column, &ids), None, on_row)
+                .await?;
+        }
+        Ok(candidates)
+    }
+}
+
+/// Translates a row. Returns `None` unless the batch has a record with its topic and id.
+fn to_candidate(
+    translator: &mut EventTranslator,
+    records: &RecordBatch,
+    (table, version): (RelationId, RowVersion),
+    row: &StoredRow,
+) -> Option<Candidate> {
+    let event = event_from_row(table, row).ok()?;
+    let (id, _) = translator.identify(&event)?;
+    let translated = translator
+        .translate(&event, Position::from_table_row(Lsn::ZERO, 0))
+        .ok()??;
+    let record = translated.record();
+    records.ids_by_topic.get(record.topic)?.get(&id)?;
+    let headers = record.headers.iter();
+    let headers = headers.map(|header| (header.name, header.value));
+    Some(Candidate {
+        table,
+        version,
+        topic: record.topic.to_owned(),
+        fingerprint: Fingerprint::new(Digest::of_row(id.as_bytes(), &record), headers),
+    })
+}

@@ -1,0 +1,175 @@
+//! Scans an outbox table for its topics, size and oldest row, as rarely as possible.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use super::{CleanupTask, unix_millis};
+use crate::model::Column;
+use crate::ops::TableMetrics;
+use crate::relay::audit::TIME_ZONE_MS;
+use crate::relay::error::RelayError;
+use crate::relay::replay::sole_timestamp_column;
+use crate::source::postgres::{Database, OutboxFacts, SourceError};
+use crate::translate::EventTranslator;
+
+/// The interval between surveys while the delivered topics reveal every new topic.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The interval between surveys once the list of delivered topics is full.
+const FULL_LIST_SURVEY_INTERVAL: Duration = Duration::from_secs(3600);
+/// The length at which the list of delivered topics stops growing.
+const MAX_DELIVERED_TOPICS: usize = 1000;
+/// The size up to which a table is surveyed in every run.
+const SMALL_TABLE_BYTES: i64 = 128 * 1024;
+
+/// The result of scanning a table. Times are milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Survey {
+    started_at: i64,
+    /// The topics that the rows route to, each with the creation time of its oldest row, if known.
+    pub(super) topics: BTreeMap<String, Option<i64>>,
+    /// Whether the survey followed deletions, so that it does not count a backlog of old rows.
+    is_settled: bool,
+}
+
+/// An outbox table being cleaned up.
+pub(super) struct CleanupTable {
+    pub(super) outbox: OutboxFacts,
+    pub(super) id_column: Column,
+    route_column: String,
+    pub(super) survey: Survey,
+    pub(super) metrics: TableMetrics,
+    /// Whether this run has deleted rows.
+    pub(super) has_deletions: bool,
+}
+
+/// The surveys of one cleanup run.
+pub(super) struct Surveyor<'a> {
+    task: &'a CleanupTask,
+    database: &'a Database,
+    interval: Duration,
+}
+
+impl Survey {
+    /// Returns whether the survey saw every remaining row that was delivered before `time`.
+    pub(super) fn covers(&self, time: i64) -> bool {
+        self.started_at >= time
+    }
+}
+
+impl<'a> Surveyor<'a> {
+    pub(super) fn new(task: &'a CleanupTask, database: &'a Database, topic_count: usize) -> Self {
+        let interval = match topic_count < MAX_DELIVERED_TOPICS {
+            true => SURVEY_INTERVAL,
+            false => FULL_LIST_SURVEY_INTERVAL,
+        };
+        Self {
+            task,
+            database,
+            interval,
+        }
+    }
+
+    /// Registers the outbox tables with the translator, and surveys those that are due.
+    pub(super) async fn load_tables(
+        &self,
+        translator: &mut EventTranslator,
+    ) -> Result<Vec<CleanupTable>, RelayError> {
+        let stream = self.database.stream_facts(&self.task.config.source).await?;
+        let sizes = self.database.table_sizes(&stream.tables).await?;
+        let due_before = unix_millis(SystemTime::now() - self.interval);
+        let mut tables = Vec::new();
+        for (outbox, size) in stream.tables.into_iter().zip(sizes) {
+            let relation = outbox.relation();
+            translator.register_relation(&relation, &outbox.facts)?;
+            let columns = translator.plan(relation.id).and_then(|plan| {
+                let column = |index: usize| relation.columns.get(index);
+                Some((column(plan.id_column())?, column(plan.route_column())?))
+            });
+            let Some((id, route)) = columns else {
+                continue;
+            };
+            let survey = self.task.progress.surveys().get(&relation.id).cloned();
+            let mut table = CleanupTable {
+                metrics: self
+                    .task
+                    .status
+                    .table_metrics(&outbox.table.name.to_string()),
+                outbox,
+                id_column: id.clone(),
+                route_column: route.name.clone(),
+                survey: survey.unwrap_or_default(),
+                has_deletions: false,
+            };
+            if size <= SMALL_TABLE_BYTES || !table.survey.covers(due_before) {
+                self.survey(translator, &mut table).await?;
+            }
+            tables.push(table);
+        }
+        Ok(tables)
+    }
+
+    /// Repeats a survey once after the first deletions that follow it. Otherwise the metrics would
+    /// report a deleted backlog until the next survey.
+    pub(super) async fn settle(
+        &self,
+        translator: &mut EventTranslator,
+        table: &mut CleanupTable,
+    ) -> Result<(), SourceError> {
+        if table.has_deletions && !table.survey.is_settled {
+            self.survey(translator, table).await?;
+        }
+        Ok(())
+    }
+
+    async fn survey(
+        &self,
+        translator: &mut EventTranslator,
+        table: &mut CleanupTable,
+    ) -> Result<(), SourceError> {
+        let (outbox, id) = (&table.outbox, table.outbox.table.id);
+        let event_time = self.task.config.router.timestamp_column.clone();
+        let is_creation_time = event_time.is_none();
+        let time_column = event_time.or_else(|| sole_timestamp_column(outbox));
+        let started_at = unix_millis(SystemTime::now());
+        let groups = self
+            .database
+            .rows_by_route(outbox, &table.route_column, time_column.as_deref())
+            .await?;
+        let mut topics = BTreeMap::new();
+        for group in &groups {
+            let oldest = group.oldest.map(|seconds| (seconds * 1000.0) as i64);
+            // A time in the future, such as an expiry, is not a creation time.
+            let oldest = oldest.filter(|at| is_creation_time && *at <= started_at + TIME_ZONE_MS);
+            let route = group.route.as_deref().unwrap_or_default();
+            for destination in translator.destinations(id, route) {
+                let known = topics
+                    .entry(destination.topic.to_string())
+                    .or_insert(oldest);
+                *known = oldest.min(*known);
+            }
+        }
+        let oldest = groups.iter().filter_map(|group| group.oldest);
+        let rows = groups.iter().map(|group| group.rows).sum();
+        table.metrics.set_size(rows, oldest.reduce(f64::min));
+        table.survey = Survey {
+            started_at,
+            topics,
+            is_settled: table.has_deletions,
+        };
+        let survey = table.survey.clone();
+        self.task.progress.surveys().insert(id, survey);
+        Ok(())
+    }
+}
+
+/// Returns the creation time of the oldest surveyed row, or `None` if any row's age is unknown.
+pub(super) fn oldest_row(tables: &[CleanupTable]) -> Option<i64> {
+    let times = tables.iter().flat_map(|table| table.survey.topics.values());
+    times.copied().min().flatten()
+}
+
+/// Returns the creation time of the oldest surveyed row that routes to a topic, like [`oldest_row`].
+pub(super) fn oldest_row_of_topic(tables: &[CleanupTable], topic: &str) -> Option<i64> {
+    let times = tables.iter().map(|table| table.survey.topics.get(topic));
+    times.flatten().copied().min().flatten()
+}
