@@ -11,7 +11,8 @@ use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode};
 use crate::model::TopicName;
 use crate::relay::findings::{self, Finding, Fix, Severity, SlotUse};
 use crate::relay::{
-    check_change_tables, check_cleanup, check_polled_tables, check_standby_lag, inspect_server,
+    GapList, check_change_tables, check_cleanup, check_polled_tables, check_standby_lag,
+    inspect_server,
 };
 use crate::sink::{self, ServiceBusOptions, SinkOptions};
 use crate::source::postgres::{Database, Facts, SnapshotMode, try_replication_login};
@@ -186,6 +187,7 @@ async fn check_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
     if let Ok(history) = database.slot_history(source, &facts.stream).await {
         findings.extend(findings::check_slot_history(history, &facts.stream, config));
     }
+    findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
     if let Ok(cleanup_findings) = check_cleanup(&database, config, &facts.stream).await {
         findings.extend(cleanup_findings);
     }

@@ -6,6 +6,7 @@ mod config_args;
 mod events;
 mod explain;
 mod files;
+mod gaps;
 mod health;
 mod http_client;
 mod init;
@@ -119,11 +120,12 @@ enum Command {
     Peek(peek::PeekArgs),
     /// Compare the outbox with the topics and list missing events.
     ///
-    /// Events are matched by their id header. Pending events do not count as missing. Use --send to
-    /// send the missing events.
+    /// A row is delivered if its topic has a record with the same id, key and value. Otherwise it
+    /// is pending, missing or unknown. Use --send to send the missing events.
     ///
-    /// Exit codes: 0 no events are missing, or all missing events were sent; 1 events are missing
-    /// or dead, or the result is inconclusive; 2 invalid configuration.
+    /// Exit codes: 0 every row is delivered, pending or was sent; 1 events are missing, dead or
+    /// unknown, no row matches, or (with --all or --gap) a gap is not proven; 2 invalid
+    /// configuration.
     Audit(audit::AuditArgs),
     /// Trace an event from its row to its topic, partition and offset.
     ///
@@ -172,8 +174,8 @@ enum Command {
     Setup(setup::SetupArgs),
     /// Show delivery status: pending events, lag and the active reader.
     ///
-    /// Exit codes: 0 healthy; 1 the source is missing or unusable, there are dead rows, or (with
-    /// --for-upgrade) some events have not been delivered yet.
+    /// Exit codes: 0 healthy; 1 the source is missing or unusable, there are dead rows or open
+    /// gaps, or (with --for-upgrade) some events have not been delivered yet.
     Status(status::StatusArgs),
     /// Permanently skip an undeliverable event in PostgreSQL's WAL.
     ///
@@ -186,6 +188,8 @@ enum Command {
     Skip(skip::SkipArgs),
     /// List, retry or discard dead rows of a polled outbox.
     Dead(dead::DeadArgs),
+    /// List or close gaps: periods in which events may have bypassed the WAL stream.
+    Gaps(gaps::GapsArgs),
 }
 
 /// Parses the command line and runs the command.
@@ -218,6 +222,7 @@ pub fn main() -> ExitCode {
         Command::Status(status) => status.execute().into(),
         Command::Skip(skip) => skip.execute().into(),
         Command::Dead(dead) => dead.execute().into(),
+        Command::Gaps(gaps) => gaps.execute().into(),
     }
 }
 

@@ -7,6 +7,7 @@ mod column_type;
 mod common_names;
 mod error_chain;
 mod finding;
+mod gap;
 mod java_pattern;
 mod lsn;
 mod name;
@@ -24,6 +25,7 @@ mod table;
 mod test_hooks;
 mod transaction;
 mod type_oid;
+mod uuid_text;
 
 pub use capture::CaptureView;
 pub use class::ErrorClass;
@@ -33,6 +35,7 @@ pub use common_names::find_common_name;
 pub(crate) use error_chain::ErrorChain;
 pub use finding::{Finding, Fix, Severity};
 pub(crate) use finding::{advice, sql};
+pub(crate) use gap::{GapState, GapView};
 pub use java_pattern::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError,
 };
@@ -57,6 +60,7 @@ pub use table::{
 };
 pub(crate) use test_hooks::{client_address, scale_interval};
 pub use transaction::{Begin, Timestamp, Xid};
+pub(crate) use uuid_text::canonical_uuid;
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

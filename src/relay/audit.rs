@@ -1,162 +1,391 @@
-//! Compares outbox tables with the topics, by the header that has an event's id. `table` reads the ids of the
-//! rows, `topics` looks for them in the topics, `waiting` knows those that are still to come, and `absent` judges the rest.
+//! Compares outbox rows with the records in their topics.
 //!
-//! What is delivered meanwhile is never missing: the place in the log is noted before the tables are read, and the
-//! topics are read after them. A row that is not in the topics either comes behind that place, or never will.
+//! Each row is delivered, pending, missing or unknown.
+//!
+//! - `proof` defines when a record proves a row, and `ledger` applies that to many rows.
+//! - `rows` reads the tables, `search` the topics, and `pending` what is still to be delivered.
+//! - `verdict` and `compaction` judge the rows that have no record.
+//! - `find` and `trace` locate individual events.
 
-mod absent;
+mod compaction;
 mod find;
-mod table;
-pub(super) mod topics;
-mod waiting;
+mod ledger;
+mod pending;
+pub(super) mod proof;
+mod rows;
+mod search;
+mod trace;
+mod verdict;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+pub use find::{Absence, Whereabouts, WrittenRow};
+pub(super) use rows::id_column;
+pub use trace::Place;
+pub(super) use verdict::Assumptions;
 
 use super::error::RelayError;
 use super::replay::{Replay, Selection};
-use crate::config::{AnyConfig, Common, PoisonPolicy};
-use crate::relay::event::ids::IdSet;
-use crate::sink::{KafkaOptions, SinkOptions};
+use crate::config::{AnyConfig, Common};
+use crate::model::TableName;
+use crate::relay::event::ids::{IdHash, IdSet};
+use crate::sink::{BrokerError, SinkOptions, TopicReader};
 use crate::source::postgres::SourceError;
-use topics::Seeing;
-use waiting::{Bookmark, dead_among, leave_out_unmarked};
+use crate::source::table::{RowCondition, StoredRow};
+use proof::Digest;
+use rows::{AuditedRow, Order, Output, for_each_row};
+use search::Search;
+use trace::Trace;
+use verdict::{Doubt, Judge, Verdict};
 
-pub use absent::MissingEvent;
-pub use find::{Absence, Place, Whereabouts, WrittenRow};
+/// The maximum number of rows that are compared in one pass.
+const MAX_ROWS: usize = 4 * 1024 * 1024;
+/// The assumed maximum difference between the clocks of applications, databases and brokers.
+pub(super) const CLOCK_SKEW_MS: i64 = 10 * 60 * 1000;
+/// A timestamp without a time zone can be local time, which is at most this far ahead of UTC.
+pub(super) const TIME_ZONE_MS: i64 = 14 * 60 * 60 * 1000;
+/// The time without a response from the brokers after which a read fails.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// So many ids are compared at a time. Of more, each share is looked for in the topics by itself.
-const MOST_IDS: u64 = 8 * 1024 * 1024;
-/// The clocks of applications, databases and brokers differ by less, in milliseconds.
-pub(super) const CLOCKS_MS: i64 = 10 * 60 * 1000;
-
-/// A time without a zone can be local time, which is at most so far ahead of UTC.
-pub(super) const ZONES_MS: i64 = 14 * 60 * 60 * 1000;
-
-/// What became of the events of outbox tables.
+/// The result of comparing outbox rows with their topics.
 pub struct Audit {
     pub counts: Counts,
-    /// The topics that were looked into, and whether they exist.
+    /// The searched topics, and whether each exists.
     pub topics: BTreeMap<String, bool>,
-    /// The missing events.
-    missing: Replay,
+    /// The number of rows whose delivery is unknown, by reason.
+    doubts: BTreeMap<Doubt, u64>,
+    /// The reason that the topics could not be read, if the audit continued without them.
+    read_failure: Option<String>,
+    /// The number of selected rows, not counting unmarked rows of polled tables.
+    pub(super) row_count: u64,
+    rows: Replay,
+    /// The verdict on each row that has no record and is not pending.
+    verdicts: HashMap<Digest, Verdict>,
+    dead: IdSet,
+    trace: Option<Trace>,
 }
 
-/// How many events of the tables there are of each kind, by their ids.
+/// The number of events with each result.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// They are in a topic.
+    /// Rows that have a record.
     pub delivered: u64,
-    /// Of these, more than once.
+    /// Delivered rows that have more than one record.
     pub repeated: u64,
-    /// They are in the dead-letter topic instead.
+    /// Rows that are in the dead-letter topic instead.
     pub dead_letters: u64,
-    /// The log still has them to deliver, or their polled table has.
+    /// Pending rows.
     pub waiting: u64,
-    /// Polled rows that were refused too often.
+    /// Polled rows that were rejected too many times.
     pub dead: u64,
-    /// Rows with the id of another row: one record passes for all of them.
+    /// Identical rows that have fewer records than rows, so that their delivery is unknown.
     pub same_id: u64,
-    /// Nothing will deliver them any more.
+    /// Rows that will not be delivered.
     pub missing: u64,
-    /// Of these, some cannot be sent as they are.
+    /// Missing rows that cannot be sent.
     pub unsendable: u64,
-    /// They may have been in a topic that has removed its old records.
+    /// Rows whose delivery is unknown for any other reason, such as the topic's retention.
     pub removed: u64,
-    /// The configuration sends no record for them.
+    /// Rows for which the configuration produces no record.
     pub left_out: u64,
-    /// Records with an id that no row has.
+    /// Records that belong to no selected row.
     pub unknown: u64,
     /// Records without an id.
     pub without_id: u64,
 }
 
 impl Counts {
-    /// Whether the tables have no event.
+    /// Returns whether no row was selected.
     pub fn is_empty(&self) -> bool {
-        let nowhere = self.missing + self.dead + self.removed + self.left_out;
-        self.delivered + self.dead_letters + self.waiting + nowhere == 0
+        let undelivered = self.missing + self.dead + self.unknown_rows() + self.left_out;
+        self.delivered + self.dead_letters + self.waiting + undelivered == 0
     }
+
+    /// Returns the number of rows whose delivery is unknown.
+    pub(crate) fn unknown_rows(&self) -> u64 {
+        self.removed + self.same_id
+    }
+}
+
+/// An event that will not be delivered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingEvent {
+    pub id: String,
+    pub table: TableName,
+    /// The value of the row's time column.
+    pub written: Option<String>,
+    /// The event's topic, or the reason that it cannot be sent.
+    pub topic: Result<String, String>,
 }
 
 impl Audit {
-    /// Looks at everything and changes nothing. `tell` learns of each missing event, in order.
+    /// Audits the selected rows without changing anything. `on_missing` receives each missing
+    /// event, in order.
     ///
     /// # Errors
-    /// When one of the ends cannot be read, or does not let itself be compared.
+    /// Fails if the tables or topics cannot be read, or cannot be compared.
     pub async fn run(
         config: &AnyConfig,
-        wanted: &Selection,
-        tell: &mut dyn FnMut(MissingEvent),
+        selection: &Selection,
+        on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, RelayError> {
-        let kafka = topics_of(config)?;
-        let bookmark = Bookmark::of(config).await?;
-        let mut rows = Replay::new(config, wanted, None).await?;
-        let dead = dead_among(config, &mut rows).await?.len() as u64;
-        let mut counts = Counts {
-            waiting: leave_out_unmarked(&mut rows).await?.saturating_sub(dead),
-            dead,
-            ..Counts::default()
-        };
-        let (mut extents, mut absent) = (BTreeMap::new(), Vec::new());
-        let shares = rows.total.div_ceil(MOST_IDS).max(1);
-        for share in 0..shares {
-            if shares > 1 {
-                tracing::info!("Comparing part {} of {shares}.", share + 1);
-            }
-            let found = table::ids(&mut rows, share, shares).await?;
-            counts.same_id += found.shared;
-            let mut topics = found.topics;
-            if let PoisonPolicy::DeadLetter(topic) = &config.poison {
-                topics.insert(topic.to_string());
-            }
-            let mut seeing = Seeing::new(found.ids, share, shares);
-            for topic in topics {
-                let extent;
-                (seeing, extent) = seeing.look_into(kafka, &topic, found.since).await?;
-                extents.insert(topic, extent);
-            }
-            seeing.count(&mut counts);
-            absent.extend(seeing.ids.unseen());
-            if absent.len() as u64 > MOST_IDS {
-                let what = format!(
-                    "more than {MOST_IDS} events are in no topic, too many to look at each; choose fewer, for instance with --since"
-                );
-                return Err(SourceError::Unusable(what).into());
-            }
-        }
-        let mut absent = IdSet::new(absent);
-        if let Some(bookmark) = bookmark.filter(|_| absent.len() > 0) {
-            bookmark.find(&rows, &mut absent).await?;
-            let all = absent.len();
-            absent = IdSet::new(absent.unseen().collect());
-            counts.waiting += (all - absent.len()) as u64;
-        }
-        absent::judge(&mut rows, absent, &extents, &mut counts, tell).await?;
-        let topics = extents.into_iter();
-        Ok(Self {
-            counts,
-            topics: topics
-                .map(|(topic, extent)| (topic, extent.is_some()))
-                .collect(),
-            missing: rows,
-        })
+        let rows = Replay::open(config, selection).await?;
+        let assumptions = Assumptions::default();
+        Box::pin(Self::compare(config, rows, &assumptions, None, on_missing)).await
     }
 
-    /// The missing events, to be sent.
+    /// Like [`Self::run`], for rows about which more is known.
+    pub(super) async fn run_with(
+        config: &AnyConfig,
+        rows: Replay,
+        assumptions: &Assumptions,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<Self, RelayError> {
+        Box::pin(Self::compare(config, rows, assumptions, None, on_missing)).await
+    }
+
+    async fn compare(
+        config: &AnyConfig,
+        mut rows: Replay,
+        assumptions: &Assumptions,
+        trace: Option<Trace>,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<Self, RelayError> {
+        if !assumptions.tolerates_unreadable {
+            kafka_options(config)?;
+        }
+        for table in &rows.tables {
+            id_column(&mut rows.translator, table)?;
+        }
+        let dead = pending::dead_rows(config, &mut rows).await?;
+        let unmarked = pending::exclude_unmarked(&mut rows).await?;
+        let mut search = Box::pin(Search::run(config, &mut rows, assumptions, trace)).await?;
+        let mut counts = search.counts.clone();
+        counts.dead = dead.len() as u64;
+        counts.waiting += unmarked.saturating_sub(counts.dead);
+        counts.left_out = search.survey.excluded;
+        let searched = search.names.iter().filter(|_| search.reader.is_some());
+        let exists = |name: &String| (name.clone(), search.topics.contains_key(name));
+        let mut audit = Self {
+            counts,
+            topics: searched.map(exists).collect(),
+            doubts: BTreeMap::new(),
+            read_failure: search.read_failure.clone(),
+            row_count: search.survey.rows,
+            rows,
+            verdicts: HashMap::new(),
+            dead,
+            trace: search.trace.take(),
+        };
+        audit
+            .judge(config, &search, assumptions, on_missing)
+            .await?;
+        Ok(audit)
+    }
+
+    /// Reads the absent rows again, in order, and judges each of them.
+    async fn judge(
+        &mut self,
+        config: &AnyConfig,
+        search: &Search,
+        assumptions: &Assumptions,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<(), RelayError> {
+        let absent = &search.absent;
+        narrow_selection(&mut self.rows, absent.keys().map(|row| row.id).collect()).await?;
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let no_rows = HashSet::new();
+        let superseded;
+        let mut judge = Judge {
+            assumptions,
+            sink: &config.sink,
+            topics: search.reader.as_ref().map(|_| &search.topics),
+            superseded: &no_rows,
+            trusts_time_column: !search.survey.has_future_rows && !search.has_early_records,
+            is_pending_known: !search.is_pending_unknown,
+            is_unsent: assumptions.is_rest_unsent
+                || assumptions.unsent_checksum == Some(checksum(absent.keys())),
+        };
+        if let Some(reader) = &search.reader {
+            let find = compaction::find_superseded(config, &mut self.rows, absent, reader, &judge);
+            superseded = Box::pin(find).await?;
+            judge.superseded = &superseded;
+        }
+        let counts = &mut self.counts;
+        let on_row = |row: AuditedRow<'_>| {
+            let near_match = absent.get(&row.digest);
+            let Some(near_match) = near_match.filter(|_| !matches!(row.output, Output::Excluded))
+            else {
+                return ControlFlow::Continue(());
+            };
+            let verdict = judge.verdict(&row, *near_match);
+            self.verdicts.insert(row.digest, verdict);
+            match verdict {
+                Verdict::Delivered => counts.delivered += 1,
+                Verdict::Unknown(doubt) => {
+                    *self.doubts.entry(doubt).or_default() += 1;
+                    counts.same_id += u64::from(doubt == Doubt::SharedId);
+                    counts.removed += u64::from(doubt != Doubt::SharedId);
+                }
+                Verdict::Missing => {
+                    let event = MissingEvent::new(row);
+                    counts.missing += 1;
+                    counts.unsendable += u64::from(event.topic.is_err());
+                    on_missing(event);
+                }
+            }
+            ControlFlow::Continue(())
+        };
+        for_each_row(&mut self.rows, Order::Written, on_row).await?;
+        // A row that was deleted or changed during the audit has still not been proven.
+        if let vanished @ 1.. = (absent.len() - self.verdicts.len()) as u64 {
+            self.counts.removed += vanished;
+            self.doubts.insert(Doubt::Changed, vanished);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of unknown rows for each reason, with what would decide them.
+    pub(crate) fn describe_doubts(&self) -> Vec<(u64, String)> {
+        let describe = |doubt: Doubt| match (doubt, &self.read_failure) {
+            (Doubt::Unreadable, Some(failure)) => format!("{}: {failure}", doubt.explanation()),
+            _ => doubt.explanation().to_owned(),
+        };
+        let doubts = self.doubts.iter();
+        doubts
+            .map(|(doubt, count)| (*count, describe(*doubt)))
+            .collect()
+    }
+
+    /// Counts the unknown rows as delivered, because other evidence accounts for them.
+    pub(super) fn assume_delivered(&mut self) {
+        self.counts.delivered += self.counts.unknown_rows();
+        (self.counts.removed, self.counts.same_id) = (0, 0);
+        self.doubts.clear();
+        self.verdicts
+            .retain(|_, verdict| *verdict == Verdict::Missing);
+    }
+
+    /// Returns whether a row could not be judged, so that it cannot be sent either.
+    pub(crate) fn has_changed_rows(&self) -> bool {
+        self.doubts.contains_key(&Doubt::Changed)
+    }
+
+    /// Returns the ids of the rows that are missing or unknown.
+    pub(super) fn unresolved_ids(&self) -> IdSet {
+        IdSet::new(self.unresolved().map(|row| row.id).collect())
+    }
+
+    /// Returns a checksum of the rows that are missing or unknown.
+    pub(super) fn unresolved_checksum(&self) -> u64 {
+        checksum(self.unresolved())
+    }
+
+    fn unresolved(&self) -> impl Iterator<Item = &Digest> {
+        let verdicts = self.verdicts.iter();
+        verdicts.filter_map(|(row, verdict)| (*verdict != Verdict::Delivered).then_some(row))
+    }
+
+    /// Returns the missing events, ready to be sent.
     pub fn into_missing(self) -> Replay {
-        self.missing
+        let total = self.counts.missing;
+        self.into_replay(total, |verdict| verdict == Verdict::Missing)
+    }
+
+    /// Returns the events that are missing or unknown, ready to be sent.
+    pub(crate) fn into_unresolved(self) -> Replay {
+        let changed = self
+            .doubts
+            .get(&Doubt::Changed)
+            .copied()
+            .unwrap_or_default();
+        let total = self.counts.missing + self.counts.unknown_rows() - changed;
+        self.into_replay(total, |verdict| verdict != Verdict::Delivered)
+    }
+
+    fn into_replay(self, total: u64, is_wanted: fn(Verdict) -> bool) -> Replay {
+        let Self {
+            mut rows, verdicts, ..
+        } = self;
+        rows.total = total;
+        rows.filter = Some(Box::new(move |translator, event| {
+            let verdict = rows::digest_of(translator, event).and_then(|row| verdicts.get(&row));
+            verdict.copied().is_some_and(is_wanted)
+        }));
+        rows
     }
 }
 
-/// Where events go that can be read again.
-fn topics_of(config: &Common) -> Result<&KafkaOptions, RelayError> {
-    let why = match &config.sink {
-        SinkOptions::Kafka(kafka) => return Ok(kafka),
-        SinkOptions::ServiceBus(_) => {
-            "Service Bus gives a message to one reader and forgets it then, so nobody can look what was delivered"
+impl MissingEvent {
+    fn new(row: AuditedRow<'_>) -> Self {
+        Self {
+            id: String::from_utf8_lossy(row.id).into_owned(),
+            table: row.table.table.name().clone(),
+            written: row.written.map(str::to_owned),
+            topic: match row.output {
+                Output::Record(record) => Ok(record.topic.to_owned()),
+                Output::Unsendable(reason) => Err(reason),
+                Output::Excluded => Err("the configuration drops it".to_owned()),
+            },
         }
-        SinkOptions::Stdout | SinkOptions::Null => "nothing keeps what is sent there",
+    }
+}
+
+fn checksum<'d>(rows: impl Iterator<Item = &'d Digest>) -> u64 {
+    rows.fold(0, |sum, row| sum.wrapping_add(proof::hash(row)))
+}
+
+/// Restricts the selection to these ids, if there are few enough to list.
+async fn narrow_selection(rows: &mut Replay, ids: Vec<IdHash>) -> Result<(), RelayError> {
+    let ids = IdSet::new(ids);
+    if ids.len() > rows.reader.max_listed_ids() {
+        return Ok(());
+    }
+    let tables = std::mem::take(&mut rows.tables);
+    for mut table in tables.into_iter().filter(|_| ids.len() > 0) {
+        let column = id_column(&mut rows.translator, &table)?.to_owned();
+        let (mut texts, mut has_null) = (Vec::new(), false);
+        let mut on_row = |row: &StoredRow| {
+            let text = row.get(0)?;
+            if ids.contains(IdHash::new(text.unwrap_or_default().as_bytes())) {
+                has_null |= text.is_none();
+                texts.extend(text.map(str::to_owned));
+            }
+            Ok(())
+        };
+        rows.reader
+            .visit(&table.table, &[&column], &table.selection, &mut on_row)
+            .await?;
+        if has_null {
+            rows.tables.push(table);
+        } else if !texts.is_empty() {
+            let condition = RowCondition::OneOf { column, texts };
+            table.selection.conditions.push(condition);
+            rows.tables.push(table);
+        }
+    }
+    Ok(())
+}
+
+fn kafka_options(config: &Common) -> Result<&crate::sink::KafkaOptions, RelayError> {
+    let reason = match &config.sink {
+        SinkOptions::Kafka(kafka) => return Ok(kafka),
+        SinkOptions::ServiceBus(_) => "a message can no longer be read once it has been received",
+        SinkOptions::Stdout | SinkOptions::Null => "it does not store records",
     };
-    let what = format!("{} cannot be audited, because {why}", config.sink);
-    Err(SourceError::Unusable(what).into())
+    let message = format!("{} cannot be audited, because {reason}", config.sink);
+    Err(SourceError::Unusable(message).into())
+}
+
+async fn open_topics(config: &Common) -> Result<TopicReader, RelayError> {
+    let reader = TopicReader::open(kafka_options(config)?, READ_TIMEOUT);
+    reader.await.map_err(read_error)
+}
+
+pub(super) fn read_error(error: BrokerError) -> RelayError {
+    SourceError::Unusable(format!("cannot read the topics: {error}")).into()
 }

@@ -9,7 +9,7 @@ mod disconnect;
 mod events;
 pub(super) mod findings;
 mod first_start;
-mod gaps;
+pub(super) mod gaps;
 mod monitor;
 mod peek;
 mod pipeline;

@@ -20,8 +20,7 @@ use crate::model::{Lsn, TopicName};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventError, EventLocation, RelayError};
-use crate::relay::event::ids::IdSet;
-use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
+use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
 use crate::relay::event::translation::build_translator;
 use crate::relay::event::{EventSender, PeekedRecord};
 use crate::relay::stop::Stop;
@@ -37,8 +36,10 @@ pub struct Replay {
     pub(in crate::relay) translator: EventTranslator,
     pub(in crate::relay) tables: Vec<SelectedRows>,
     pub(in crate::relay) total: u64,
-    /// An optional filter that restricts the selected rows to these event ids.
-    pub(in crate::relay) id_filter: Option<IdSet>,
+    /// An optional filter that further restricts the selected rows.
+    pub(in crate::relay) filter: Option<Box<RowFilter>>,
+    /// A caveat for the user, if the order of the events is a guess.
+    pub(in crate::relay) order_note: Option<String>,
 }
 
 /// The selected rows of one table.
@@ -61,13 +62,24 @@ impl Replay {
         selection: &Selection,
         to_topic: Option<&TopicName>,
     ) -> Result<Self, RelayError> {
-        let mut replay = match config.mode() {
-            RelayMode::Log(config) => Box::pin(logged::find(config, selection)).await?,
-            RelayMode::Cdc(config) => Box::pin(captured::find(config, selection)).await?,
-            RelayMode::Poll(config) => Box::pin(polled::find(config, selection)).await?,
-        };
+        let mut replay = Self::open(config, selection).await?;
+        for rows in &replay.tables {
+            replay.total += replay.reader.count(&rows.table, &rows.selection).await?;
+        }
         replay.translator.redirect(to_topic.cloned());
         Ok(replay)
+    }
+
+    /// Finds the tables of the selected events, without counting the events.
+    pub(in crate::relay) async fn open(
+        config: &AnyConfig,
+        selection: &Selection,
+    ) -> Result<Self, RelayError> {
+        match config.mode() {
+            RelayMode::Log(config) => Box::pin(logged::find(config, selection)).await,
+            RelayMode::Cdc(config) => Box::pin(captured::find(config, selection)).await,
+            RelayMode::Poll(config) => Box::pin(polled::find(config, selection)).await,
+        }
     }
 
     /// Finds the selected events of a PostgreSQL connector.
@@ -82,7 +94,7 @@ impl Replay {
         Self::new(&AnyConfig::Postgres(config.clone()), selection, to_topic).await
     }
 
-    /// Creates a replay of these tables and counts the selected events.
+    /// Creates a replay of these tables.
     async fn from_tables(
         config: &Common,
         origin: SourceOrigin<'_>,
@@ -92,25 +104,25 @@ impl Replay {
         let mut config = config.clone();
         // A row that is read from its table has no WAL position.
         config.position_headers = false;
-        let mut total = 0;
-        for selected_rows in &tables {
-            total += reader
-                .count(&selected_rows.table, &selected_rows.selection)
-                .await?;
-        }
         Ok(Self {
             translator: build_translator(&config, origin, &uuid::Uuid::now_v7().to_string())?,
             config,
             reader,
             tables,
-            total,
-            id_filter: None,
+            total: 0,
+            filter: None,
+            order_note: None,
         })
     }
 
     /// Returns the number of selected events.
     pub fn total(&self) -> u64 {
         self.total
+    }
+
+    /// Returns a caveat for the user, if the order of the events is a guess.
+    pub(crate) fn order_note(&self) -> Option<&str> {
+        self.order_note.as_deref()
     }
 
     /// Invokes the callback with the record or error for each of the first `limit` events, in order.
@@ -123,7 +135,7 @@ impl Replay {
         on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
     ) -> Result<(), RelayError> {
         let rows = RowScan::new(&*self.reader, table_selections(&self.tables));
-        let mut rows = rows.id_filter(self.id_filter.as_ref());
+        let mut rows = rows.filter(self.filter.as_deref());
         let mut count = 0;
         while count < limit
             && let Some(row) = rows.next(&mut self.translator).await?
@@ -171,7 +183,7 @@ impl Replay {
             },
         };
         let rows = RowScan::new(&*self.reader, table_selections(&self.tables));
-        let rows = rows.id_filter(self.id_filter.as_ref()).without_locks();
+        let rows = rows.filter(self.filter.as_deref()).without_locks();
         let scan_sender = ScanSender::new(sender, EventLocation::Replay, Lsn::ZERO);
         let mut on_progress = |current: ScanProgress<'_>| progress(current.rows_acknowledged);
         let result = scan_sender
@@ -182,9 +194,7 @@ impl Replay {
     }
 }
 
-pub(in crate::relay) fn table_selections(
-    tables: &[SelectedRows],
-) -> impl Iterator<Item = (&Table, &RowSelection)> {
+fn table_selections(tables: &[SelectedRows]) -> impl Iterator<Item = (&Table, &RowSelection)> {
     let tables = tables.iter();
     tables.map(|selected_rows| (&selected_rows.table, &selected_rows.selection))
 }

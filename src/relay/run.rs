@@ -9,7 +9,9 @@ pub use all::run_all;
 use super::changes::ChangeReader;
 use super::cleanup::{self, CleanupProgress};
 use super::error::RunError;
+use super::gaps;
 use super::log::WalConnector;
+use super::log::gaps::Gaps;
 use super::poll::Publisher;
 use super::stop::Stop;
 use super::supervisor::{ProcessMode, RunContext, supervise};
@@ -39,7 +41,9 @@ pub async fn run(
             RelayMode::Log(config) => {
                 let cleanup_progress = CleanupProgress::default();
                 let cleanup = || cleanup::start(config, status, &cleanup_progress);
-                let connector = WalConnector::new(config, context, &cleanup, None);
+                let gaps = Gaps::new(config, status);
+                let _resolver = gaps::start(config, status, &gaps);
+                let connector = WalConnector::new(config, context, gaps, &cleanup, None);
                 supervise(connector, process_mode).await.map(drop)
             }
             RelayMode::Cdc(config) => supervise(ChangeReader::new(config, context), process_mode)

@@ -13,13 +13,13 @@ mod stdout;
 use std::sync::Arc;
 
 pub use failure::{DeliveryFailure, RetryDelay};
+#[cfg(test)]
+pub(crate) use kafka::PartitionState;
 pub use kafka::{
     BrokerError, BrokerErrorKind, ClusterInfo, ConsumedRecord, SettingValidity, TimeWindow,
     TopicCreation, TopicExtent, TopicGroup, TopicSettings, client_library_version,
     inspect as inspect_kafka, last_values, partition_of, read_topic, validate_setting,
 };
-#[cfg(test)]
-pub(crate) use kafka::PartitionState;
 pub(crate) use kafka::{Compaction, Offsets, Span, TopicReader, TopicState};
 pub use options::{FixedPartition, KafkaOptions, SinkOptions};
 pub use probe::Probe;

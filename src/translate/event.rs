@@ -8,7 +8,6 @@ use super::problem::TranslateError;
 use super::record::EventRow;
 use super::{EventTranslator, StreamTable};
 use crate::model::{Outbox, RelationId, TopicName, Value};
-use crate::router::ID_HEADER;
 
 /// A row or logical decoding message that may be an event.
 #[expect(
@@ -18,13 +17,6 @@ use crate::router::ID_HEADER;
 pub(crate) enum Event<'a> {
     Row(EventRow<'a>),
     Message(EventMessage<'a>),
-}
-
-/// A possible destination for an event.
-pub(crate) struct EventDestination {
-    pub(crate) topic: Arc<TopicName>,
-    /// Whether the record still has the event ID header after the transforms.
-    pub(crate) has_id: bool,
 }
 
 /// Event accessors.
@@ -67,9 +59,9 @@ impl EventTranslator {
         }
     }
 
-    /// Returns the possible destinations, including those of tombstones, for this table's events
+    /// Returns the possible topics, including those of tombstones, for this table's events
     /// whose `route.by.field` column equals `route`.
-    pub(crate) fn destinations(&mut self, table: RelationId, route: &str) -> Vec<EventDestination> {
+    pub(crate) fn destinations(&mut self, table: RelationId, route: &str) -> Vec<Arc<TopicName>> {
         let (Some(StreamTable::Outbox(table)), Ok(topic)) = (
             self.tables.get_mut(&table),
             self.router.resolve_topic(route),
@@ -77,18 +69,13 @@ impl EventTranslator {
             return Vec::new();
         };
         let Some(transforms) = &mut table.transforms else {
-            let has_id = true;
-            return vec![EventDestination { topic, has_id }];
+            return vec![topic];
         };
         let destinations = [false, true].map(|is_tombstone| {
             let result = transforms
                 .get_or_compute(&topic, is_tombstone, false)
                 .ok()?;
-            let mut headers = result.headers.iter();
-            (!result.is_dropped).then(|| EventDestination {
-                topic: Arc::clone(&result.topic),
-                has_id: headers.any(|header| header.name == ID_HEADER),
-            })
+            (!result.is_dropped).then(|| Arc::clone(&result.topic))
         });
         destinations.into_iter().flatten().collect()
     }

@@ -1,17 +1,21 @@
 //! `outboxd audit`: compares outbox tables with topics and reports missing events.
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
+mod report;
+
 use std::path::PathBuf;
 
 use clap::Args;
 
 use super::filter::{EventFilterArgs, FilterOptions};
-use super::replay::{format_event_count, send};
+use super::replay::send;
 use crate::cli::config_args::ConfigArgs;
+use crate::cli::gaps::wal_config;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
-use crate::config::AnyConfig;
-use crate::relay::{self, Counts, MissingEvent};
+use crate::config::{AnyConfig, Config, RelayMode};
+use crate::relay::{
+    Audit, Gap, GapAudit, GapList, Progress, close_gap, find_gap, recovery_command,
+};
+use report::{MissingList, format_counts};
 
 /// `outboxd audit`
 #[derive(Debug, Args)]
@@ -25,9 +29,21 @@ pub(in crate::cli) struct AuditArgs {
     filter: EventFilterArgs,
     #[command(flatten)]
     filter_options: FilterOptions,
+    /// Audit the rows of this gap. With --send, the gap is closed if nothing is unknown.
+    #[arg(
+        long,
+        value_name = "ID",
+        group = "wanted",
+        conflicts_with_all = ["all", "ids", "aggregates", "since", "until", "since_xid", "except", "time_column"]
+    )]
+    gap: Option<String>,
     /// Send the missing events after listing them.
     #[arg(long)]
     send: bool,
+    /// Also send the events whose delivery is unknown. This can cause duplicates, and make an old
+    /// state the newest on a compacted topic.
+    #[arg(long, requires = "send")]
+    send_unknown: bool,
     /// Maximum number of missing events to show.
     #[arg(short = 'n', value_name = "EVENTS", default_value_t = 20)]
     limit: usize,
@@ -46,201 +62,126 @@ impl AuditArgs {
     }
 
     async fn audit(&self, config: &AnyConfig) -> anyhow::Result<Exit> {
-        let mut id_writer = match &self.ids_to {
-            Some(path) => Some(IdWriter::create(path)?),
-            None => None,
-        };
-        let mut listed_events = Vec::new();
-        let mut on_missing = |event: MissingEvent| {
-            if let Some(id_writer) = &mut id_writer {
-                id_writer.write(&event.id);
-            }
-            if listed_events.len() < self.limit {
-                listed_events.push(event);
-            }
-        };
+        let mut missing = MissingList::new(self.limit, self.ids_to.as_ref())?;
+        if let Some(argument) = &self.gap {
+            return match wal_config(config) {
+                Ok(wal) => Box::pin(self.audit_gap(config, wal, argument, missing)).await,
+                Err(exit) => Ok(exit),
+            };
+        }
         let selection = self.filter.selection(&self.filter_options);
-        let audit = relay::Audit::run(config, &selection, &mut on_missing);
-        let audit = Box::pin(audit).await?;
-        if let Some(id_writer) = id_writer {
-            id_writer.finish()?;
+        let mut on_missing = |event| missing.push(event);
+        let audit = Box::pin(Audit::run(config, &selection, &mut on_missing)).await?;
+        if audit.counts.is_empty() {
+            missing.finish()?;
+            let message = "no outbox row matches, so nothing is proven. Check table.include.list and the filters; \
+                           if rows are deleted immediately, use outboxd status to see pending events and gaps";
+            return Ok(print_error(&message, Exit::Failed));
         }
+        match (self.report(config, audit, missing).await?, config.mode()) {
+            (Exit::Clean, RelayMode::Log(config)) if self.filter.is_all() => {
+                Box::pin(self.check_open_gaps(config)).await
+            }
+            (exit, _) => Ok(exit),
+        }
+    }
+
+    /// Prints the result, and sends what the flags ask for.
+    async fn report(
+        &self,
+        config: &AnyConfig,
+        audit: Audit,
+        missing: MissingList,
+    ) -> anyhow::Result<Exit> {
         let counts = audit.counts.clone();
-        if counts.is_empty() {
-            let message = "no matching outbox rows to compare; if rows are deleted immediately, \
-                           use outboxd status to see pending events";
-            return Ok(print_error(&message, Exit::Clean));
-        }
-        let topics = audit.topics.iter();
-        let topics: Vec<String> = topics
-            .map(|(topic, exists)| match exists {
-                true => topic.clone(),
-                false => format!("{topic} (topic does not exist)"),
-            })
-            .collect();
-        print_line(&format_counts(&counts, &topics, self.filter.is_all()));
-        for event in &listed_events {
-            print_line(&format_missing_event(event));
-        }
-        let remaining = counts.missing - listed_events.len() as u64;
-        if remaining > 0 {
-            print_line(&format_args!(
-                "  and {} more; use --ids-to FILE to write all ids",
-                format_event_count(remaining)
-            ));
-        }
-        // Sending does not fix dead rows or duplicate ids.
-        let exit_if_sent = match counts.dead + counts.same_id {
-            0 => Exit::Clean,
-            _ => Exit::Failed,
+        print_line(&format_counts(&audit, self.filter.is_all()));
+        missing.print(counts.missing);
+        missing.finish()?;
+        let unknown = counts.unknown_rows();
+        let is_unknown_left = unknown > 0 && (!self.send_unknown || audit.has_changed_rows());
+        let sent = match self.send_unknown {
+            true if counts.missing + unknown > 0 => Some(audit.into_unresolved()),
+            _ if self.send && counts.missing > 0 => Some(audit.into_missing()),
+            _ => None,
         };
-        if counts.missing == 0 {
-            return Ok(exit_if_sent);
+        let exit = match sent {
+            Some(events) => Box::pin(send(config, events, "sent")).await?,
+            None if counts.missing > 0 => {
+                print_line(&"\nNothing was sent. Use --send to send only the missing events.");
+                Exit::Failed
+            }
+            None => Exit::Clean,
+        };
+        if unknown > 0 && !self.send_unknown {
+            print_line(
+                &"\nRows of unknown delivery were not sent. --send --send-unknown sends them too.",
+            );
         }
-        if !self.send {
-            print_line(&"\nNothing was sent. Use --send to send only the missing events.");
+        Ok(match is_unknown_left || counts.dead > 0 {
+            true => Exit::Failed,
+            false => exit,
+        })
+    }
+
+    async fn audit_gap(
+        &self,
+        config: &AnyConfig,
+        wal: &Config,
+        argument: &str,
+        mut missing: MissingList,
+    ) -> anyhow::Result<Exit> {
+        let (gap, is_stored) = find_gap(wal, argument).await?;
+        let id = gap.id;
+        let result = match GapAudit::run(wal, &gap, &mut |event| missing.push(event)).await? {
+            Progress::Done(result) => *result,
+            Progress::Waiting(reason) => {
+                let message = format!("gap {id} cannot be audited yet: {reason}");
+                return Ok(print_error(&message, Exit::Failed));
+            }
+        };
+        let exit = self.report(config, result.audit, missing).await?;
+        if let Some(doubt) = result.doubt {
+            let close = recovery_command::command(
+                config,
+                "gaps close",
+                &format!("--gap {id} --reason TEXT"),
+            );
+            print_line(&format_args!(
+                "\nEvents without a row may be missing: {doubt}. Only the application's own data can show which \
+                 events it wrote. Once that is settled, run: {close}"
+            ));
             return Ok(Exit::Failed);
         }
-        let send_future = send(config, audit.into_missing(), "sent");
-        Ok(match Box::pin(send_future).await? {
-            Exit::Clean => exit_if_sent,
-            exit => exit,
-        })
-    }
-}
-
-/// Writer for the `--ids-to` file.
-struct IdWriter {
-    path: PathBuf,
-    file: BufWriter<File>,
-    error: Option<std::io::Error>,
-}
-
-impl IdWriter {
-    fn create(path: &PathBuf) -> anyhow::Result<Self> {
-        let file = File::create(path).map_err(|error| write_error(path, &error))?;
-        Ok(Self {
-            path: path.clone(),
-            file: BufWriter::new(file),
-            error: None,
-        })
-    }
-
-    fn write(&mut self, id: &str) {
-        if self.error.is_none() {
-            self.error = writeln!(self.file, "{id}").err();
+        match exit {
+            Exit::Clean if self.send && is_stored => close(wal, &gap).await,
+            exit => Ok(exit),
         }
     }
 
-    fn finish(mut self) -> anyhow::Result<()> {
-        let flush_error = self.file.flush().err();
-        match self.error.or(flush_error) {
-            Some(error) => Err(write_error(&self.path, &error)),
-            None => Ok(()),
+    /// Fails unless every open gap is proven, because a gap can contain events that have no row.
+    async fn check_open_gaps(&self, config: &Config) -> anyhow::Result<Exit> {
+        let gaps = GapList::read(config).await?;
+        let mut exit = Exit::Clean;
+        for gap in gaps.open.iter().filter(|_| gaps.is_stored) {
+            let progress = GapAudit::run(config, gap, &mut drop).await?;
+            let is_proven = matches!(progress, Progress::Done(result) if result.is_complete());
+            if !is_proven {
+                print_line(&format_args!("\n{}", gap.view(config, true).description));
+            }
+            if !is_proven || self.send && close(config, gap).await? != Exit::Clean {
+                exit = Exit::Failed;
+            }
         }
+        Ok(exit)
     }
 }
 
-fn write_error(path: &std::path::Path, error: &std::io::Error) -> anyhow::Error {
-    anyhow::anyhow!("--ids-to {}: {error}", path.display())
-}
-
-fn format_counts(counts: &Counts, topics: &[String], is_all: bool) -> String {
-    let Counts {
-        delivered,
-        repeated,
-        dead_letters,
-        waiting,
-        dead,
-        same_id,
-        missing,
-        unsendable,
-        removed,
-        left_out,
-        unknown,
-        without_id,
-    } = counts;
-    let mut lines = vec![match topics {
-        [] => "None of the events in the tables are routed to a topic.".to_owned(),
-        topics => format!("Searched {}.", topics.join(", ")),
-    }];
-    let mut push_line = |name: &str, count: u64, suffix: String| {
-        lines.push(format!("{name:<14} {count}{suffix}"));
-    };
-    let format_subset = |count: &u64, description: &str| match count {
-        0 => String::new(),
-        count => format!(", {count} of them {description}"),
-    };
-    push_line(
-        "delivered",
-        *delivered,
-        format_subset(repeated, "more than once"),
-    );
-    push_line("pending", *waiting, String::new());
-    push_line(
-        "missing",
-        *missing,
-        format_subset(unsendable, "cannot be sent"),
-    );
-    for (name, count, description) in [
-        (
-            "dead",
-            dead,
-            "rejected too many times; run outboxd dead list for details",
-        ),
-        (
-            "duplicate id",
-            same_id,
-            "rows that share an id with another row; audit one table at a time with --set table.include.list=TABLE",
-        ),
-        (
-            "dead letters",
-            dead_letters,
-            "events found in the dead-letter topic",
-        ),
-        (
-            "unknown",
-            removed,
-            "older than the topic's retention period; use outboxd replay to resend them unconditionally",
-        ),
-        (
-            "excluded",
-            left_out,
-            "the configuration produces no record for these rows",
-        ),
-    ] {
-        if *count > 0 {
-            push_line(name, *count, format!(": {description}"));
-        }
+async fn close(config: &Config, gap: &Gap) -> anyhow::Result<Exit> {
+    let id = gap.id;
+    if !close_gap(config, gap).await? {
+        let message = format!("gap {id} was extended in the meantime; audit it again");
+        return Ok(print_error(&message, Exit::Failed));
     }
-    // With a filter, the records of all unselected rows would be counted here too.
-    if is_all && *unknown > 0 {
-        let description = ": records from deleted rows or other producers";
-        push_line("without a row", *unknown, description.to_owned());
-    }
-    if is_all && *without_id > 0 {
-        push_line(
-            "without an id",
-            *without_id,
-            ": records from other producers".to_owned(),
-        );
-    }
-    lines.join("\n")
-}
-
-fn format_missing_event(event: &MissingEvent) -> String {
-    let MissingEvent {
-        id,
-        table,
-        written: written_at,
-        topic,
-    } = event;
-    let written_at = written_at.as_ref();
-    let written_at = written_at.map_or(String::new(), |written_at| {
-        format!(", written {written_at}")
-    });
-    match topic {
-        Ok(topic) => format!("  {id} in {table}{written_at}, for {topic}"),
-        Err(reason) => format!("  {id} in {table}{written_at}, cannot be sent: {reason}"),
-    }
+    print_line(&format_args!("Gap {id} closed."));
+    Ok(Exit::Clean)
 }

@@ -25,8 +25,7 @@ pub(in crate::cli) struct EventFilterArgs {
     /// Select events written before this time.
     #[arg(long, value_name = "TIME", value_parser = timestamp_parser())]
     until: Option<String>,
-    /// Select events written by this PostgreSQL transaction or a later one. Errors about missing
-    /// events include the transaction id.
+    /// Select events written by this PostgreSQL transaction or a later one.
     #[arg(long, value_name = "XID")]
     since_xid: Option<u32>,
 }
@@ -38,7 +37,7 @@ pub(in crate::cli) struct FilterOptions {
     #[arg(long, value_name = "ID")]
     except: Vec<String>,
     /// Column that contains a row's creation time. Defaults to table.field.event.timestamp, or to
-    /// the table's only timestamp column.
+    /// the table's only timestamp column, ignoring names such as expires_at and updated_at.
     #[arg(long, value_name = "COLUMN")]
     time_column: Option<String>,
 }

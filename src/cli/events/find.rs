@@ -117,7 +117,7 @@ fn format_event(event: &Whereabouts) -> String {
         Absence::Waiting => "is pending",
         Absence::Dead => "was rejected too many times; run outboxd dead list for details",
         Absence::NotKnown => {
-            "has no record: either the record has expired from the topic or the configuration produces none"
+            "has no matching record, and its delivery is unknown; run outboxd audit --id ID for the reason"
         }
         Absence::Missing => {
             "is not in any topic and will not be delivered; run outboxd audit for details"

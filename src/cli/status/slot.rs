@@ -7,7 +7,7 @@ use crate::cli::{Exit, print_error};
 use crate::config::Config;
 use crate::model::format_size;
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
-use crate::relay::{check_standby_lag, inspect_server};
+use crate::relay::{GapList, check_standby_lag, inspect_server};
 use crate::source::postgres::{
     Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
 };
@@ -15,7 +15,7 @@ use crate::source::postgres::{
 pub(super) async fn summarize(config: &Config) -> Result<Summary, String> {
     let describe_error = |error| findings::diagnose_login(&error, &config.source).to_string();
     let status = fetch_status(config).await.map_err(describe_error)?;
-    let is_healthy = status.problems.is_empty() && status.exists;
+    let is_healthy = status.problems.is_empty() && status.exists && status.gaps.is_empty();
     let upgrade = UpgradeCheck {
         text: status.format_upgrade(),
         is_safe: status.ready_for_upgrade,
@@ -86,6 +86,18 @@ struct SlotStatus {
     server_version: i32,
     /// Problems with the slot.
     problems: Vec<String>,
+    /// The open gaps that are stored.
+    gaps: Vec<GapStatus>,
+    /// Whether the role can store gaps.
+    gaps_stored: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct GapStatus {
+    id: u64,
+    state: &'static str,
+    missing: u64,
+    description: String,
 }
 
 impl SlotStatus {
@@ -102,6 +114,14 @@ impl SlotStatus {
             Pending::Unknown(reason) => (None, false, Some(reason)),
         };
         let problems = collect_problems(facts, config);
+        let gap_list = GapList::from_facts(config, &facts.stream);
+        let gaps = gap_list.views(config).into_iter().map(|gap| GapStatus {
+            id: gap.id,
+            state: gap.state.name(),
+            missing: gap.missing,
+            description: gap.description,
+        });
+        let gaps: Vec<GapStatus> = gaps.collect();
         let ServerFacts { version, .. } = facts.server;
         Self {
             slot: config.source.slot.to_string(),
@@ -128,9 +148,15 @@ impl SlotStatus {
             pending_events,
             pending_events_more,
             pending_events_unknown,
-            ready_for_upgrade: exists && problems.is_empty() && !slot.active && nothing_pending,
+            ready_for_upgrade: exists
+                && problems.is_empty()
+                && gaps.is_empty()
+                && !slot.active
+                && nothing_pending,
             server_version: version,
             problems,
+            gaps,
+            gaps_stored: gap_list.is_stored,
         }
     }
 
@@ -167,6 +193,13 @@ impl SlotStatus {
         if !self.exists {
             lines.push("state           missing".to_owned());
         }
+        lines.push(match (self.gaps.len(), self.gaps_stored) {
+            (count, true) => format!("open gaps       {count}"),
+            (_, false) => {
+                "open gaps       unknown: gaps are not stored (see outboxd check)".to_owned()
+            }
+        });
+        lines.extend(self.gaps.iter().map(|gap| format!("\n{}", gap.description)));
         lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
         lines.join("\n")
     }
@@ -219,6 +252,8 @@ impl SlotStatus {
         }
         let reason = if !self.exists {
             "the slot does not exist".to_owned()
+        } else if !self.gaps.is_empty() {
+            "a gap is open, and cannot be audited precisely in a new cluster".to_owned()
         } else if self.active {
             "outboxd is still reading the slot; stop the application's writes, stop outboxd (it delivers \
              in-flight events first), and check again"

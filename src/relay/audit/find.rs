@@ -1,43 +1,46 @@
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::ControlFlow;
+//! Traces individual events from their rows to their records.
 
-use super::absent::{MissingEvent, judge, written};
-use super::topics::{event_of, read};
-use super::waiting::{Bookmark, dead_among, leave_out_unmarked};
-use super::{Counts, table, topics_of};
-use crate::config::{AnyConfig, Common, PoisonPolicy};
-use crate::model::{Outbox, TableName};
+use std::collections::HashMap;
+use std::ops::ControlFlow::{Break, Continue};
+
+use super::proof::{Digest, Evidence, connector_name};
+use super::rows::{AuditedRow, Order, Output, for_each_row};
+use super::trace::{MAX_EVENTS, Place, Trace, TracedRecord};
+use super::verdict::{Assumptions, Verdict};
+use super::{Audit, open_topics, read_error};
+use crate::config::{AnyConfig, Common};
+use crate::model::{TableName, canonical_uuid};
 use crate::relay::error::RelayError;
-use crate::relay::event::ids::{IdHash, IdSet, decode_id};
-use crate::relay::event::scan::RowScan;
-use crate::relay::replay::{Replay, Selection, table_selections};
-use crate::sink::{ConsumedRecord, TimeWindow};
+use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::replay::{Replay, Selection};
+use crate::sink::{Span, TimeWindow};
 use crate::source::postgres::SourceError;
 
-/// More events than these are not followed at once.
-const MOST_EVENTS: usize = 10_000;
+/// The number of rows per table whose topics are searched for an event that has no row.
+const SAMPLE_ROWS: usize = 2000;
 
-/// An event, and where it is.
+/// An event and its locations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Whereabouts {
     pub id: String,
-    /// Its row; `None` where that is deleted.
+    /// The event's row, or `None` if it has been deleted.
     pub row: Option<WrittenRow>,
-    /// Its records in the topics.
+    /// The event's records.
     pub places: Vec<Place>,
-    /// Why it has none.
+    /// The reason that it has no record.
     pub absence: Option<Absence>,
 }
 
-/// Why an event is in no topic.
+/// The reason that an event has no record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Absence {
+    /// The event is pending.
     Waiting,
-    /// Its polled row was refused too often.
+    /// Its polled row was rejected too many times.
     Dead,
-    /// Its topic may have removed the record, or the configuration sends none.
+    /// Its delivery is unknown, or the configuration produces no record for it.
     NotKnown,
-    /// Nothing will deliver it any more.
+    /// The event will not be delivered.
     Missing,
 }
 
@@ -45,240 +48,166 @@ pub enum Absence {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenRow {
     pub table: TableName,
-    /// When it was written, as the table says it.
+    /// The value of its time column.
     pub written: Option<String>,
 }
 
-/// Where a record stands.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-    /// Milliseconds since 1970.
-    pub timestamp: Option<i64>,
-    /// Whether it says why the event could not be sent.
-    pub is_dead_letter: bool,
-}
-
-/// What is looked for in the topics, and what was found: each record with its event.
-struct Looking {
-    topic: String,
-    ids: IdSet,
-    keys: Vec<String>,
-    is_all: bool,
-    found: Vec<(String, Place)>,
-}
-
 impl Whereabouts {
-    /// Follows the chosen events from their rows to the topics, also those whose row is deleted. `topics`
-    /// are looked into as well as those that the tables' rows go to.
+    /// Traces the selected events, including those whose rows have been deleted. `topics` are
+    /// searched in addition to the topics of the rows.
     ///
     /// # Errors
-    /// When one of the ends cannot be read, or there are too many events.
+    /// Fails if the tables or topics cannot be read, or too many events are selected.
     pub async fn find(
         config: &AnyConfig,
-        wanted: &Selection,
+        selection: &Selection,
         topics: &[String],
     ) -> Result<Vec<Self>, RelayError> {
-        let kafka = topics_of(config)?;
-        let bookmark = Bookmark::of(config).await?;
-        let mut rows = Replay::new(config, wanted, None).await?;
-        if rows.total > MOST_EVENTS as u64 {
-            let what = format!(
-                "these are {} events; choose fewer, such as with --since",
-                rows.total
-            );
-            return Err(SourceError::Unusable(what).into());
-        }
-        let mut events = Vec::new();
-        let mut read_rows = RowScan::new(&*rows.reader, table_selections(&rows.tables));
-        while let Some(row) = read_rows.next(&mut rows.translator).await? {
-            let event = row.event()?;
-            if let (id, Outbox::Table(table)) = rows.translator.try_identify(&event)? {
-                events.push(Self {
-                    row: Some(WrittenRow {
-                        written: written(&rows.tables, &table, &event),
-                        table,
-                    }),
-                    id,
-                    places: Vec::new(),
-                    absence: None,
-                });
-            }
-        }
-        let known = table::ids(&mut rows, 0, 1).await?;
-        let dead = dead_among(config, &mut rows).await?;
-        // Before the topics are read: what is marked by then is in them.
-        let marked = match rows
-            .tables
-            .iter()
-            .any(|table| table.delivered_condition.is_some())
-        {
-            true => {
-                leave_out_unmarked(&mut rows).await?;
-                Some(table::ids(&mut rows, 0, 1).await?.ids)
-            }
-            false => None,
+        let mut rows = Replay::open(config, selection).await?;
+        let mut trace = Trace {
+            keys: selection.aggregates.clone(),
+            topics: topics.iter().cloned().collect(),
+            ..Trace::default()
         };
-        let mut topics: BTreeSet<String> = topics.iter().cloned().chain(known.topics).collect();
-        if events.is_empty() {
-            // Their rows are deleted, so any topic can have them.
-            let mut all = Replay::new(config, &Selection::default(), None).await?;
-            topics.extend(table::ids(&mut all, 0, 1).await?.topics);
-        }
-        if let PoisonPolicy::DeadLetter(topic) = &config.poison {
-            topics.insert(topic.to_string());
-        }
-        let mut typed = wanted.ids.clone();
-        if matches!(config, AnyConfig::SqlServer(_)) {
-            // Applications log a uniqueidentifier in lower case, and records have it in upper case.
-            typed.extend(wanted.ids.iter().map(|id| id.to_uppercase()));
-        }
-        let ids = events.iter().map(|event| &event.id).chain(&typed);
-        let mut looking = Looking {
-            topic: String::new(),
-            ids: IdSet::new(ids.map(|id| IdHash::new(id.as_bytes())).collect()),
-            keys: wanted.aggregates.clone(),
-            is_all: false,
-            found: Vec::new(),
-        };
-        // Rows that are deleted can have been older.
-        let since = known
-            .since
-            .filter(|_| wanted.aggregates.is_empty() && !events.is_empty());
-        let mut extents = BTreeMap::new();
-        for topic in topics {
-            tracing::info!("Reading topic {topic}.");
-            looking.topic.clone_from(&topic);
-            let window = TimeWindow {
-                since,
-                ..TimeWindow::default()
-            };
-            let extent;
-            (looking, extent) = read(kafka, &topic, window, looking, Looking::see).await?;
-            extents.insert(topic, extent);
-        }
-        sort_in(&mut events, looking.found);
-
-        let absent = events.iter().filter(|event| event.places.is_empty());
-        let absent = absent.map(|event| IdHash::new(event.id.as_bytes()));
-        let mut absent = IdSet::new(absent.collect());
-        if absent.len() == 0 {
-            return Ok(events);
-        }
-        if let Some(bookmark) = bookmark {
-            bookmark.find(&rows, &mut absent).await?;
-        }
-        let is_marked =
-            |print: &IdHash| marked.as_ref().is_none_or(|marked| marked.contains(*print));
-        let passed: Vec<IdHash> = absent.unseen().filter(is_marked).collect();
-        let mut missing = BTreeSet::new();
-        let mut tell = |event: MissingEvent| missing.extend([event.id]);
-        judge(
-            &mut rows,
-            IdSet::new(passed.clone()),
-            &extents,
-            &mut Counts::default(),
-            &mut tell,
-        )
-        .await?;
-        for event in events.iter_mut().filter(|event| event.places.is_empty()) {
-            let print = IdHash::new(event.id.as_bytes());
-            event.absence = Some(if missing.contains(&event.id) {
-                Absence::Missing
-            } else if passed.contains(&print) {
-                Absence::NotKnown
-            } else if dead.contains(print) {
-                Absence::Dead
-            } else {
-                Absence::Waiting
+        let (mut events, mut digests) = (Vec::new(), Vec::new());
+        for_each_row(&mut rows, Order::Written, |row| {
+            trace.add_topic(&row);
+            digests.push(row.digest);
+            events.push(Self {
+                id: String::from_utf8_lossy(row.id).into_owned(),
+                row: Some(WrittenRow {
+                    table: row.table.table.name().clone(),
+                    written: row.written.map(str::to_owned),
+                }),
+                places: Vec::new(),
+                absence: matches!(row.output, Output::Excluded).then_some(Absence::NotKnown),
             });
+            match events.len() {
+                ..=MAX_EVENTS => Continue(()),
+                _ => Break(()),
+            }
+        })
+        .await?;
+        if events.len() > MAX_EVENTS {
+            let message = format!(
+                "more than {MAX_EVENTS} events match; select fewer, for example with --since"
+            );
+            return Err(SourceError::Unusable(message).into());
+        }
+        if events.is_empty() {
+            trace.add_sampled_topics(config).await?;
+        }
+        trace.is_unbounded = !selection.aggregates.is_empty() || events.len() < selection.ids.len();
+        let ids = selection.ids.iter().flat_map(|id| spellings(id));
+        let ids = ids.map(|id| IdHash::new(id.as_bytes()));
+        trace.ids = IdSet::new(ids.chain(digests.iter().map(|row| row.id)).collect());
+
+        let assumptions = Assumptions::default();
+        let mut on_missing = drop;
+        let audit = Audit::compare(config, rows, &assumptions, Some(trace), &mut on_missing);
+        let mut audit = Box::pin(audit).await?;
+        let records = audit.trace.take().unwrap_or_default().records;
+        assign_records(&mut events, &digests, records);
+        for (event, digest) in events.iter_mut().zip(&digests) {
+            let absence = match audit.verdicts.get(digest) {
+                Some(Verdict::Missing) => Some(Absence::Missing),
+                Some(Verdict::Unknown(_)) => Some(Absence::NotKnown),
+                _ if !event.places.is_empty() => None,
+                _ if audit.dead.contains(digest.id) => Some(Absence::Dead),
+                _ => Some(Absence::Waiting),
+            };
+            event.absence = event.absence.or(absence);
         }
         Ok(events)
     }
-}
 
-impl Whereabouts {
-    /// The events that came last into these topics, the latest first.
+    /// Returns the latest events in these topics, newest first.
     ///
     /// # Errors
-    /// When the topics cannot be read.
+    /// Fails if the topics cannot be read.
     pub async fn latest(
         config: &Common,
         topics: &[String],
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<Self>, RelayError> {
-        let kafka = topics_of(config)?;
-        let mut looking = Looking {
-            topic: String::new(),
-            ids: IdSet::default(),
-            keys: Vec::new(),
-            is_all: true,
-            found: Vec::new(),
-        };
-        let window = TimeWindow {
-            last: i64::try_from(most).ok(),
+        let span = Span::Time(TimeWindow {
+            last: i64::try_from(limit).ok(),
             ..TimeWindow::default()
+        });
+        let spans = topics.iter().map(|topic| (topic.clone(), span.clone()));
+        let trace = Trace {
+            matches_all: true,
+            ..Trace::default()
         };
-        for topic in topics {
-            looking.topic.clone_from(topic);
-            (looking, _) = read(kafka, topic, window, looking, Looking::see).await?;
-        }
-        let mut found = looking.found;
-        found.sort_by_key(|(_, place)| std::cmp::Reverse((place.timestamp, place.offset)));
-        found.truncate(most);
+        let reader = open_topics(config).await?;
+        let state = (trace, connector_name(config));
+        let read = reader.read(spans.collect(), state, |(trace, connector), record| {
+            if let Some(evidence) = Evidence::of_record(record, connector) {
+                trace.add(record, &evidence);
+            }
+            Continue(())
+        });
+        let ((Trace { mut records, .. }, _), _) = read.await.map_err(read_error)?;
+        records
+            .sort_by_key(|record| std::cmp::Reverse((record.place.timestamp, record.place.offset)));
+        records.truncate(limit);
         let mut events = Vec::new();
-        sort_in(&mut events, found);
+        assign_records(&mut events, &[], records);
         Ok(events)
     }
 }
 
-impl Looking {
-    fn see(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
-        let Some((id, is_dead_letter)) = event_of(record) else {
-            return ControlFlow::Continue(());
-        };
-        let key = record.key().map(decode_id);
-        let has_key = |key: &[u8]| self.keys.iter().any(|wanted| wanted.as_bytes() == key);
-        if self.is_all
-            || self.ids.contains(IdHash::new(&id))
-            || key.is_some_and(|key| has_key(&key))
-        {
-            let place = Place {
-                topic: self.topic.clone(),
-                partition: record.partition(),
-                offset: record.offset(),
-                timestamp: record.timestamp(),
-                is_dead_letter,
-            };
-            self.found
-                .push((String::from_utf8_lossy(&id).into_owned(), place));
+impl Trace {
+    fn add_topic(&mut self, row: &AuditedRow<'_>) {
+        if let Output::Record(record) = &row.output {
+            self.topics.insert(record.topic.to_owned());
         }
-        match self.found.len() < MOST_EVENTS {
-            true => ControlFlow::Continue(()),
-            false => ControlFlow::Break(()),
-        }
+    }
+
+    /// Adds the topics of the first rows, which avoids reading a large table.
+    async fn add_sampled_topics(&mut self, config: &AnyConfig) -> Result<(), RelayError> {
+        let mut rows = Replay::open(config, &Selection::default()).await?;
+        let mut count = 0;
+        for_each_row(&mut rows, Order::cheapest(config), |row| {
+            self.add_topic(&row);
+            count = (count + 1) % SAMPLE_ROWS;
+            match count {
+                0 => Break(()),
+                _ => Continue(()),
+            }
+        })
+        .await
     }
 }
 
-/// Gives the events their records; what no event has is one whose row is deleted.
-fn sort_in(events: &mut Vec<Whereabouts>, found: Vec<(String, Place)>) {
-    let places = events.iter().enumerate();
-    let mut places: HashMap<String, usize> = places
-        .map(|(index, event)| (event.id.clone(), index))
-        .collect();
-    for (id, place) in found {
-        let index = *places.entry(id).or_insert_with_key(|id| {
-            events.push(Whereabouts {
-                id: id.clone(),
-                row: None,
-                places: Vec::new(),
-                absence: None,
-            });
-            events.len() - 1
+/// Returns the forms in which an id can appear in a header. PostgreSQL writes a UUID in lower case,
+/// and SQL Server in upper case.
+fn spellings(id: &str) -> Vec<String> {
+    let uuid = canonical_uuid(id);
+    let upper_case = uuid.as_deref().map(str::to_uppercase);
+    let forms = [Some(id.to_owned()), uuid, upper_case];
+    forms.into_iter().flatten().collect()
+}
+
+/// Adds each record to the row that it proves. A record whose id no row has becomes an event of its
+/// own. `digests` are those of the rows in `events`.
+fn assign_records(events: &mut Vec<Whereabouts>, digests: &[Digest], records: Vec<TracedRecord>) {
+    let by_digest: HashMap<Digest, usize> = digests.iter().copied().zip(0..).collect();
+    let mut by_id: HashMap<IdHash, usize> = digests.iter().map(|row| row.id).zip(0..).collect();
+    for TracedRecord { id, digest, place } in records {
+        let index = by_digest.get(&digest).copied().unwrap_or_else(|| {
+            *by_id.entry(digest.id).or_insert_with(|| {
+                events.push(Whereabouts {
+                    id,
+                    row: None,
+                    places: Vec::new(),
+                    absence: None,
+                });
+                events.len() - 1
+            })
         });
-        if let Some(event) = events.get_mut(index) {
+        let is_proof = place.is_dead_letter || digests.get(index).is_none_or(|row| *row == digest);
+        if let Some(event) = events.get_mut(index).filter(|_| is_proof) {
             event.places.push(place);
         }
     }

@@ -141,10 +141,8 @@ impl<'a> Surveyor<'a> {
             // A time in the future, such as an expiry, is not a creation time.
             let oldest = oldest.filter(|at| is_creation_time && *at <= started_at + TIME_ZONE_MS);
             let route = group.route.as_deref().unwrap_or_default();
-            for destination in translator.destinations(id, route) {
-                let known = topics
-                    .entry(destination.topic.to_string())
-                    .or_insert(oldest);
+            for topic in translator.destinations(id, route) {
+                let known = topics.entry(topic.to_string()).or_insert(oldest);
                 *known = oldest.min(*known);
             }
         }

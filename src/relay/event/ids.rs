@@ -1,17 +1,30 @@
 //! Compact sets of event IDs.
 
 use std::borrow::Cow;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
+
+use crate::translate::{Event, EventTranslator};
 
 /// A hash of an event ID, for storing large numbers of IDs. Two IDs collide with a probability of
 /// one in 2^64.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct IdHash(u64);
 
 impl IdHash {
     /// Hashes an ID in its database representation.
     pub(crate) fn new(id: &[u8]) -> Self {
-        Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(id))
+        Self(FixedState::default().hash_one(id))
+    }
+
+    /// Hashes a row's ID together with its key and payload, because IDs need not be unique.
+    pub(crate) fn of_row(translator: &EventTranslator, event: &Event<'_>) -> Option<Self> {
+        let row = (
+            translator.row_id(event)?,
+            translator.raw_key_and_payload(event),
+        );
+        Some(Self(FixedState::default().hash_one(row)))
     }
 
     /// Returns whether the hash belongs to the given shard, out of the given number of shards.
@@ -39,44 +52,23 @@ pub(crate) fn decode_id(value: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// A set of IDs with an occurrence count for each, using nine bytes per ID.
+/// A set of IDs, using eight bytes per ID.
 #[derive(Debug, Default)]
-pub(crate) struct IdSet {
-    hashes: Vec<IdHash>,
-    counts: Vec<u8>,
-}
+pub(crate) struct IdSet(Vec<IdHash>);
 
 impl IdSet {
     pub(crate) fn new(mut hashes: Vec<IdHash>) -> Self {
         hashes.sort_unstable();
         hashes.dedup();
-        let counts = vec![0; hashes.len()];
-        Self { hashes, counts }
+        Self(hashes)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.hashes.len()
+        self.0.len()
     }
 
     pub(crate) fn contains(&self, hash: IdHash) -> bool {
-        self.hashes.binary_search(&hash).is_ok()
-    }
-
-    /// Counts an occurrence. Returns the previous count, or `None` if the ID is not in the set.
-    pub(crate) fn mark_seen(&mut self, hash: IdHash) -> Option<u8> {
-        let index = self.hashes.binary_search(&hash).ok()?;
-        let counts = self.counts.get_mut(index)?;
-        let previous = *counts;
-        *counts = previous.saturating_add(1);
-        Some(previous)
-    }
-
-    /// Returns the IDs that have not been seen.
-    pub(crate) fn unseen(&self) -> impl Iterator<Item = IdHash> {
-        let entries = self.hashes.iter().zip(&self.counts);
-        entries
-            .filter(|(_, counts)| **counts == 0)
-            .map(|(hash, _)| *hash)
+        self.0.binary_search(&hash).is_ok()
     }
 }
 
@@ -105,18 +97,11 @@ mod tests {
     }
 
     #[test]
-    fn seen_ids_are_counted_and_others_remain_unseen() {
+    fn set_contains_each_id_once() {
         let hash = |id: &str| IdHash::new(id.as_bytes());
-        let mut ids = IdSet::new(["a", "b", "c", "b"].map(hash).to_vec());
-        assert_eq!((ids.len(), ids.contains(hash("d"))), (3, false));
-        assert_eq!(ids.mark_seen(hash("a")), Some(0));
-        assert_eq!(ids.mark_seen(hash("a")), Some(1));
-        assert_eq!(ids.mark_seen(hash("d")), None);
-        let mut unseen: Vec<IdHash> = ids.unseen().collect();
-        let mut expected = ["b", "c"].map(hash);
-        unseen.sort();
-        expected.sort();
-        assert_eq!(unseen, expected);
+        let ids = IdSet::new(["a", "b", "c", "b"].map(hash).to_vec());
+        assert_eq!(ids.len(), 3);
+        assert!(ids.contains(hash("c")) && !ids.contains(hash("d")));
     }
 
     #[test]

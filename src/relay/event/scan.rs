@@ -7,11 +7,13 @@ use std::vec;
 pub(in crate::relay) use send::{ScanProgress, ScanSender};
 
 use super::event_from_row;
-use super::ids::{IdHash, IdSet};
 use crate::model::{RelationId, TableName};
 use crate::relay::error::RelayError;
 use crate::source::table::{FetchSize, RowSelection, StoredRow, Table, TableReader};
 use crate::translate::{Event, EventTranslator};
+
+/// A predicate that selects events.
+pub(crate) type RowFilter = dyn Fn(&mut EventTranslator, &Event<'_>) -> bool + Send + Sync;
 
 /// A scan over the rows stored in tables, one table at a time.
 pub(crate) struct RowScan<'r> {
@@ -26,7 +28,7 @@ pub(crate) struct RowScan<'r> {
     /// The ID of the last event fetched from the current table.
     last_event_id: Option<String>,
     /// The events to include; `None` includes all.
-    id_filter: Option<&'r IdSet>,
+    filter: Option<&'r RowFilter>,
     keeps_locks: bool,
 }
 
@@ -58,17 +60,14 @@ impl<'r> RowScan<'r> {
             fetch_size: FetchSize::default(),
             rows_read: 0,
             last_event_id: None,
-            id_filter: None,
+            filter: None,
             keeps_locks: true,
         }
     }
 
     /// Restricts the scan to the given events.
-    pub(crate) fn id_filter(self, only: Option<&'r IdSet>) -> Self {
-        Self {
-            id_filter: only,
-            ..self
-        }
+    pub(crate) fn filter(self, filter: Option<&'r RowFilter>) -> Self {
+        Self { filter, ..self }
     }
 
     /// Releases table locks early, so that a slow scan blocks no other session. Each table is then
@@ -91,12 +90,10 @@ impl<'r> RowScan<'r> {
         loop {
             if let Some((relation, table)) = self.table {
                 if let Some(row) = self.buffered_rows.next() {
-                    if let Some(id_filter) = self.id_filter {
-                        let event = event_from_row(relation, &row)?;
-                        let id = translator.row_id(&event).unwrap_or_default();
-                        if !id_filter.contains(IdHash::new(id)) {
-                            continue;
-                        }
+                    if let Some(is_selected) = self.filter
+                        && !is_selected(translator, &event_from_row(relation, &row)?)
+                    {
+                        continue;
                     }
                     let number = self.rows_read;
                     self.rows_read += 1;

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::first_start::PendingSnapshot;
-use super::gaps::{Gaps, Search};
+use super::gaps::Gaps;
 use super::monitor::ServerMonitor;
 use super::pipeline::Pipeline;
 use super::prepare::{PreparedStream, WAL_SENDER_TIMEOUT, prepare};
@@ -42,7 +42,6 @@ pub(in crate::relay) struct WalConnector<'c> {
     schema_guard: SchemaGuard,
     /// The detector for events that were written but never streamed.
     gaps: Gaps,
-    _gap_search: JoinSet<()>,
     /// Known outboxes, kept across connections because OIDs survive a migration (rule R12).
     outboxes: KnownOutboxes,
     /// The run id for the context headers, equivalent to that of a Debezium task.
@@ -76,12 +75,12 @@ impl<'c> WalConnector<'c> {
     pub(in crate::relay) fn new(
         config: &'c Config,
         context: RunContext<'c>,
+        gaps: Gaps,
         start_tasks: &'c (dyn Fn() -> JoinSet<()> + Sync),
         skip_state: Option<SkipState>,
     ) -> Self {
         let RunContext { stop, status, .. } = context;
         let schema_guard = SchemaGuard::default();
-        let gaps = Gaps::default();
         Self {
             config,
             stop,
@@ -89,7 +88,6 @@ impl<'c> WalConnector<'c> {
             monitor: ServerMonitor::start(config, status, schema_guard.clone(), gaps.clone()),
             warning_log: WarningLog::default(),
             schema_guard,
-            _gap_search: Search::start(config, &gaps, status),
             gaps,
             outboxes: KnownOutboxes::default(),
             run_id: uuid::Uuid::now_v7().to_string(),
@@ -136,7 +134,6 @@ impl<'c> WalConnector<'c> {
                 Some(rows) => self.snapshot(&prepared, rows, stop).await?,
             }
         };
-        self.gaps.connecting();
         let start_stream = ReplicationStream::start(
             source,
             &prepared.server,
@@ -166,8 +163,7 @@ impl<'c> WalConnector<'c> {
             .on_stream_start(prepared.confirmed.unwrap_or_default());
         let backend_pid = stream.backend_pid();
         self.last_backend_pid = Some(backend_pid);
-        self.gaps
-            .connected(source, prepared.confirmed, &continuity, backend_pid);
+        self.gaps.on_connected(backend_pid);
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));
         let health = DeliveryHealth::start_stream(
@@ -247,14 +243,14 @@ impl<'c> WalConnector<'c> {
             health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),
         };
         snapshot.send(rows, delivery, &mut translator).await?;
-        self.gaps.begin_anew();
+        self.gaps.on_slot_created();
         Ok(())
     }
 
     /// Records the event that stopped the connector.
     fn record_stop_cause(&mut self, error: &RelayError) {
         if let RelayError::Event(event) = error {
-            self.gaps.refused(&event.event);
+            self.gaps.on_poison_event(&event.event);
         }
         self.stopped_at = match error {
             RelayError::Event(event) => match event.at {
@@ -291,7 +287,7 @@ impl<'c> WalConnector<'c> {
     /// Records the slot's final position for the next process.
     async fn save_slot_position(&self) {
         if self.has_streamed {
-            self.gaps.write_last(&self.config.source).await;
+            self.gaps.save_final_position().await;
         }
     }
 
@@ -338,7 +334,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
     }
 
     fn describe_pause(&self) -> &'static str {
-        match self.gaps.keeps_log() {
+        match self.gaps.retains_wal() {
             Some(false) => "There is no usable replication slot, so the server retains no WAL",
             _ => "The server retains all WAL from the slot's position onwards",
         }
@@ -346,7 +342,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
 
     async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
         let outcome = Box::pin(self.stream(stop)).await;
-        self.gaps.disconnected(self.producer.confirmed().lsn());
+        self.gaps.on_disconnected(self.producer.confirmed().lsn());
         outcome
     }
 
@@ -385,7 +381,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         };
         let confirmed = delivery.confirmed().lsn();
         if !error.preserves_producer() {
-            self.gaps.given_up(confirmed);
+            self.gaps.on_abandoned(confirmed);
             let outcome = self.producer.discard(error).await;
             self.suspects = outcome.and_then(|outcome| outcome.suspects);
             return;
@@ -400,14 +396,14 @@ impl<'c> Relay<'c> for WalConnector<'c> {
                 delivery.in_flight(),
                 self.session_timeout.as_secs()
             );
-            self.gaps.given_up(confirmed);
+            self.gaps.on_abandoned(confirmed);
             self.producer.close().await;
         }
     }
 
     async fn reset(&mut self) {
         if let Some(delivery) = self.producer.current() {
-            self.gaps.given_up(delivery.confirmed().lsn());
+            self.gaps.on_abandoned(delivery.confirmed().lsn());
             match delivery.in_flight() {
                 0 => {}
                 in_flight => tracing::warn!(
@@ -426,7 +422,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         let in_flight = delivery.in_flight();
         let summary = ShutdownSummary {
             slot: &self.config.source.slot,
-            retains_wal: self.gaps.keeps_log(),
+            retains_wal: self.gaps.retains_wal(),
             has_streamed: self.has_streamed,
             confirmed: delivery.confirmed(),
             in_flight,

@@ -1,491 +1,352 @@
-//! Which events the stream did not bring although they were written: where the slot was moved by
-//! somebody else, or the publication was another for a while. The stream says nothing of either,
-//! and a look every few seconds can come too late for both.
+//! Detects and stores gaps: periods in which events may have bypassed the stream (rule R8).
 //!
-//! What is suspected is looked for in the outbox tables ([`Search`]), so that only what is missing
-//! is said to be.
+//! The stream does not reveal that the slot was moved or that the publication excluded an outbox
+//! for a while, so both are inferred from the catalog. `relay::gaps` then audits each gap.
+//!
+//! - `tracker` compares successive observations, by the rules in `cause`.
+//! - `gap` and `store` define what is kept in the publication's comment.
+//! - `streamed` remembers the latest events.
 
-mod came;
-mod memory;
-mod search;
+mod cause;
+mod gap;
+mod store;
+mod streamed;
+mod tracker;
 
-use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
-use crate::model::{Lsn, PublicationName, SlotName, TableName};
-use crate::relay::delivery::resume::Continuity;
-use crate::source::postgres::pgoutput::Xid;
+pub(crate) use gap::Gap;
+pub(in crate::relay) use gap::{AuditResult, Scope};
+pub(in crate::relay) use store::{Dismissal, Stored, decode};
+pub(super) use tracker::Occasion;
+
+use crate::config::Config;
+use crate::model::{ErrorChain, Lsn};
+use crate::ops::ConnectorStatus;
+use crate::relay::event::ids::{IdHash, IdSet};
 use crate::source::postgres::{
-    APPLICATION_NAME, Database, Horizon, PublicationFacts, SlotFacts, SourceError, SourceOptions,
-    StreamFacts,
+    Database, Observation, STATS_DELAY, SlotRecord, SourceError, SourceOptions, StreamFacts,
+    ignore_deferrable_error,
 };
-use came::{Came, Missing, Written};
+use store::Checkpoint;
+use tracker::{Settings, Tracker};
 
-pub(crate) use search::Search;
+/// The timeout for storing the final position at shutdown.
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is noted of stream and server, shared by all who look.
-#[derive(Clone, Default)]
-pub(crate) struct Gaps {
-    notes: Arc<Mutex<Notes>>,
-    suspected: Arc<Notify>,
-}
+/// A shared handle to a connector's gap detection.
+#[derive(Clone)]
+pub(in crate::relay) struct Gaps(Arc<Shared>);
 
-#[derive(Default)]
-struct Notes {
-    came: Came,
-    /// Whether this process reads the slot, or is about to.
-    reads: bool,
-    /// The process on the server that sends it here, or did.
-    process: Option<i32>,
-    /// Whether another relay has read the slot since this one did.
-    was_taken_over: bool,
-    /// From where on this process has read without another one in between.
-    reads_from: Lsn,
-    /// Everything before this was delivered, or was never ours to deliver.
-    left_at: Option<Lsn>,
-    /// The same of the last process, before this one reads the slot.
-    recalled: Option<Lsn>,
-    /// When it was last written where the slot is.
-    written: Option<Instant>,
-    /// The newest look that is behind `left_at`, and one that will be.
-    passed: Option<Mark>,
-    ahead: Option<Mark>,
-    /// The look that found no slot.
-    without_slot: Option<Mark>,
-    /// The publication when it was last seen to publish everything.
-    published: Option<(String, Mark)>,
-    suspicion: Option<Suspicion>,
-    /// Whether the server keeps log for the slot, when it was last looked at.
-    keeps_log: Option<bool>,
-}
-
-/// A place in the log, and the first transaction that can end behind it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Mark {
-    log_end: Lsn,
-    oldest_running: Xid,
-    /// Whether that was the oldest one running then, and not one that was over long before.
-    is_close: bool,
-}
-
-/// Events can be missing that were written behind this mark.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Suspicion {
-    behind: Mark,
-    /// As a clause.
-    why: String,
-}
-
-/// A slot that is not where this process left it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Moved {
-    from: Lsn,
-    to: Lsn,
+struct Shared {
+    config: Config,
+    status: ConnectorStatus,
+    tracker: Mutex<Tracker>,
+    /// Incremented by every change that makes an observation in progress obsolete.
+    generation: AtomicU64,
+    /// Whether the server retains WAL for the slot, or `None` before the first inspection.
+    retains_wal: Mutex<Option<bool>>,
+    has_work: Notify,
 }
 
 impl Gaps {
-    /// Notes how far the server is, with the facts of the same moment.
-    ///
-    /// # Errors
-    /// When the server cannot be asked.
-    pub(crate) async fn look(
+    pub(in crate::relay) fn new(config: &Config, status: &ConnectorStatus) -> Self {
+        let destination = format!("{} {}", config.sink, config.router.route);
+        let mut tracker = Tracker::default();
+        tracker.settings = Settings {
+            slot: config.source.slot.to_string(),
+            publication: config.source.publication.to_string(),
+            writer: fastrand::u32(..),
+            destination: foldhash::quality::FixedState::default().hash_one(destination) as u32,
+            drops_slot: config.source.drop_on_stop,
+        };
+        Self(Arc::new(Shared {
+            config: config.clone(),
+            status: status.clone(),
+            tracker: Mutex::new(tracker),
+            generation: AtomicU64::new(0),
+            retains_wal: Mutex::default(),
+            has_work: Notify::new(),
+        }))
+    }
+
+    fn source(&self) -> &SourceOptions {
+        &self.0.config.source
+    }
+
+    fn tracker(&self) -> MutexGuard<'_, Tracker> {
+        lock(&self.0.tracker)
+    }
+
+    /// Locks the tracker for a change that invalidates the observations in progress.
+    fn tracker_for_change(&self) -> MutexGuard<'_, Tracker> {
+        let tracker = self.tracker();
+        self.0.generation.fetch_add(1, Ordering::Relaxed);
+        tracker
+    }
+
+    /// Records the result of an inspection: which tables are outboxes, and whether all are published.
+    pub(super) fn set_facts(&self, stream: &StreamFacts) {
+        let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
+        *lock(&self.0.retains_wal) = Some(has_slot);
+        let mut tracker = self.tracker();
+        let tables = stream.tables.iter().map(|outbox| &outbox.table);
+        tracker.tables = tables.map(|table| (table.id, table.name.clone())).collect();
+        let has_source = !stream.tables.is_empty() || self.source().has_messages_only();
+        tracker.is_unpublished = !stream.publication.as_ref().is_some_and(|publication| {
+            has_source && publication.inserts && publication.lacks(&stream.tables).is_empty()
+        });
+    }
+
+    /// Records that this process has created or completed the publication, and created the slot.
+    pub(super) fn on_slot_created(&self) {
+        *lock(&self.0.retains_wal) = Some(true);
+        self.tracker_for_change().is_unpublished = false;
+    }
+
+    /// Returns whether the server retains WAL for the slot, or `None` before the first inspection.
+    pub(super) fn retains_wal(&self) -> Option<bool> {
+        *lock(&self.0.retains_wal)
+    }
+
+    /// Returns whether an earlier position of the slot is known.
+    pub(super) fn knows_slot(&self) -> bool {
+        self.tracker().anchor.is_some()
+    }
+
+    /// Observes the server, opens the gaps that this reveals, and stores what is due.
+    pub(super) async fn check(
         &self,
         database: &Database,
-        source: &SourceOptions,
-        stream: &StreamFacts,
+        occasion: Occasion,
     ) -> Result<(), SourceError> {
-        let horizon = database.horizon(source).await?;
-        self.lock().looked(&source.publication, stream, &horizon);
-        self.tell();
+        if self.retains_wal().is_none() {
+            // The outbox tables are not known yet.
+            return Ok(());
+        }
+        let (opened, has_publication) = loop {
+            let generation = self.0.generation.load(Ordering::Relaxed);
+            let mut now = self.observe(database).await?;
+            if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
+                sleep(STATS_DELAY).await;
+                now = self.observe(database).await?;
+            }
+            let has_fingerprint = self.tracker().fingerprint.is_some();
+            let predates_slot =
+                !has_fingerprint && !database.horizon(self.source()).await?.changed_since_slot;
+            let mut tracker = self.tracker();
+            if self.0.generation.load(Ordering::Relaxed) == generation {
+                self.0.generation.fetch_add(1, Ordering::Relaxed);
+                self.load(&mut tracker, &now);
+                let opened = tracker.observe(&now, occasion, predates_slot);
+                break (opened, now.publication.is_some());
+            }
+        };
+        for gap in opened.iter().filter(|gap| !gap.is_tentative) {
+            let can_store = self.tracker().can_store;
+            tracing::warn!(
+                "Gap {} opened: {}. Delivery continues, and the outbox will be audited for that period.{}",
+                gap.id,
+                gap.cause,
+                match can_store {
+                    true => String::new(),
+                    false => format!(
+                        " This role cannot store the gap. If outboxd exits before it logs the result, run: {}",
+                        gap.command(&self.0.config, false)
+                    ),
+                }
+            );
+        }
+        self.publish();
+        let due = self.tracker().due_checkpoint(occasion);
+        match due.filter(|_| has_publication) {
+            Some(checkpoint) => ignore_deferrable_error(self.save(database, checkpoint).await),
+            None => Ok(()),
+        }
+    }
+
+    async fn observe(&self, database: &Database) -> Result<Observation, SourceError> {
+        let tables: Vec<_> = self.tracker().tables.iter().map(|(id, _)| *id).collect();
+        database.observe(self.source(), &tables).await
+    }
+
+    /// Returns whether the slot looks unread although it has moved, which may only mean that the
+    /// statistics lag.
+    fn may_have_stale_reads(&self, now: &Observation) -> bool {
+        let comment = now
+            .publication
+            .as_ref()
+            .and_then(|it| it.comment.as_deref());
+        let record = Stored::parse(comment, &self.source().slot).record;
+        let known = record.or_else(|| self.tracker().anchor.clone());
+        let positions = known.zip(now.slot.as_ref());
+        now.reads.transactions == 0
+            && positions.is_some_and(|(known, slot)| slot.confirmed > known.confirmed)
+    }
+
+    fn load(&self, tracker: &mut Tracker, now: &Observation) {
+        if let Some(publication) = &now.publication {
+            let stored = Stored::parse(publication.comment.as_deref(), &self.source().slot);
+            tracker.load(stored, publication.may_alter);
+        }
+    }
+
+    /// Stores a checkpoint, and the gaps that are not stored yet.
+    async fn save(
+        &self,
+        database: &Database,
+        (checkpoint, record): (Checkpoint, SlotRecord),
+    ) -> Result<(), SourceError> {
+        let gaps = self.tracker().unstored.clone();
+        let change = |stored: &mut Stored| {
+            let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
+            // A final position is wrong once another process has started.
+            if !record.is_last || writer.is_none_or(|writer| writer == checkpoint.writer) {
+                stored.gaps.checkpoint = Some(checkpoint.clone());
+                stored.record = Some(record.clone());
+            }
+            for gap in &gaps {
+                stored.gaps.close(gap.id);
+                stored.gaps.open.push(gap.clone());
+            }
+        };
+        let stored = Stored::update(database, self.source(), change).await?;
+        let mut tracker = self.tracker_for_change();
+        tracker.unstored.retain(|gap| !gaps.contains(gap));
+        tracker.stored = stored;
+        drop(tracker);
+        self.publish();
         Ok(())
     }
 
-    /// The slot is about to be read.
-    pub(crate) fn connecting(&self) {
-        self.lock().reads = true;
-    }
-
-    /// The slot is read from `position` on, by this process of the server; the position is unknown
-    /// where the slot was only just made.
-    pub(crate) fn connected(
-        &self,
-        source: &SourceOptions,
-        position: Option<Lsn>,
-        continuity: &Continuity,
-        process: i32,
-    ) {
-        let mut notes = self.lock();
-        let moved = notes.connected(&source.slot, position, continuity);
-        notes.process = Some(process);
-        drop(notes);
-        if let Some(Moved { from, to }) = moved {
-            tracing::warn!(
-                "Replication slot {} was left at {from} and stands at {to}, and no other relay was seen to read it: it was moved forward, or recreated. Events between these positions do not come any more; the outbox tables are searched for them.",
-                source.slot
-            );
-        }
-        self.tell();
-    }
-
-    /// The connection is over; everything before `delivered` is acknowledged.
-    pub(crate) fn disconnected(&self, delivered: Lsn) {
-        let mut notes = self.lock();
-        notes.reads = false;
-        notes.left_at = notes.left_at.map(|left| left.max(delivered));
-    }
-
-    /// What is not delivered is given up, and has to come again.
-    pub(crate) fn given_up(&self, delivered: Lsn) {
-        self.lock().came.forget_behind(delivered);
-    }
-
-    /// The stream brought this event, in the transaction that commits there.
-    pub(crate) fn came(&self, commit: Lsn, id: &[u8]) {
-        self.lock().came.enter(commit, id);
-    }
-
-    /// This event stops the stream.
-    pub(crate) fn refused(&self, id: &str) {
-        self.lock().came.refuse(id.as_bytes());
-    }
-
-    /// Everything that is in the tables was sent, and a slot was made.
-    pub(crate) fn begin_anew(&self) {
-        *self.lock() = Notes {
-            keeps_log: Some(true),
-            ..Notes::default()
-        };
-    }
-
-    /// A slot was made where there was none.
-    pub(crate) fn slot_was_made(&self) {
-        self.lock().keeps_log = Some(true);
-    }
-
-    /// Whether the server keeps log for the slot; `None` where nobody has looked.
-    pub(crate) fn keeps_log(&self) -> Option<bool> {
-        self.lock().keeps_log
-    }
-
-    /// What is to be looked into.
-    fn suspicion(&self) -> Option<Suspicion> {
-        self.lock().suspicion.clone()
-    }
-
-    /// Ends it, unless more has come to it.
-    fn looked_into(&self, suspicion: &Suspicion) -> bool {
-        let mut notes = self.lock();
-        let is_all = |known: &mut Suspicion| known == suspicion;
-        notes.suspicion.take_if(is_all).is_some()
-    }
-
-    fn hash(&self, id: &str) -> u64 {
-        self.lock().came.hash(id.as_bytes())
-    }
-
-    fn look_for(&self, rows: HashMap<u64, Written>) {
-        self.lock().came.look_for(rows);
-    }
-
-    fn all_came(&self) -> bool {
-        self.lock().came.all_came()
-    }
-
-    fn missing(&self, tables: &[TableName], since: Xid) -> Option<Missing> {
-        self.lock().came.missing(tables, since)
-    }
-
-    /// Whether it is known of every event behind the mark whether it came.
-    fn remembers(&self, mark: &Mark) -> bool {
-        let notes = self.lock();
-        let reaches_back = notes.came.reaches_back_to(mark.log_end);
-        mark.is_close && reaches_back && notes.reads_from <= mark.log_end
-    }
-
-    fn tell(&self) {
-        if self.lock().suspicion.is_some() {
-            self.suspected.notify_one();
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Notes {
-    fn looked(&mut self, name: &PublicationName, stream: &StreamFacts, horizon: &Horizon) {
-        self.keeps_log = Some(stream.slot.as_ref().is_some_and(|slot| !slot.is_lost()));
-        let now = Mark {
-            log_end: horizon.log_end,
-            oldest_running: horizon.oldest_running,
-            is_close: true,
-        };
-        let Some(slot) = &stream.slot else {
-            self.without_slot = Some(now);
-            self.passed.get_or_insert(now);
-            return;
-        };
-        self.notice_others(slot);
-        self.mark(slot, now);
-        let is_whole = publishes_all(stream) && !leaves_out_rows(stream);
-        let Some(publication) = horizon.publication.as_ref().filter(|_| is_whole) else {
-            return;
-        };
-        // Another table under the same name is published by itself, or not.
-        let tables: Vec<String> = stream
-            .tables
-            .iter()
-            .map(|outbox| outbox.table.id.0.to_string())
-            .collect();
-        let publication = format!("{publication} of {}", tables.join(" "));
-        let is_known = |known: &(String, Mark)| known.0 == publication;
-        let before = match self.published.as_ref() {
-            Some(known) if is_known(known) => None,
-            Some((_, mark)) => Some(*mark),
-            // It was made by this process a moment ago, and changed since.
-            None if self.without_slot.is_some() => {
-                self.without_slot.filter(|_| horizon.changed_since_mark)
-            }
-            None if horizon.changed_since_slot => self.passed,
-            None => None,
-        };
-        self.without_slot = None;
-        self.published = Some((publication, now));
-        if let Some(before) = before {
-            // The next process is not to look into it again.
-            self.written = None;
-            let why = format!(
-                "publication {name} was changed while the log went from {} to {}",
-                before.log_end, now.log_end
-            );
-            self.suspect(Suspicion {
-                behind: before,
-                why,
-            });
-        }
-    }
-
-    /// Another relay that has the slot delivers what it reads.
-    fn notice_others(&mut self, slot: &SlotFacts) {
-        let Some(holder) = slot.holder.as_ref().filter(|_| !self.reads) else {
-            return;
-        };
-        let is_relay = holder.application.as_deref().is_some_and(|application| {
-            application == APPLICATION_NAME || application.starts_with("Debezium")
-        });
-        // Our own can outlive its connection for a while.
-        self.was_taken_over |= is_relay && Some(holder.pid) != self.process;
-    }
-
-    /// Keeps one look that the slot has passed, and one that it has yet to pass. Only while it is
-    /// read here: whatever else moves it delivers nothing.
-    fn mark(&mut self, slot: &SlotFacts, now: Mark) {
-        let Some(confirmed) = slot.confirmed_flush_lsn else {
-            return;
-        };
-        if self.passed.is_none() {
-            self.passed = slot.catalog_xmin.map(|oldest_running| Mark {
-                log_end: confirmed,
-                oldest_running,
-                is_close: false,
-            });
-        }
-        let holder = slot.holder.as_ref().map(|holder| holder.pid);
-        let is_read_here = holder.is_some() && holder == self.process;
-        let is_passed = |ahead: &mut Mark| is_read_here && ahead.log_end <= confirmed;
-        if let Some(passed) = self.ahead.take_if(is_passed) {
-            self.passed = Some(passed);
-        }
-        self.ahead.get_or_insert(now);
-    }
-
-    fn connected(
-        &mut self,
-        slot: &SlotName,
-        position: Option<Lsn>,
-        continuity: &Continuity,
-    ) -> Option<Moved> {
-        self.keeps_log = Some(true);
-        let recalled = self.recalled.take();
-        let left_at = self.left_at.replace(position.unwrap_or(Lsn::ZERO));
-        if left_at.is_none() {
-            self.reads_from = position.unwrap_or(Lsn::ZERO);
-        }
-        let left_at = left_at.or(recalled);
-        let was_taken_over = std::mem::take(&mut self.was_taken_over);
-        let (Some(from), Some(to)) = (left_at, position) else {
-            return None;
-        };
-        let is_other_system = matches!(continuity, Continuity::OtherSystem(_));
-        if was_taken_over || is_other_system {
-            // What came to another relay is not known, and another system has numbers of its own.
-            let passed = self.ahead.filter(|ahead| ahead.log_end <= to);
-            *self = Self {
-                reads: true,
-                left_at: Some(to),
-                reads_from: to,
-                passed: passed.or(self.passed).filter(|_| !is_other_system),
-                keeps_log: self.keeps_log,
-                ..Self::default()
+    /// Stores the position at which this process leaves the slot.
+    pub(super) async fn save_final_position(&self) {
+        let write = async {
+            let database = Database::connect(self.source()).await?;
+            let now = self.observe(&database).await?;
+            let checkpoint = {
+                let mut tracker = self.tracker_for_change();
+                self.load(&mut tracker, &now);
+                tracker.final_checkpoint(&now)
             };
-            return None;
-        }
-        let moved = (to > from).then_some(Moved { from, to });
-        let recent = self.ahead.filter(|ahead| ahead.log_end <= from);
-        let behind = match continuity {
-            Continuity::Continues if moved.is_none() => return None,
-            Continuity::Continues => recent.or(self.passed),
-            // The end of the old log can be missing in this one, with the transactions in it.
-            _ => self.passed,
+            match checkpoint {
+                Some(checkpoint) => self.save(&database, checkpoint).await,
+                None => Ok(()),
+            }
         };
-        if let Some(behind) = behind {
-            let why = format!("replication slot {slot} was left at {from} and stood at {to}");
-            self.suspect(Suspicion { behind, why });
+        // Without a final position, the next process assumes a crash.
+        if let Ok(Err(error)) = timeout(FINAL_WRITE_TIMEOUT, write).await {
+            tracing::debug!(error = %ErrorChain(&error), "Could not store the slot's final position.");
         }
-        moved
     }
 
-    /// Of several that are not looked into yet the first says from where on.
-    fn suspect(&mut self, new: Suspicion) {
-        match &mut self.suspicion {
-            None => self.suspicion = Some(new),
-            Some(known) if known.why.contains(&new.why) => {}
-            Some(known) => known.why = format!("{}, and {}", known.why, new.why),
+    /// Shows the open gaps on the status page and in the metrics.
+    fn publish(&self) {
+        let tracker = self.tracker();
+        let gaps = tracker.gaps().filter(|gap| !gap.is_tentative);
+        let views = gaps.map(|gap| gap.view(&self.0.config, tracker.can_store));
+        self.0.status.set_gaps(views.collect(), tracker.can_store);
+        if tracker.is_streaming() && tracker.gaps().next().is_some() {
+            self.0.has_work.notify_one();
         }
+    }
+
+    pub(super) fn on_connected(&self, backend_pid: i32) {
+        self.tracker_for_change().on_connected(backend_pid);
+        self.publish();
+    }
+
+    /// Records the end of an attempt. Everything before `confirmed` was acknowledged.
+    pub(super) fn on_disconnected(&self, confirmed: Lsn) {
+        self.tracker_for_change().on_disconnected(confirmed);
+    }
+
+    /// Records a streamed event, with the commit position of its transaction.
+    pub(super) fn on_event(&self, commit: Lsn, event: IdHash) {
+        self.tracker().streamed.push(commit, event);
+    }
+
+    /// Records that the events from this position onwards were not acknowledged.
+    pub(super) fn on_abandoned(&self, confirmed: Lsn) {
+        self.tracker().streamed.truncate(confirmed);
+    }
+
+    /// Records the id of the event that stopped the stream.
+    pub(super) fn on_poison_event(&self, id: &str) {
+        self.tracker().poison_event = Some(id.to_owned());
+    }
+
+    /// Waits for the next check that finds an open gap while this process is streaming, and returns
+    /// the open gaps.
+    pub(in crate::relay) async fn open_gaps(&self) -> Vec<Gap> {
+        self.0.has_work.notified().await;
+        let tracker = self.tracker();
+        tracker
+            .gaps()
+            .filter(|_| tracker.is_streaming())
+            .cloned()
+            .collect()
+    }
+
+    pub(in crate::relay) fn can_store(&self) -> bool {
+        self.tracker().can_store
+    }
+
+    /// Returns the recently streamed events, and whether no others were delivered during the gap.
+    pub(in crate::relay) fn streamed_during(&self, gap: &Gap) -> (IdSet, bool) {
+        let streamed = &self.tracker().streamed;
+        let is_complete = streamed.is_complete_from(Lsn::new(gap.since.lsn));
+        (streamed.to_set(), is_complete)
+    }
+
+    /// Replaces a gap with its audited version, or closes it. Returns `false` if the gap has changed
+    /// or been closed in the meantime.
+    pub(in crate::relay) async fn replace(
+        &self,
+        old: &Gap,
+        new: Option<&Gap>,
+    ) -> Result<bool, SourceError> {
+        let mut is_replaced = false;
+        let mut replace = |gaps: &mut Vec<Gap>| {
+            if let Some(index) = gaps.iter().position(|gap| gap == old) {
+                gaps.splice(index..=index, new.cloned());
+                is_replaced = true;
+            }
+        };
+        if self.tracker().unstored.contains(old) {
+            replace(&mut self.tracker_for_change().unstored);
+        } else {
+            let database = Database::connect(self.source()).await?;
+            let change = |stored: &mut Stored| replace(&mut stored.gaps.open);
+            let stored = Stored::update(&database, self.source(), change).await?;
+            self.tracker_for_change().stored.gaps.open = stored.gaps.open;
+        }
+        self.publish();
+        Ok(is_replaced)
     }
 }
 
-/// Whether the inserts of every outbox table are published.
-fn publishes_all(stream: &StreamFacts) -> bool {
-    let publishes = |publication: &PublicationFacts| {
-        publication.inserts && publication.lacks(&stream.tables).is_empty()
+/// Records that `outboxd skip` has moved the slot to this position, so that no gap opens.
+pub(super) async fn record_skip(
+    database: &Database,
+    source: &SourceOptions,
+) -> Result<(), SourceError> {
+    let slot = database.slot_facts(&source.slot).await?;
+    let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
+    let change = |stored: &mut Stored| {
+        if let (Some(record), Some(position)) = (&mut stored.record, position) {
+            record.confirmed = position;
+        }
     };
-    !stream.tables.is_empty() && stream.publication.as_ref().is_some_and(publishes)
+    ignore_deferrable_error(Stored::update(database, source, change).await.map(drop))
 }
 
-/// Whether the publication has a condition that rows have to meet.
-fn leaves_out_rows(stream: &StreamFacts) -> bool {
-    let mut tables = stream.publication.iter().flat_map(|known| &known.tables);
-    tables.any(|table| table.row_filter.is_some())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::source::postgres::{RecordedPosition, SlotHolder};
-
-    const OWN_PROCESS: i32 = 7;
-
-    /// A look at a server whose log ends there, and whose slot is confirmed up to `slot`.
-    fn look(notes: &mut Notes, log_end: u64, slot: u64, holder: Option<i32>) {
-        let holder = holder.map(|pid| SlotHolder {
-            pid,
-            application: Some(APPLICATION_NAME.to_owned()),
-            role: None,
-            client: None,
-            sent_lsn: None,
-        });
-        let stream = StreamFacts {
-            slot: Some(SlotFacts {
-                confirmed_flush_lsn: Some(Lsn::new(slot)),
-                catalog_xmin: Some(Xid(1)),
-                holder,
-                ..SlotFacts::default()
-            }),
-            publication: None,
-            tables: Vec::new(),
-            others: Vec::new(),
-            unmatched: Vec::new(),
-        };
-        let horizon = Horizon {
-            oldest_running: Xid(u32::try_from(log_end).unwrap()),
-            log_end: Lsn::new(log_end),
-            publication: None,
-            changed_since_mark: false,
-            changed_since_slot: false,
-        };
-        notes.looked(&PublicationName::new("p").unwrap(), &stream, &horizon);
-    }
-
-    fn connect(notes: &mut Notes, at: u64, continuity: &Continuity) -> Option<u32> {
-        notes.reads = true;
-        let slot = SlotName::new("s").unwrap();
-        notes.connected(&slot, Some(Lsn::new(at)), continuity);
-        notes.process = Some(OWN_PROCESS);
-        let suspicion = notes.suspicion.take();
-        suspicion.map(|suspicion| suspicion.behind.oldest_running.0)
-    }
-
-    fn disconnect(notes: &mut Notes, delivered: u64) {
-        notes.reads = false;
-        notes.left_at = notes.left_at.max(Some(Lsn::new(delivered)));
-    }
-
-    /// It has delivered up to 30, and looked when the log ended at 10, 20, 30 and 35.
-    fn notes() -> Notes {
-        let mut notes = Notes::default();
-        look(&mut notes, 10, 10, None);
-        assert_eq!(connect(&mut notes, 10, &Continuity::Continues), None);
-        look(&mut notes, 20, 20, Some(OWN_PROCESS));
-        look(&mut notes, 30, 30, Some(OWN_PROCESS));
-        look(&mut notes, 35, 30, Some(OWN_PROCESS));
-        disconnect(&mut notes, 30);
-        notes
-    }
-
-    #[test]
-    fn what_lies_behind_the_last_look_that_was_passed_is_suspected() {
-        let mut notes = notes();
-        // Seen while nobody delivered, so the events before it are missing too.
-        look(&mut notes, 40, 30, Some(OWN_PROCESS));
-        look(&mut notes, 60, 50, None);
-        assert_eq!(connect(&mut notes, 50, &Continuity::Continues), Some(30));
-    }
-
-    #[test]
-    fn what_somebody_else_moved_is_not_passed_while_this_process_connects() {
-        let mut notes = notes();
-        notes.reads = true;
-        look(&mut notes, 60, 50, None);
-        assert_eq!(connect(&mut notes, 50, &Continuity::Continues), Some(30));
-    }
-
-    /// An earlier process left the slot at 30.
-    #[test]
-    fn what_an_earlier_process_left_behind_counts_only_for_the_first_connection() {
-        let left_at = Some(RecordedPosition {
-            position: Lsn::new(30),
-            oldest_running: Xid(25),
-        });
-        for (at, expected) in [(30, None), (20, None), (50, Some(25))] {
-            let mut notes = Notes::default();
-            notes.recalled(left_at);
-            look(&mut notes, 60, at, None);
-            assert_eq!(connect(&mut notes, at, &Continuity::Continues), expected);
-            disconnect(&mut notes, 70);
-            assert_eq!(connect(&mut notes, 70, &Continuity::Continues), None);
-        }
-    }
-
-    #[test]
-    fn a_slot_that_stands_where_it_was_or_before_is_no_matter() {
-        for at in [30, 25] {
-            assert_eq!(connect(&mut notes(), at, &Continuity::Continues), None);
-        }
-        let failover = Continuity::Broken("another timeline".to_owned());
-        assert!(connect(&mut notes(), 25, &failover).is_some());
-    }
-
-    #[test]
-    fn what_another_relay_has_read_is_delivered() {
-        let mut notes = notes();
-        look(&mut notes, 40, 30, Some(OWN_PROCESS + 1));
-        assert_eq!(connect(&mut notes, 50, &Continuity::Continues), None);
-        disconnect(&mut notes, 60);
-        assert!(connect(&mut notes, 70, &Continuity::Continues).is_some());
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

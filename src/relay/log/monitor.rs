@@ -15,7 +15,7 @@ pub(super) use catalog::MonitorCatalog;
 use super::disconnect::{DisconnectReason, DisconnectSignal, StreamObservation};
 use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
-use super::gaps::Gaps;
+use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
 use crate::config::Config;
 use crate::model::{ErrorChain, Finding, scale_interval};
@@ -252,12 +252,22 @@ impl MonitorTask {
         });
     }
 
-    /// Runs a full check. Errors are logged at debug level because the relay reports them too.
+    /// Runs a full check. A failure is shown as a state, and logged only at debug level because the
+    /// relay reports an outage itself.
     async fn check(&mut self) {
         let stream = self.current_stream.borrow().number;
         let started_at = Instant::now();
         let result = timeout(CHECK_TIMEOUT, self.try_check()).await;
-        if !matches!(result, Ok(Ok(()))) {
+        let failure = match &result {
+            Ok(Ok(())) => None,
+            Ok(Err(error)) => Some(ErrorChain(error).to_string()),
+            Err(_) => Some(format!(
+                "it did not finish within {} s",
+                CHECK_TIMEOUT.as_secs()
+            )),
+        };
+        self.status.set_check_failure(failure.as_deref());
+        if failure.is_some() {
             self.status.record_slot_query_failure(started_at);
         }
         if let Ok(Err(error)) = &result
@@ -322,10 +332,10 @@ impl MonitorTask {
         self.status
             .record_slot(slot.as_ref().map(SlotFacts::view).as_ref());
         if stream == 0 {
-            return Ok(());
+            return self.gaps.check(database, Occasion::Check).await;
         }
         let facts = database.stream_facts_with_slot(source, slot).await?;
-        self.gaps.look(database, source, &facts).await?;
+        self.gaps.set_facts(&facts);
         let all_findings = findings::check_stream(&facts, &self.config, SlotUse::InThisProcess);
         self.warning_log.log_warnings(&all_findings);
         let error = self
@@ -336,9 +346,8 @@ impl MonitorTask {
         self.preflight_error.send_replace(observation);
         if is_healthy {
             remember_external_slot(database, source, &facts).await?;
-            self.gaps.write_down(database, source, &facts).await?;
         }
-        Ok(())
+        self.gaps.check(database, Occasion::Check).await
     }
 
     /// Checks for commits that wait on the stream, and for standbys that block it.

@@ -19,6 +19,7 @@ use crate::relay::delivery::ack::ProtocolViolation;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, RelayError};
 use crate::relay::event::EventSender;
+use crate::relay::event::ids::IdHash;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::relay::stop::Stop;
 use crate::router::OnUpdate;
@@ -353,8 +354,8 @@ impl Pipeline<'_> {
         if self.should_skip(event, position) {
             return Ok(());
         }
-        if let Some(id) = self.translator.row_id(event) {
-            self.gaps.came(position.commit_lsn(), id);
+        if let Some(hash) = IdHash::of_row(&self.translator, event) {
+            self.gaps.on_event(position.commit_lsn(), hash);
         }
         let mut sender = EventSender {
             delivery: self.delivery,

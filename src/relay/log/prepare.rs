@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{PendingSnapshot, run_first_start};
-use super::gaps::Gaps;
+use super::gaps::{Gaps, Occasion};
 use crate::config::Config;
 use crate::model::{Finding, Lsn};
 use crate::ops;
@@ -68,7 +68,7 @@ pub(crate) async fn prepare(
         status.set_waiting(reason);
         tracing::warn!("{reason}");
     };
-    let mut has_waited_for_slot = false;
+    let (mut has_waited_for_slot, mut is_takeover) = (false, false);
     let (facts, all_findings) = loop {
         let mut facts = inspect_server(options, &database, report_wait).await?;
         if facts.stream.slot.is_none() {
@@ -78,14 +78,16 @@ pub(crate) async fn prepare(
         }
         let stream = &facts.stream;
         let mut all_findings = findings::check_database(&facts, config, slot_use);
-        let history = gaps.recall(&database, options, stream).await;
-        // A slot with a recorded position is reported in more detail once streaming starts.
-        if history == SlotHistory::Younger {
+        gaps.set_facts(stream);
+        gaps.check(&database, Occasion::Check).await?;
+        // Without a stored position, only the slot's age can show that it was recreated.
+        if !gaps.knows_slot()
+            && let Ok(history @ SlotHistory::Younger) = database.slot_history(options, stream).await
+        {
             all_findings.extend(findings::check_slot_history(history, stream, config));
         }
         warning_log.log_warnings(&all_findings);
         warning_log.log_notes(findings::describe_ignored_tables(stream));
-        gaps.look(&database, options, stream).await?;
         if let Some(error) = schema_guard.evaluate(&all_findings, stream.slot.as_ref()) {
             return Err(error.into());
         }
@@ -93,21 +95,24 @@ pub(crate) async fn prepare(
             break (facts, all_findings);
         };
         stand_by(&database, options, holder, last_backend_pid, status).await?;
-        has_waited_for_slot = true;
+        (has_waited_for_slot, is_takeover) = (true, holder.is_relay());
     };
     let stream = &facts.stream;
     let server = database.server().clone();
+    let start = Occasion::Start { is_takeover };
     let pending_snapshot = match &stream.slot {
         None => {
             let pending_snapshot = run_first_start(options, database, stream, status).await?;
             if pending_snapshot.is_none() {
-                gaps.slot_was_made();
+                gaps.on_slot_created();
+                let database = Database::connect_to(options, &server).await?;
+                gaps.check(&database, start).await?;
             }
             pending_snapshot
         }
         Some(_) => {
             remember_external_slot(&database, options, stream).await?;
-            gaps.write_down(&database, options, stream).await?;
+            gaps.check(&database, start).await?;
             None
         }
     };
@@ -137,7 +142,7 @@ async fn stand_by(
     status: &ops::ConnectorStatus,
 ) -> Result<(), SourceError> {
     let (slot, pid) = (&options.slot, holder.pid);
-    let mut slot_release = pin!(database.wait_for_free_slot(slot));
+    let mut slot_release = pin!(database.stand_by(options));
     if let Ok(outcome) = timeout(SLOT_RELEASE_GRACE, &mut slot_release).await {
         return outcome;
     }

@@ -3,6 +3,7 @@
 use tokio::task::JoinSet;
 
 use super::connector::WalConnector;
+use super::gaps::{Gaps, record_skip};
 use super::pipeline::Pipeline;
 use super::skip_state::{SkipRequest, SkipState};
 use crate::config::Config;
@@ -14,7 +15,7 @@ use crate::relay::error::{RelayError, RunError, SkipError};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
 use crate::sink::RetryDelay;
-use crate::source::postgres::{Database, SourceError, forget_slot_record};
+use crate::source::postgres::{Database, SourceError};
 use crate::translate::Position;
 
 /// The maximum number of attempts to acquire a slot that another process is reading.
@@ -46,6 +47,7 @@ pub async fn skip(
             stop,
             status,
         },
+        Gaps::new(config, status),
         &JoinSet::new,
         skip_state,
     );
@@ -69,8 +71,7 @@ async fn advance_past(config: &Config, commit: Lsn) -> Result<(), SourceError> {
                 tokio::time::sleep(backoff.next(RetryDelay::Short)).await;
             }
             Err(error) => return Err(error),
-            // Otherwise the next start would search for the skipped events.
-            Ok(()) => return forget_slot_record(&database, &config.source).await,
+            Ok(()) => return record_skip(&database, &config.source).await,
         }
     }
 }

@@ -33,10 +33,10 @@ pub use murmur2::partition_of;
 use partitions::OrderedPartitioner;
 pub use probe::KafkaProbe;
 pub use ranges::{SettingValidity, validate_setting};
-pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
 #[cfg(test)]
 pub(crate) use read::PartitionState;
 pub(crate) use read::{Compaction, Offsets, Span, TopicReader, TopicState};
+pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
 
 use super::failure::DeliveryFailure;
 use super::{DeliveryReport, FixedPartition, KafkaOptions, Reports, SinkError};

@@ -52,6 +52,7 @@ pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
 pub(crate) use session::cleanup::RowVersion;
 pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
+pub(crate) use session::gap::written_before;
 pub use session::horizon::Horizon;
 pub use session::inspect::{
     APPLICATION_NAME, Facts, OtherTable, Pending, PublicationFacts, PublishedTable, RoleFacts,
@@ -59,12 +60,18 @@ pub use session::inspect::{
 };
 pub(crate) use session::lineage::{KnownOutboxes, Lineage, TableHistories};
 pub(crate) use session::lock_wait;
-pub(crate) use session::publication::wrap_in_do_block;
+pub(crate) use session::observation::{
+    Fingerprint, Observation, ObservedPublication, ObservedSlot, TableActivity,
+};
+pub(crate) use session::ownership::{as_publication_owner_sql, publication_ownership_sql};
 pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
     remember_external_slot, remember_slot, slot_marking,
 };
+pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block};
+pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;
+pub(crate) use session::slot_record::STATS_DELAY;
 pub use session::slot_record::{
     RecordedPosition, SlotHistory, SlotReads, SlotRecord, forget_slot_record, record_slot,
 };

@@ -38,7 +38,7 @@ pub enum RowCondition {
     Delivered(DeliveredRows),
 }
 
-/// A SQL condition for the rows that a source delivers. Only a polled table or a publication can
+/// A SQL condition for the rows that a source delivers, or should have delivered. Only a source can
 /// supply one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeliveredRows(pub(in crate::source) String);

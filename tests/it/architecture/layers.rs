@@ -49,7 +49,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 13] = [
 /// The layers of `relay`, highest first. A submodule may import only from lower layers.
 const RELAY_LAYERS: [&[&str]; 9] = [
     &["run", "findings", "planned"],
-    &["cleanup"],
+    &["cleanup", "gaps"],
     &["audit"],
     &["replay"],
     &["log", "poll", "changes"],

@@ -15,6 +15,7 @@ pub use pending::Pending;
 pub use publication::{PublicationFacts, PublishedTable, slot_mark};
 pub use role::RoleFacts;
 pub use server::ServerFacts;
+pub(super) use slot::is_relay;
 pub use slot::{SlotFacts, SlotHolder};
 pub use table::OtherTable;
 

@@ -124,7 +124,7 @@ pub async fn remember_slot(
 
 /// Ignores a failed comment update if the role lacks the privilege, the server is read-only, or the
 /// publication is locked. The update is not urgent and can be made later.
-pub(super) fn ignore_deferrable_error(result: Result<(), SourceError>) -> Result<(), SourceError> {
+pub(crate) fn ignore_deferrable_error(result: Result<(), SourceError>) -> Result<(), SourceError> {
     match result {
         Err(error) if matches!(error.sqlstate(), Some("42501" | "25006" | "55P03")) => Ok(()),
         outcome => outcome,

@@ -75,6 +75,18 @@ impl SlotRecord {
         })
     }
 
+    /// Returns the text that follows the slot marker.
+    pub(crate) fn to_text(&self) -> String {
+        let key = if self.is_last { "left" } else { "at" };
+        let (position, xid) = (self.confirmed, self.oldest_running.0);
+        let SlotReads {
+            transactions,
+            system,
+            since,
+        } = &self.reads;
+        format!("{key}={position} xid={xid} read={transactions} system={system} since={since}")
+    }
+
     /// Parses the text after the slot marker.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(' ').map(|part| part.split_once('='));
@@ -113,15 +125,15 @@ impl PublicationFacts {
 }
 
 /// Before PostgreSQL 15, statistics can be up to half a second stale.
-const STATS_DELAY: Duration = Duration::from_millis(600);
+pub(crate) const STATS_DELAY: Duration = Duration::from_millis(600);
 
-/// The select list for [`SlotReads`]. `{slot}` is a placeholder for the slot name.
-macro_rules! reads {
-    () => {
+/// Returns the select list for [`SlotReads`]. `slot` is an SQL expression for the slot's name.
+pub(super) fn slot_reads_sql(slot: &str) -> String {
+    format!(
         "coalesce((SELECT total_txns FROM pg_catalog.pg_stat_replication_slots WHERE slot_name = {slot}), 0) AS read,
          (SELECT system_identifier FROM pg_catalog.pg_control_system()) AS system,
          coalesce((SELECT extract(epoch FROM stats_reset)::bigint FROM pg_catalog.pg_stat_archiver), 0) AS since"
-    };
+    )
 }
 
 /// Detects a recreated slot when there is no position record. It relies on the marker, which is
@@ -186,7 +198,7 @@ impl Database {
     /// Fails if the query fails.
     async fn slot_reads(&self, slot: &SlotName) -> Result<SlotReads, SourceError> {
         const OPERATION: &str = "checking whether the replication slot was read";
-        let reads = reads!().replace("{slot}", "$1");
+        let reads = slot_reads_sql("$1");
         let sql =
             format!("SELECT read::text, system::text, since::text FROM (SELECT {reads}) AS reads");
         let row = self.query_one(OPERATION, &sql, &[&slot.as_str()]).await?;
@@ -260,7 +272,7 @@ pub async fn record_slot(
                  ELSE '{xid}' END, read, system, since)
           FROM pg_catalog.pg_replication_slots s, (SELECT {reads}) AS reads
           WHERE s.slot_name = {slot} AND NOT s.temporary {condition})",
-        reads = reads!().replace("{slot}", &slot),
+        reads = slot_reads_sql(&slot),
     );
     const OPERATION: &str = "recording the slot's position in the publication's comment";
     ignore_deferrable_error(

@@ -89,6 +89,11 @@ impl SlotHolder {
         self.application.as_deref() == Some(APPLICATION_NAME)
     }
 
+    /// Returns whether the client delivers what it reads.
+    pub(crate) fn is_relay(&self) -> bool {
+        self.application.as_deref().is_some_and(is_relay)
+    }
+
     fn describe(&self) -> String {
         let application = self.application.as_deref().unwrap_or("an unknown client");
         format!(
@@ -96,6 +101,11 @@ impl SlotHolder {
             describe_location(self.client.as_deref())
         )
     }
+}
+
+/// Returns whether this `application_name` is that of outboxd or Debezium.
+pub(in crate::source::postgres) fn is_relay(application: &str) -> bool {
+    application == APPLICATION_NAME || application.starts_with("Debezium")
 }
 
 /// Describes a client's location. A client without an address is on the database host.

@@ -1,0 +1,134 @@
+//! Finds the absent rows that a later record on a compacted topic may have replaced.
+//!
+//! Such a row is never reported as missing, because sending it would make an old state the newest.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::ControlFlow::Continue;
+use std::time::UNIX_EPOCH;
+
+use super::ledger::NearMatch;
+use super::proof::{Digest, Evidence, hash};
+use super::read_error;
+use super::rows::{AuditedRow, Order, Output, for_each_row};
+use super::verdict::Judge;
+use crate::config::AnyConfig;
+use crate::relay::error::RelayError;
+use crate::relay::replay::{Replay, Selection};
+use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
+
+/// The time for which Kafka keeps a tombstone by default (`delete.retention.ms`).
+const TOMBSTONE_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// An absent row whose topic may be compacted.
+struct Candidate {
+    digest: Digest,
+    id: String,
+    /// The hash of the topic and key.
+    key: u64,
+    earliest_time: Option<i64>,
+    /// Whether records have been removed from the middle of the topic.
+    has_holes: bool,
+}
+
+struct LatestRecord {
+    /// The record's digest and event id, if it has an id.
+    event: Option<(Digest, String)>,
+    timestamp: Option<i64>,
+}
+
+/// Returns the absent rows that are not known to be newer than the latest record of their key.
+pub(super) async fn find_superseded(
+    config: &AnyConfig,
+    rows: &mut Replay,
+    absent: &HashMap<Digest, NearMatch>,
+    reader: &TopicReader,
+    judge: &Judge<'_>,
+) -> Result<HashSet<Digest>, RelayError> {
+    let mut topics = judge.topics.into_iter().flatten();
+    if topics.all(|(_, topic)| topic.is_compacted == Some(false)) {
+        return Ok(HashSet::new());
+    }
+    let (mut candidates, mut topics) = (Vec::new(), BTreeSet::new());
+    for_each_row(rows, Order::cheapest(config), |row| {
+        if let Output::Record(record) = &row.output
+            && record.key.is_some()
+            && absent.contains_key(&row.digest)
+            && let Some(topic) = judge.topics.and_then(|topics| topics.get(record.topic))
+            && topic.is_compacted != Some(false)
+        {
+            topics.insert(record.topic.to_owned());
+            candidates.push(Candidate {
+                digest: row.digest,
+                id: String::from_utf8_lossy(row.id).into_owned(),
+                key: hash((record.topic, record.key)),
+                earliest_time: judge.earliest_time(&row),
+                has_holes: topic.partitions.values().any(|state| state.has_holes),
+            });
+        }
+        Continue(())
+    })
+    .await?;
+    let whole_topic = |topic| (topic, Span::Time(TimeWindow::default()));
+    let spans = topics.into_iter().map(whole_topic).collect();
+    let latest: HashMap<_, _> = candidates.iter().map(|row| (row.key, None)).collect();
+    let read = reader.read(spans, latest, |latest, record| {
+        if let Some(entry) = latest.get_mut(&hash((record.topic(), record.key()))) {
+            *entry = Some(LatestRecord::new(record));
+        }
+        Continue(())
+    });
+    let (latest, _) = read.await.map_err(read_error)?;
+    let latest_of = |row: &Candidate| latest.get(&row.key).and_then(Option::as_ref);
+
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let tombstones_since = i64::try_from(now).unwrap_or(i64::MAX) - TOMBSTONE_RETENTION_MS;
+    candidates.retain(|row| match latest_of(row) {
+        Some(record) => record.timestamp.is_none() || record.timestamp >= row.earliest_time,
+        // A tombstone removes the records of its key, and is then removed itself.
+        None => row.has_holes && !judge.is_unsent && row.earliest_time < Some(tombstones_since),
+    });
+    let mut superseded: HashSet<Digest> = candidates.iter().map(|row| row.digest).collect();
+
+    // The remaining rows are compared with the row of the latest record, by their order.
+    let (mut ids, mut predecessors) = (BTreeSet::new(), HashMap::new());
+    for row in &candidates {
+        if let Some((digest, id)) = latest_of(row).and_then(|record| record.event.as_ref()) {
+            ids.extend([id.clone(), row.id.clone()]);
+            predecessors.insert(row.digest, *digest);
+        }
+    }
+    if (1..=rows.reader.max_listed_ids()).contains(&ids.len()) {
+        let selection = Selection {
+            ids: ids.into_iter().collect(),
+            ..Selection::default()
+        };
+        let mut earlier_rows = HashSet::new();
+        let compare = |row: AuditedRow<'_>| {
+            let table = row.table.table.relation.id;
+            let predecessor = predecessors.get(&row.digest);
+            if predecessor.is_some_and(|digest| earlier_rows.contains(&(table, *digest))) {
+                superseded.remove(&row.digest);
+            }
+            earlier_rows.insert((table, row.digest));
+            Continue(())
+        };
+        let mut rows = Replay::open(config, &selection).await?;
+        for_each_row(&mut rows, Order::Written, compare).await?;
+    }
+    Ok(superseded)
+}
+
+impl LatestRecord {
+    fn new(record: &ConsumedRecord<'_>) -> Self {
+        let event = Evidence::of_record(record, "").map(|event| {
+            (
+                event.digest,
+                String::from_utf8_lossy(&event.id).into_owned(),
+            )
+        });
+        Self {
+            event,
+            timestamp: record.timestamp(),
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Matches large numbers of rows with records, using 16 bytes per row.
+
+use std::collections::{HashMap, HashSet};
+
+use super::Counts;
+use super::proof::{Digest, Evidence, Origin};
+use crate::relay::event::ids::IdHash;
+
+/// The maximum number of stray records whose ids are kept.
+const MAX_STRAYS: usize = 10_000;
+
+/// The rows of one shard, and the records that were found for them.
+pub(super) struct Ledger {
+    /// Sorted by digest, so that rows with the same id are adjacent.
+    entries: Vec<Entry>,
+    shard: Shard,
+    /// Records that have a row's id but match no row, with that id as text.
+    strays: HashMap<Digest, String>,
+    records_without_row: u64,
+    records_without_id: u64,
+}
+
+/// A subset of all ids. An audit of more rows than fit in memory takes one pass per shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Shard {
+    pub(super) index: u64,
+    pub(super) count: u64,
+}
+
+impl Shard {
+    pub(super) const ALL: Self = Self { index: 0, count: 1 };
+
+    pub(super) fn contains(self, id: IdHash) -> bool {
+        id.is_in_shard(self.index, self.count)
+    }
+}
+
+/// A row. The fields of its digest are inlined, so that the others fit into the padding.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entry {
+    id: IdHash,
+    content: u32,
+    records: u8,
+    is_pending: bool,
+    has_dead_letter: bool,
+    has_stray: bool,
+}
+
+impl Entry {
+    pub(super) fn new(Digest { id, content }: Digest) -> Self {
+        Self {
+            id,
+            content,
+            records: 0,
+            is_pending: false,
+            has_dead_letter: false,
+            has_stray: false,
+        }
+    }
+
+    pub(super) fn digest(&self) -> Digest {
+        Digest {
+            id: self.id,
+            content: self.content,
+        }
+    }
+
+    fn is_absent(&self) -> bool {
+        self.records == 0 && !self.is_pending
+    }
+}
+
+/// What the topics contain in place of a row's record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NearMatch {
+    None,
+    /// A record with the row's id and other content.
+    OtherContent,
+    /// Fewer records or dead letters than there are rows that they could belong to.
+    TooFew,
+}
+
+impl Ledger {
+    pub(super) fn new(mut entries: Vec<Entry>, shard: Shard) -> Self {
+        entries.sort_unstable_by_key(Entry::digest);
+        Self {
+            entries,
+            shard,
+            strays: HashMap::new(),
+            records_without_row: 0,
+            records_without_id: 0,
+        }
+    }
+
+    fn rows_with_id(&mut self, id: IdHash) -> &mut [Entry] {
+        let start = self.entries.partition_point(|entry| entry.id < id);
+        let rest = self.entries.get_mut(start..).unwrap_or_default();
+        let count = rest.iter().take_while(|entry| entry.id == id).count();
+        rest.get_mut(..count).unwrap_or_default()
+    }
+
+    /// Credits a record to at most one row.
+    pub(super) fn add_record(&mut self, evidence: Option<&Evidence<'_>>) {
+        let Some(evidence) = evidence else {
+            self.records_without_id += u64::from(self.shard.index == 0);
+            return;
+        };
+        let Digest { id, content } = evidence.digest;
+        let rows = self.rows_with_id(id);
+        if rows.is_empty() || evidence.origin == Origin::Other {
+            self.records_without_row += u64::from(self.shard.contains(id));
+            return;
+        }
+        if evidence.is_dead_letter {
+            rows.iter_mut().for_each(|row| row.has_dead_letter = true);
+            return;
+        }
+        let matching_rows = rows.iter_mut().filter(|row| row.content == content);
+        if let Some(row) = matching_rows.min_by_key(|row| row.records) {
+            row.records = row.records.saturating_add(1);
+            return;
+        }
+        rows.iter_mut().for_each(|row| row.has_stray = true);
+        if self.strays.len() < MAX_STRAYS {
+            let id = String::from_utf8_lossy(&evidence.id).into_owned();
+            self.strays.insert(evidence.digest, id);
+        }
+    }
+
+    /// Credits an event that is still to be delivered to at most one row, and returns whether there
+    /// was one. If `content` is `None`, only the id is compared.
+    pub(super) fn add_pending(&mut self, id: IdHash, content: Option<u32>) -> bool {
+        let rows = self.rows_with_id(id);
+        let is_only_row = rows.len() == 1;
+        let is_match = |row: &&mut Entry| {
+            // A row that was updated after its insert no longer matches its pending event.
+            row.is_absent() && (is_only_row || content.is_none_or(|hash| hash == row.content))
+        };
+        let row = rows.iter_mut().find(is_match);
+        row.map(|row| row.is_pending = true).is_some()
+    }
+
+    /// Returns the number of rows that are neither proven nor pending.
+    pub(super) fn absent_count(&self) -> usize {
+        self.entries.iter().filter(|row| row.is_absent()).count()
+    }
+
+    pub(super) fn is_proven(&mut self, digest: Digest) -> bool {
+        let mut rows = self.rows_with_id(digest.id).iter();
+        rows.any(|row| row.content == digest.content && row.records > 0)
+    }
+
+    /// Returns the ids of the stray records that cast doubt on an absent row.
+    pub(super) fn stray_ids(&self) -> Vec<String> {
+        let rows = self.entries.iter();
+        let rows = rows.filter(|row| row.has_stray && row.is_absent());
+        let ids: HashSet<IdHash> = rows.take(MAX_STRAYS).map(|row| row.id).collect();
+        let strays = self.strays.iter();
+        let strays = strays.filter(|(digest, _)| ids.contains(&digest.id));
+        strays.map(|(_, id)| id.clone()).collect()
+    }
+
+    /// Discards the stray records that belong to these rows, which are outside the selection.
+    pub(super) fn explain_strays(&mut self, other_rows: &HashSet<Digest>) {
+        if self.strays.len() >= MAX_STRAYS {
+            return;
+        }
+        let strays = self.strays.keys();
+        let strays = strays.filter(|digest| !other_rows.contains(digest));
+        let ids: HashSet<IdHash> = strays.map(|digest| digest.id).collect();
+        for row in &mut self.entries {
+            row.has_stray &= ids.contains(&row.id);
+        }
+    }
+
+    /// Adds the rows that are accounted for to `counts`, and the others to `absent`.
+    pub(super) fn close(self, counts: &mut Counts, absent: &mut HashMap<Digest, NearMatch>) {
+        counts.unknown += self.records_without_row;
+        counts.without_id += self.records_without_id;
+        for rows in self.entries.chunk_by(|a, b| a.id == b.id) {
+            let absent_count = rows.iter().filter(|row| row.is_absent()).count();
+            for twins in rows.chunk_by(|a, b| a.content == b.content) {
+                // It is not known which of several identical rows a record belongs to.
+                if let Some(row) = twins.iter().find(|row| row.is_absent())
+                    && !(row.has_dead_letter && absent_count == 1)
+                {
+                    let is_shared = twins.iter().any(|row| !row.is_absent());
+                    let near_match = match row.has_stray {
+                        _ if is_shared || row.has_dead_letter => NearMatch::TooFew,
+                        true => NearMatch::OtherContent,
+                        false => NearMatch::None,
+                    };
+                    absent.insert(row.digest(), near_match);
+                    continue;
+                }
+                for row in twins {
+                    counts.delivered += u64::from(row.records > 0);
+                    counts.repeated += u64::from(row.records > 1);
+                    counts.waiting += u64::from(row.records == 0 && row.is_pending);
+                    counts.dead_letters += u64::from(row.is_absent());
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `id=value`.
+    fn digest(event: &str) -> Digest {
+        let (id, value) = event.split_once('=').unwrap();
+        Digest::new(id.as_bytes(), "t", None, Some(value.as_bytes()))
+    }
+
+    /// A record is `id=value`, followed by `!` for a dead letter or `?` for another connector's.
+    fn ledger(rows: &[&str], records: &[&str]) -> Ledger {
+        let entries = rows.iter().map(|row| Entry::new(digest(row)));
+        let mut ledger = Ledger::new(entries.collect(), Shard::ALL);
+        for record in records {
+            ledger.add_record(Some(&Evidence {
+                id: record.split('=').next().unwrap().as_bytes().into(),
+                digest: digest(record.trim_end_matches(['!', '?'])),
+                is_dead_letter: record.ends_with('!'),
+                origin: match record.ends_with('?') {
+                    true => Origin::Other,
+                    false => Origin::Unnamed,
+                },
+            }));
+        }
+        ledger
+    }
+
+    fn close(ledger: Ledger) -> (Counts, HashMap<Digest, NearMatch>) {
+        let mut result = (Counts::default(), HashMap::new());
+        ledger.close(&mut result.0, &mut result.1);
+        result
+    }
+
+    #[test]
+    fn record_proves_one_row_with_same_content_and_connector() {
+        assert_eq!(size_of::<Entry>(), 16);
+        let cases: [(&[&str], &[&str], u64, Option<NearMatch>); 8] = [
+            (&["1=a"], &["1=a", "1=a", "2=a"], 1, None),
+            (&["1=a"], &["1=b"], 0, Some(NearMatch::OtherContent)),
+            (&["1=a"], &["1=a?", "1=b?"], 0, Some(NearMatch::None)),
+            (&["1=a", "1=b"], &["1=b"], 1, Some(NearMatch::None)),
+            (&["1=a", "1=a"], &["1=a"], 0, Some(NearMatch::TooFew)),
+            (&["1=a", "1=a"], &["1=a", "1=a"], 2, None),
+            (&["1=a", "1=b"], &["1=x!", "1=b"], 1, None),
+            (&["1=a", "1=b"], &["1=x!"], 0, Some(NearMatch::TooFew)),
+        ];
+        for (rows, records, delivered, near_match) in cases {
+            let (counts, absent) = close(ledger(rows, records));
+            let result = (counts.delivered, absent.get(&digest("1=a")).copied());
+            assert_eq!(result, (delivered, near_match), "{rows:?} {records:?}");
+        }
+    }
+
+    #[test]
+    fn record_of_unselected_row_casts_no_doubt() {
+        let mut ledger = ledger(&["1=a", "2=a", "3=a"], &["1=b", "2=b", "3=b", "3=a"]);
+        let mut ids = ledger.stray_ids();
+        ids.sort();
+        assert_eq!(ids, ["1", "2"]);
+        ledger.explain_strays(&HashSet::from([digest("1=b")]));
+        let expected = [
+            (digest("1=a"), NearMatch::None),
+            (digest("2=a"), NearMatch::OtherContent),
+        ];
+        assert_eq!(close(ledger).1, HashMap::from(expected));
+    }
+
+    #[test]
+    fn pending_event_does_not_hide_other_row_with_its_id() {
+        let mut ledger = ledger(&["1=a", "1=b"], &[]);
+        let Digest { id, content } = digest("1=b");
+        assert!(ledger.add_pending(id, Some(content)));
+        assert!(!ledger.add_pending(id, Some(content)));
+        let (counts, absent) = close(ledger);
+        assert_eq!(counts.waiting, 1);
+        assert_eq!(absent, HashMap::from([(digest("1=a"), NearMatch::None)]));
+    }
+}

@@ -1,0 +1,218 @@
+//! Determines which rows are still to be delivered.
+
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::time::sleep;
+
+use super::ledger::Ledger;
+use super::proof::Digest;
+use super::rows::id_column;
+use crate::config::{AnyConfig, Config, RelayMode, SqlServerConfig};
+use crate::convert;
+use crate::model::{ErrorChain, Lsn};
+use crate::relay::changes::PositionSnapshot;
+use crate::relay::error::RelayError;
+use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::log::{PeekedEvent, peek_copy};
+use crate::relay::poll::PolledOutboxes;
+use crate::relay::replay::Replay;
+use crate::source::poll::{Backlog, DeadSelection};
+use crate::source::postgres::{Database, SlotCopy};
+use crate::source::table::StoredRow;
+
+/// The time that an active slot is given to catch up, which makes a copy unnecessary.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The connector's position, taken after the rows are read and before the topics are.
+///
+/// A row that is not in the topics is therefore either beyond this position or will never be sent.
+pub(super) enum Bookmark<'c> {
+    /// None of the rows is pending.
+    Passed,
+    /// Any of the rows may be pending.
+    Unknown,
+    /// A copy of the slot, and a WAL position that follows all the rows.
+    Slot(&'c Config, Box<(Database, SlotCopy)>, Lsn),
+    ChangeTables(Box<PositionSnapshot>),
+}
+
+impl<'c> Bookmark<'c> {
+    pub(super) async fn take(config: &'c AnyConfig) -> Result<Self, RelayError> {
+        match config.mode() {
+            RelayMode::Log(config) => Box::pin(Self::of_slot(config)).await,
+            RelayMode::Cdc(config) => Box::pin(Self::of_change_tables(config)).await,
+            // `exclude_unmarked` has removed the pending rows.
+            RelayMode::Poll(_) => Ok(Self::Passed),
+        }
+    }
+
+    async fn of_slot(config: &'c Config) -> Result<Self, RelayError> {
+        let source = &config.source;
+        let database = Database::connect(source).await?;
+        let end = database.horizon(source).await?.log_end;
+        let started_at = Instant::now();
+        loop {
+            let slot = database.slot_facts(&source.slot).await?;
+            let Some(slot) = slot.filter(|slot| !slot.is_lost()) else {
+                tracing::warn!(
+                    "Replication slot {} is missing or lost, so no events are pending. Recreate it before you send \
+                     missing events; otherwise the events written in the meantime will be missing too.",
+                    source.slot
+                );
+                return Ok(Self::Passed);
+            };
+            if slot.confirmed_flush_lsn >= Some(end) {
+                return Ok(Self::Passed);
+            }
+            if !slot.active || started_at.elapsed() >= CATCH_UP_TIME {
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        match SlotCopy::create(source, database.server()).await {
+            Ok(copy) => Ok(Self::Slot(config, Box::new((database, copy)), end)),
+            Err(error) => {
+                tracing::info!("Cannot list the pending events: {}.", ErrorChain(&error));
+                Ok(Self::Unknown)
+            }
+        }
+    }
+
+    async fn of_change_tables(config: &SqlServerConfig) -> Result<Self, RelayError> {
+        let Some(snapshot) = PositionSnapshot::read(config).await? else {
+            tracing::warn!(
+                "The outbox has no change table, so no events are pending. Create one before you send missing \
+                 events (outboxd check prints the SQL); otherwise the events written in the meantime will be \
+                 missing too."
+            );
+            return Ok(Self::Passed);
+        };
+        Ok(Self::ChangeTables(Box::new(snapshot)))
+    }
+
+    /// Marks the pending rows in the ledger.
+    pub(super) async fn mark_pending(
+        self,
+        rows: &mut Replay,
+        ledger: &mut Ledger,
+    ) -> Result<(), RelayError> {
+        match self {
+            _ if ledger.absent_count() == 0 => Ok(()),
+            Self::Passed | Self::Unknown => Ok(()),
+            Self::Slot(config, slot, end) => Box::pin(read_slot(config, *slot, end, ledger)).await,
+            Self::ChangeTables(snapshot) => Box::pin(read_changes(&snapshot, rows, ledger)).await,
+        }
+    }
+}
+
+async fn read_slot(
+    config: &Config,
+    (database, copy): (Database, SlotCopy),
+    end: Lsn,
+    ledger: &mut Ledger,
+) -> Result<(), RelayError> {
+    let mut remaining = ledger.absent_count();
+    let mut on_event = |event: PeekedEvent| {
+        let id = event.id.as_bytes();
+        let content = event.record.ok().map(|record| {
+            Digest::new(
+                id,
+                &record.topic,
+                record.key.as_deref(),
+                record.value.as_deref(),
+            )
+            .content
+        });
+        remaining -= usize::from(ledger.add_pending(IdHash::new(id), content));
+        match remaining {
+            0 => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        }
+    };
+    peek_copy(config, database, copy, end, &mut on_event).await
+}
+
+async fn read_changes(
+    snapshot: &PositionSnapshot,
+    rows: &mut Replay,
+    ledger: &mut Ledger,
+) -> Result<(), RelayError> {
+    let mut captured = Vec::new();
+    let on_event = |id: &[u8], is_pending| {
+        let id = IdHash::new(id);
+        captured.push(id);
+        if is_pending {
+            ledger.add_pending(id, None);
+        }
+    };
+    let captured_from = snapshot.for_each_event(on_event).await?;
+    let captured_from = captured_from.duration_since(SystemTime::UNIX_EPOCH);
+    let captured_from = i64::try_from(captured_from.unwrap_or_default().as_micros()).ok();
+    let captured = IdSet::new(captured);
+    // The capture job has not reached the newest rows yet.
+    let mut on_row = |row: &StoredRow| {
+        let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+        if row.get(1)?.and_then(convert::unix_micros) > captured_from && !captured.contains(id) {
+            ledger.add_pending(id, None);
+        }
+        Ok(())
+    };
+    for table in &rows.tables {
+        if let Some(time) = &table.time_column {
+            let columns = [id_column(&mut rows.translator, table)?, time];
+            let reader = &rows.reader;
+            reader
+                .visit(&table.table, &columns, &table.selection, &mut on_row)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the unmarked rows of polled tables from the selection, and returns their number.
+pub(super) async fn exclude_unmarked(rows: &mut Replay) -> Result<u64, RelayError> {
+    let (mut all, mut marked) = (0, 0);
+    for table in &mut rows.tables {
+        let Some(condition) = table.delivered_condition.take() else {
+            return Ok(0);
+        };
+        all += rows.reader.count(&table.table, &table.selection).await?;
+        table.selection.conditions.push(condition);
+        marked += rows.reader.count(&table.table, &table.selection).await?;
+    }
+    Ok(all.saturating_sub(marked))
+}
+
+/// Returns the selected rows that are dead. They are unmarked, but not pending.
+pub(super) async fn dead_rows(config: &AnyConfig, rows: &mut Replay) -> Result<IdSet, RelayError> {
+    let RelayMode::Poll(polled) = config.mode() else {
+        return Ok(IdSet::default());
+    };
+    // The second session must not queue behind DDL that waits for the first.
+    rows.reader.release_locks().await?;
+    let PolledOutboxes {
+        session, tables, ..
+    } = Box::pin(PolledOutboxes::open(polled)).await?;
+    let mut dead = Vec::new();
+    for table in &tables {
+        let limit = Backlog::MAX_COUNT as usize;
+        let found = session.dead_rows(table, &DeadSelection::All, limit).await?;
+        dead.extend(found.iter().map(|row| IdHash::new(row.id.as_bytes())));
+    }
+    let (dead, mut selected) = (IdSet::new(dead), Vec::new());
+    let mut on_row = |row: &StoredRow| {
+        let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+        selected.extend(dead.contains(id).then_some(id));
+        Ok(())
+    };
+    for table in rows.tables.iter().filter(|_| dead.len() > 0) {
+        let columns = [id_column(&mut rows.translator, table)?];
+        let reader = &rows.reader;
+        reader
+            .visit(&table.table, &columns, &table.selection, &mut on_row)
+            .await?;
+    }
+    Ok(IdSet::new(selected))
+}

@@ -1,0 +1,258 @@
+//! Reads outbox rows together with the records that they produce.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::UNIX_EPOCH;
+
+use super::ledger::{Entry, Ledger, Shard};
+use super::proof::Digest;
+use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS};
+use crate::config::AnyConfig;
+use crate::convert;
+use crate::model::{Lsn, OutgoingRecord, Relation, TypeOid, Value};
+use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::event::ids::IdHash;
+use crate::relay::event::scan::RowScan;
+use crate::relay::event::unsent;
+use crate::relay::replay::{Replay, SelectedRows};
+use crate::router::ID_HEADER;
+use crate::source::postgres::SourceError;
+use crate::source::table::RowSelection;
+use crate::translate::{Event, EventTranslator, Position, RecordError};
+
+/// A row and its record.
+pub(super) struct AuditedRow<'r> {
+    pub(super) table: &'r SelectedRows,
+    pub(super) id: &'r [u8],
+    pub(super) digest: Digest,
+    /// See [`IdHash::of_row`].
+    pub(super) row_hash: Option<IdHash>,
+    /// The value of the table's time column.
+    pub(super) written: Option<&'r str>,
+    pub(super) output: Output<'r>,
+}
+
+pub(super) enum Output<'r> {
+    Record(OutgoingRecord<'r>),
+    /// The configuration drops the event.
+    Excluded,
+    /// The event cannot be sent, for this reason.
+    Unsendable(String),
+}
+
+impl AuditedRow<'_> {
+    /// Returns the earliest time at which the row can have been written according to its time
+    /// column, in Unix milliseconds.
+    pub(super) fn earliest_time(&self) -> Option<i64> {
+        Some(self.time()? - CLOCK_SKEW_MS)
+    }
+
+    /// Like [`Self::earliest_time`], but by the clock that filled the column.
+    pub(super) fn time(&self) -> Option<i64> {
+        let millis = convert::unix_micros(self.written?)? / 1000;
+        let mut columns = self.table.table.relation.columns.iter();
+        let column =
+            columns.find(|column| self.table.time_column.as_ref() == Some(&column.name))?;
+        Some(match column.type_oid {
+            TypeOid::TIMESTAMPTZ | TypeOid::DATETIMEOFFSET => millis,
+            _ => millis - TIME_ZONE_MS,
+        })
+    }
+}
+
+/// Whether rows must be read in the order in which they were written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    Written,
+    Any,
+}
+
+impl Order {
+    /// Returns the cheapest order. Only PostgreSQL can page through rows without sorting them.
+    pub(super) fn cheapest(config: &AnyConfig) -> Self {
+        match config {
+            AnyConfig::Postgres(_) => Self::Any,
+            _ => Self::Written,
+        }
+    }
+}
+
+/// Passes each selected row to `visit`. A `Break` skips the rest of the current table.
+pub(super) async fn for_each_row(
+    rows: &mut Replay,
+    order: Order,
+    mut visit: impl FnMut(AuditedRow<'_>) -> ControlFlow<()>,
+) -> Result<(), RelayError> {
+    let translator = &mut rows.translator;
+    for table in &rows.tables {
+        let relation = &table.table.relation;
+        let mut selection: RowSelection = table.selection.clone();
+        if order == Order::Any {
+            selection.order_by.clear();
+        }
+        let mut names = relation.columns.iter().map(|column| &column.name);
+        let time_index = names.position(|name| table.time_column.as_ref() == Some(name));
+        let mut scan = RowScan::new(&*rows.reader, [(&table.table, &selection)].into_iter());
+        while let Some(row) = scan.next(translator).await? {
+            let event = row.event()?;
+            let id = translator.row_id(&event).unwrap_or_default();
+            let row_hash = IdHash::of_row(translator, &event);
+            let written = time_index.and_then(|index| text(&event, index));
+            let mut visit = |digest, output: Output<'_>| {
+                visit(AuditedRow {
+                    table,
+                    id,
+                    digest,
+                    row_hash,
+                    written,
+                    output,
+                })
+            };
+            let result = translator.translate(&event, Position::from_table_row(Lsn::ZERO, 0));
+            let result = result.map(|translated| match translated {
+                Some(translated) => {
+                    let record = translated.record();
+                    visit(Digest::of_row(id, &record), Output::Record(record))
+                }
+                None => visit(Digest::of_unsendable_row(id), Output::Excluded),
+            });
+            let flow = match result {
+                Ok(flow) => flow,
+                Err(error) => {
+                    let reason = describe_rejection(translator, &event, error)?;
+                    visit(Digest::of_unsendable_row(id), Output::Unsendable(reason))
+                }
+            };
+            if flow.is_break() {
+                rows.reader.close().await?;
+                break;
+            }
+        }
+    }
+    Ok(rows.reader.release_locks().await?)
+}
+
+fn text<'e>(event: &Event<'e>, index: usize) -> Option<&'e str> {
+    match event {
+        Event::Row(row) => match row.row.get(index)? {
+            Value::Text(text) => std::str::from_utf8(text).ok(),
+            _ => None,
+        },
+        Event::Message(_) => None,
+    }
+}
+
+fn describe_rejection(
+    translator: &EventTranslator,
+    event: &Event<'_>,
+    error: RecordError,
+) -> Result<String, RelayError> {
+    match unsent::to_event_error(translator, event, EventLocation::Replay, error.into()) {
+        RelayError::Event(error) => Ok(error.why.to_string()),
+        error => Err(error),
+    }
+}
+
+/// Returns an event's digest, or `None` if the configuration drops it.
+pub(super) fn digest_of(translator: &mut EventTranslator, event: &Event<'_>) -> Option<Digest> {
+    let id = translator.row_id(event).unwrap_or_default();
+    match translator.translate(event, Position::from_table_row(Lsn::ZERO, 0)) {
+        Ok(translated) => Some(Digest::of_row(id, &translated?.record())),
+        Err(_) => Some(Digest::of_unsendable_row(id)),
+    }
+}
+
+/// A summary of all selected rows.
+#[derive(Default)]
+pub(super) struct Survey {
+    pub(super) topics: BTreeSet<String>,
+    pub(super) rows: u64,
+    pub(super) excluded: u64,
+    /// The row with the lowest [`AuditedRow::earliest_time`], and that time.
+    pub(super) oldest: Option<(i64, Digest)>,
+    pub(super) has_untimed_rows: bool,
+    /// Whether a time column has a value in the future, and therefore is not the time of writing.
+    pub(super) has_future_rows: bool,
+    /// A topic whose records have no id header, so that they cannot be matched.
+    pub(super) topic_without_ids: Option<String>,
+}
+
+/// Reads the rows into a ledger. The first shard is split for as long as it is too large.
+pub(super) async fn survey(
+    rows: &mut Replay,
+    order: Order,
+    shard: &mut Shard,
+) -> Result<(Survey, Ledger), RelayError> {
+    let (mut survey, mut entries) = (Survey::default(), Vec::new());
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let now = i64::try_from(now).unwrap_or(i64::MAX);
+    for_each_row(rows, order, |row| {
+        survey.rows += 1;
+        match &row.output {
+            Output::Excluded => {
+                survey.excluded += 1;
+                return ControlFlow::Continue(());
+            }
+            Output::Record(record) if !survey.topics.contains(record.topic) => {
+                survey.topics.insert(record.topic.to_owned());
+                if record.headers.iter().all(|header| header.name != ID_HEADER) {
+                    survey.topic_without_ids = Some(record.topic.to_owned());
+                }
+            }
+            Output::Record(_) | Output::Unsendable(_) => {}
+        }
+        match row.earliest_time() {
+            Some(time) => {
+                survey.has_future_rows |= time > now;
+                if survey.oldest.is_none_or(|(oldest, _)| time < oldest) {
+                    survey.oldest = Some((time, row.digest));
+                }
+            }
+            None => survey.has_untimed_rows = true,
+        }
+        if entries.len() == MAX_ROWS && shard.index == 0 {
+            shard.count *= 2;
+            entries.retain(|entry: &Entry| shard.contains(entry.digest().id));
+        }
+        if shard.contains(row.digest.id) {
+            entries.push(Entry::new(row.digest));
+        }
+        ControlFlow::Continue(())
+    })
+    .await?;
+    Ok((survey, Ledger::new(entries, *shard)))
+}
+
+/// Returns the name of a table's id column.
+///
+/// # Errors
+/// Fails if the id header does not contain the column's text, so that the two cannot be compared.
+pub(in crate::relay) fn id_column<'t>(
+    translator: &mut EventTranslator,
+    table: &'t SelectedRows,
+) -> Result<&'t str, RelayError> {
+    let relation: &Relation = &table.table.relation;
+    translator.register_relation(relation, &table.table.facts)?;
+    let plan = translator.plan(relation.id);
+    let Some(id) = plan.and_then(|plan| relation.columns.get(plan.id_column())) else {
+        let message = format!("{} is not an outbox table", relation.table);
+        return Err(SourceError::Unusable(message).into());
+    };
+    let comparable_types = [
+        TypeOid::UUID,
+        TypeOid::TEXT,
+        TypeOid::VARCHAR,
+        TypeOid::BPCHAR,
+        TypeOid::INT2,
+        TypeOid::INT4,
+        TypeOid::INT8,
+    ];
+    if !comparable_types.contains(&id.type_oid) && !id.type_oid.is_user_defined() {
+        let message = format!(
+            "{} cannot be audited, because its column {} is not a UUID, text or an integer",
+            relation.table, id.name
+        );
+        return Err(SourceError::Unusable(message).into());
+    }
+    Ok(&id.name)
+}

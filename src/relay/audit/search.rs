@@ -1,0 +1,245 @@
+//! Searches the topics for the records of the selected rows.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::ControlFlow::{self, Continue};
+
+use super::ledger::{Ledger, NearMatch, Shard};
+use super::pending::Bookmark;
+use super::proof::{Digest, Evidence, connector_name};
+use super::rows::{AuditedRow, Order, Survey, for_each_row, survey};
+use super::trace::Trace;
+use super::verdict::Assumptions;
+use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
+use crate::config::{AnyConfig, PoisonPolicy};
+use crate::model::ErrorChain;
+use crate::relay::error::RelayError;
+use crate::relay::replay::{Replay, Selection};
+use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader, TopicState};
+use crate::source::postgres::SourceError;
+
+/// The result of a search.
+#[derive(Default)]
+pub(super) struct Search {
+    /// The counts of the rows that are accounted for.
+    pub(super) counts: Counts,
+    /// The other rows.
+    pub(super) absent: HashMap<Digest, NearMatch>,
+    pub(super) survey: Survey,
+    /// The names of the searched topics.
+    pub(super) names: BTreeSet<String>,
+    /// The state of those that exist.
+    pub(super) topics: BTreeMap<String, TopicState>,
+    pub(super) reader: Option<TopicReader>,
+    /// The reason that the topics could not be read.
+    pub(super) read_failure: Option<String>,
+    pub(super) is_pending_unknown: bool,
+    /// Whether a row's record turned out to be older than its time column allows.
+    pub(super) has_early_records: bool,
+    pub(super) trace: Option<Trace>,
+}
+
+/// The state of a read, which runs on another thread.
+struct Matcher {
+    ledger: Ledger,
+    connector: String,
+    trace: Option<Trace>,
+}
+
+impl Matcher {
+    fn visit(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
+        let evidence = Evidence::of_record(record, &self.connector);
+        self.ledger.add_record(evidence.as_ref());
+        if let (Some(trace), Some(evidence)) = (&mut self.trace, &evidence) {
+            trace.add(record, evidence);
+        }
+        Continue(())
+    }
+}
+
+impl Search {
+    pub(super) async fn run(
+        config: &AnyConfig,
+        rows: &mut Replay,
+        assumptions: &Assumptions,
+        trace: Option<Trace>,
+    ) -> Result<Self, RelayError> {
+        let mut search = Self {
+            trace,
+            ..Self::default()
+        };
+        let mut shard = Shard::ALL;
+        while shard.index < shard.count {
+            let ledger;
+            (search.survey, ledger) = survey(rows, Order::cheapest(config), &mut shard).await?;
+            if shard.count > 1 {
+                tracing::info!("Comparing part {} of {}.", shard.index + 1, shard.count);
+            }
+            let ledger = search.match_shard(config, rows, assumptions, ledger);
+            ledger.await?.close(&mut search.counts, &mut search.absent);
+            if search.absent.len() > MAX_ROWS {
+                let message = format!(
+                    "more than {MAX_ROWS} rows have no record, too many to examine; select fewer, for example with \
+                     --since"
+                );
+                return Err(SourceError::Unusable(message).into());
+            }
+            shard.index += 1;
+        }
+        Ok(search)
+    }
+
+    async fn match_shard(
+        &mut self,
+        config: &AnyConfig,
+        rows: &mut Replay,
+        assumptions: &Assumptions,
+        mut ledger: Ledger,
+    ) -> Result<Ledger, RelayError> {
+        if self.survey.rows == 0 && self.trace.is_none() {
+            return Ok(ledger);
+        }
+        self.names.extend(self.survey.topics.iter().cloned());
+        let traced_topics = self.trace.iter().flat_map(|trace| &trace.topics);
+        self.names.extend(traced_topics.cloned());
+        if let PoisonPolicy::DeadLetter(topic) = &config.poison {
+            self.names.insert(topic.to_string());
+        }
+        let bookmark = Bookmark::take(config).await?;
+        self.is_pending_unknown |= matches!(bookmark, Bookmark::Unknown);
+        match self.connect(config, assumptions).await {
+            Err(error) if assumptions.tolerates_unreadable => {
+                self.reader = None;
+                self.read_failure = Some(ErrorChain(&error).to_string());
+                bookmark.mark_pending(rows, &mut ledger).await?;
+                return Ok(ledger);
+            }
+            result => result?,
+        }
+        let since = self.window_start(config, rows, assumptions);
+        let window = |since, until| TimeWindow {
+            since,
+            until,
+            last: None,
+        };
+        ledger = self.read(config, ledger, window(since, None)).await?;
+        bookmark.mark_pending(rows, &mut ledger).await?;
+
+        // A time column can be misleading. It is confirmed if the oldest row's record was found.
+        let is_window_certain = match self.survey.oldest {
+            _ if assumptions.sent_after.is_some() => assumptions.new_since.is_none(),
+            oldest => oldest.is_some_and(|(_, digest)| ledger.is_proven(digest)),
+        };
+        let absent_count = ledger.absent_count();
+        if since.is_some() && !is_window_certain && absent_count > 0 {
+            ledger = self.read(config, ledger, window(None, since)).await?;
+            self.has_early_records |= ledger.absent_count() < absent_count;
+        }
+
+        let ids = ledger.stray_ids();
+        if (1..=rows.reader.max_listed_ids()).contains(&ids.len()) {
+            ledger.explain_strays(&digests_of(config, ids).await?);
+        }
+        Ok(ledger)
+    }
+
+    /// Opens the reader, and checks that it can read the topics.
+    async fn connect(
+        &mut self,
+        config: &AnyConfig,
+        assumptions: &Assumptions,
+    ) -> Result<(), RelayError> {
+        if let Some(topic) = &self.survey.topic_without_ids {
+            let message =
+                format!("{topic} cannot be audited, because its records have no header 'id'");
+            return Err(SourceError::Unusable(message).into());
+        }
+        if self.reader.is_none() {
+            self.reader = Some(open_topics(config).await?);
+        }
+        if let Some(reader) = self
+            .reader
+            .as_ref()
+            .filter(|_| assumptions.tolerates_unreadable)
+        {
+            // Only a fetch reveals a missing Read permission.
+            let last_record = Span::Time(TimeWindow {
+                last: Some(1),
+                ..TimeWindow::default()
+            });
+            let spans = self.names.iter();
+            let spans = spans.map(|topic| (topic.clone(), last_record.clone()));
+            let read = reader.read(spans.collect(), (), |(), _| Continue(()));
+            read.await.map_err(read_error)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a timestamp that no record of the selected rows should precede.
+    fn window_start(
+        &self,
+        config: &AnyConfig,
+        rows: &Replay,
+        assumptions: &Assumptions,
+    ) -> Option<i64> {
+        if let Some(sent_after) = assumptions.sent_after {
+            return Some(sent_after - CLOCK_SKEW_MS);
+        }
+        let (survey, configured) = (&self.survey, &config.router.timestamp_column);
+        let mut tables = rows.tables.iter();
+        let has_other_timestamps =
+            configured.is_some() && tables.any(|table| table.time_column != *configured);
+        let is_unbounded = has_other_timestamps
+            || survey.has_untimed_rows
+            || survey.has_future_rows
+            || self.trace.as_ref().is_some_and(|trace| trace.is_unbounded);
+        survey
+            .oldest
+            .filter(|_| !is_unbounded)
+            .map(|(time, _)| time)
+    }
+
+    async fn read(
+        &mut self,
+        config: &AnyConfig,
+        ledger: Ledger,
+        window: TimeWindow,
+    ) -> Result<Ledger, RelayError> {
+        let Some(reader) = &self.reader else {
+            return Ok(ledger);
+        };
+        let matcher = Matcher {
+            ledger,
+            connector: connector_name(config),
+            trace: self.trace.take(),
+        };
+        let spans = self.names.iter();
+        let spans = spans.map(|topic| (topic.clone(), Span::Time(window)));
+        let read = reader.read(spans.collect(), matcher, Matcher::visit);
+        let (matcher, topics) = read.await.map_err(read_error)?;
+        for (name, topic) in topics {
+            let known = self.topics.entry(name).or_insert_with(|| topic.clone());
+            for (id, state) in topic.partitions {
+                let known = known.partitions.entry(id).or_default();
+                known.removed_until = known.removed_until.or(state.removed_until);
+                known.has_holes |= state.has_holes;
+            }
+        }
+        self.trace = matcher.trace;
+        Ok(matcher.ledger)
+    }
+}
+
+/// Returns the digests of the rows with these ids, in all outbox tables.
+async fn digests_of(config: &AnyConfig, ids: Vec<String>) -> Result<HashSet<Digest>, RelayError> {
+    let selection = Selection {
+        ids,
+        ..Selection::default()
+    };
+    let (mut rows, mut digests) = (Replay::open(config, &selection).await?, HashSet::new());
+    let collect = |row: AuditedRow<'_>| {
+        digests.insert(row.digest);
+        Continue(())
+    };
+    for_each_row(&mut rows, Order::cheapest(config), collect).await?;
+    Ok(digests)
+}

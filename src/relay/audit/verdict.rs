@@ -1,0 +1,217 @@
+//! Decides whether a row without a record is missing, or whether its delivery is unknown.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::CLOCK_SKEW_MS;
+use super::ledger::NearMatch;
+use super::proof::Digest;
+use super::rows::{AuditedRow, Output};
+use crate::model::OutgoingRecord;
+use crate::relay::event::ids::IdSet;
+use crate::sink::{self, FixedPartition, SinkOptions, TopicState};
+
+/// The result for a row that has no record and is not pending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// This process sent the event, although its record can no longer be read.
+    Delivered,
+    Missing,
+    Unknown(Doubt),
+}
+
+/// The reason that a row's delivery is unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    MayBePending,
+    MayBeOlder,
+    Unreadable,
+    OtherContent,
+    SharedId,
+    Expired,
+    Compacted,
+    MayBeCompacted,
+    Changed,
+}
+
+impl Doubt {
+    /// Returns the reason, and what would decide it.
+    pub(super) const fn explanation(self) -> &'static str {
+        match self {
+            Self::MayBePending => {
+                "the slot may still hold them, and it cannot be copied; let outboxd catch up, or free a \
+                 replication slot (max_replication_slots), and audit again"
+            }
+            Self::Changed => "they were changed or deleted during the audit; audit again",
+            Self::MayBeOlder => {
+                "they may have been written before the gap and only updated since; their creation time \
+                 decides it"
+            }
+            Self::Unreadable => {
+                "the records cannot be read back; only the consumers know whether they arrived"
+            }
+            Self::OtherContent => {
+                "a record has the same id but another key or value; audit with the configuration that sent it \
+                 (the converter may have changed), or compare it with the row"
+            }
+            Self::SharedId => {
+                "identical rows share an id, and there are fewer records than rows; unique ids decide it"
+            }
+            Self::Expired => {
+                "their records may have been removed by the topic's retention; --since or --time-column can \
+                 exclude rows that are that old, and otherwise only the consumers know"
+            }
+            Self::Compacted => {
+                "the topic is compacted and may have replaced them with a later record of the same key, which \
+                 sending them would overwrite; outboxd replay --aggregate KEY resends a key in order"
+            }
+            Self::MayBeCompacted => {
+                "the topic has a later record of the same key, and whether it is compacted is unknown; grant \
+                 DescribeConfigs on the topic, and audit again"
+            }
+        }
+    }
+}
+
+/// What is known about the selected rows apart from the tables and topics.
+#[derive(Default)]
+pub(in crate::relay) struct Assumptions {
+    /// No record of these rows was sent before this time, in Unix milliseconds.
+    pub(in crate::relay) sent_after: Option<i64>,
+    /// If set, a row may predate the selection unless its time column is at least this value.
+    pub(in crate::relay) new_since: Option<i64>,
+    /// The rows that this process has streamed, by [`IdHash::of_row`](crate::relay::event::ids::IdHash::of_row).
+    pub(in crate::relay) streamed: IdSet,
+    /// Whether every row that is not in `streamed` is known not to have been sent.
+    pub(in crate::relay) is_rest_unsent: bool,
+    /// The checksum of a set of rows that is known not to have been sent.
+    pub(in crate::relay) unsent_checksum: Option<u64>,
+    /// Whether to continue without the topics if they cannot be read.
+    pub(in crate::relay) tolerates_unreadable: bool,
+}
+
+/// Everything that a verdict depends on.
+pub(super) struct Judge<'j> {
+    pub(super) assumptions: &'j Assumptions,
+    pub(super) sink: &'j SinkOptions,
+    /// `None` if the topics cannot be read.
+    pub(super) topics: Option<&'j BTreeMap<String, TopicState>>,
+    /// Rows that compaction may have replaced.
+    pub(super) superseded: &'j HashSet<Digest>,
+    pub(super) trusts_time_column: bool,
+    pub(super) is_pending_known: bool,
+    pub(super) is_unsent: bool,
+}
+
+impl Judge<'_> {
+    pub(super) fn verdict(&self, row: &AuditedRow<'_>, near_match: NearMatch) -> Verdict {
+        let topic = match &row.output {
+            Output::Record(record) => self.topics.and_then(|topics| topics.get(record.topic)),
+            Output::Excluded | Output::Unsendable(_) => None,
+        };
+        let streamed = &self.assumptions.streamed;
+        let was_streamed = row.row_hash.is_some_and(|hash| streamed.contains(hash));
+        let is_new = |since| self.trusts_time_column && row.time() >= Some(since);
+        let doubt = if near_match == NearMatch::TooFew {
+            return Verdict::Unknown(Doubt::SharedId);
+        } else if !self.is_pending_known {
+            Some(Doubt::MayBePending)
+        } else if !self.assumptions.new_since.is_none_or(is_new) {
+            Some(Doubt::MayBeOlder)
+        } else if self.superseded.contains(&row.digest) {
+            match topic.and_then(|topic| topic.is_compacted) {
+                Some(_) => Some(Doubt::Compacted),
+                None => Some(Doubt::MayBeCompacted),
+            }
+        } else if self.is_unsent && !was_streamed {
+            None
+        } else if self.topics.is_none() {
+            Some(Doubt::Unreadable)
+        } else if near_match == NearMatch::OtherContent {
+            Some(Doubt::OtherContent)
+        } else if let (Output::Record(record), Some(topic)) = (&row.output, topic) {
+            let earliest = self.earliest_time(row);
+            may_have_expired(record, earliest, topic, self.sink).then_some(Doubt::Expired)
+        } else {
+            None
+        };
+        match doubt {
+            None => Verdict::Missing,
+            Some(_) if was_streamed => Verdict::Delivered,
+            Some(doubt) => Verdict::Unknown(doubt),
+        }
+    }
+
+    /// Returns a lower bound on the timestamp of the row's record.
+    pub(super) fn earliest_time(&self, row: &AuditedRow<'_>) -> Option<i64> {
+        let sent_after = self.assumptions.sent_after.map(|time| time - CLOCK_SKEW_MS);
+        sent_after.max(row.earliest_time().filter(|_| self.trusts_time_column))
+    }
+}
+
+fn may_have_expired(
+    record: &OutgoingRecord<'_>,
+    earliest_time: Option<i64>,
+    topic: &TopicState,
+    sink: &SinkOptions,
+) -> bool {
+    let partition = partition(record, topic, sink);
+    let partitions = topic.partitions.iter();
+    let mut candidates = partitions.filter(|(id, _)| partition.is_none_or(|own| own == **id));
+    candidates
+        .any(|(_, state)| state.removed_until.is_some() && earliest_time <= state.removed_until)
+}
+
+/// Returns the record's partition, provided that the topic's partition count has not changed.
+fn partition(record: &OutgoingRecord<'_>, topic: &TopicState, sink: &SinkOptions) -> Option<i32> {
+    let placement = match sink {
+        SinkOptions::Kafka(kafka) => kafka.placement.as_ref(),
+        _ => None,
+    };
+    if record.partition.is_some() {
+        return record.partition;
+    }
+    let key = match placement {
+        Some(FixedPartition::Partition(partition)) => return Some(*partition),
+        Some(FixedPartition::Key(key)) => key.as_bytes(),
+        None => record.key?,
+    };
+    let count = u32::try_from(topic.partitions.len()).ok()?;
+    i32::try_from(sink::partition_of(key, count)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sink::PartitionState;
+
+    #[test]
+    fn record_may_have_expired_unless_it_is_newer_than_the_oldest_one() {
+        let state = |removed_until| PartitionState {
+            removed_until,
+            ..PartitionState::default()
+        };
+        let topic = TopicState {
+            partitions: BTreeMap::from([(0, state(None)), (1, state(Some(100)))]),
+            is_compacted: Some(false),
+        };
+        for (partition, time, expected) in [
+            (Some(0), Some(50), false),
+            (Some(0), None, false),
+            (Some(1), Some(100), true),
+            (Some(1), Some(101), false),
+            (Some(1), None, true),
+            (None, Some(50), true),
+        ] {
+            let record = OutgoingRecord {
+                topic: "t",
+                partition,
+                timestamp: None,
+                key: None,
+                value: None,
+                headers: &[],
+            };
+            let result = may_have_expired(&record, time, &topic, &SinkOptions::Null);
+            assert_eq!(result, expected, "{partition:?} {time:?}");
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! Audits the rows of one gap.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::retention::{Changes, find_doubt};
+use crate::config::{AnyConfig, Config};
+use crate::model::{Lsn, RelationId, Xid, scale_interval};
+use crate::relay::audit::{Assumptions, Audit, MissingEvent, id_column};
+use crate::relay::error::RelayError;
+use crate::relay::event::ids::IdHash;
+use crate::relay::log::gaps::{AuditResult, Gap, Gaps, Scope};
+use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
+use crate::relay::replay::{Replay, Selection};
+use crate::sink::SinkOptions;
+use crate::source::postgres::{Database, OutboxFacts, RowCondition, StoredRow, written_before};
+
+/// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
+const STATISTICS_DELAY: Duration = Duration::from_secs(11);
+
+/// The outcome of an attempt to audit a gap.
+pub(crate) enum Progress {
+    /// The gap cannot be audited yet, for this reason.
+    Waiting(String),
+    Done(Box<GapAudit>),
+}
+
+/// The result of auditing a gap.
+pub(crate) struct GapAudit {
+    pub(crate) audit: Audit,
+    /// The reason that the gap may contain events that have no row.
+    pub(crate) doubt: Option<String>,
+    /// The number of missing events in each table.
+    missing: BTreeMap<String, u64>,
+    scope: Option<Scope>,
+}
+
+impl GapAudit {
+    /// Audits a gap without changing anything. `on_missing` receives each missing event, in order.
+    pub(crate) async fn run(
+        config: &Config,
+        gap: &Gap,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<Progress, RelayError> {
+        Box::pin(Self::run_with(config, gap, None, on_missing)).await
+    }
+
+    /// Like [`Self::run`]. `stream` is given if this process reads the slot.
+    pub(super) async fn run_with(
+        config: &Config,
+        gap: &Gap,
+        stream: Option<&Gaps>,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<Progress, RelayError> {
+        if gap.scope.is_none()
+            && let Some(reason) = wait_for_writers(config, gap, stream.is_some()).await?
+        {
+            return Ok(Progress::Waiting(reason));
+        }
+        let source = &config.source;
+        let database = Database::connect(source).await?;
+        let outboxes = database.stream_facts(source).await?.tables;
+        let now = database.observe(source, &ids(&outboxes)).await?;
+        // Transaction ids mean nothing in another cluster.
+        let mut gap = gap.clone();
+        if gap.system != now.reads.system {
+            (gap.since.xid, gap.scope) = (None, None);
+        }
+        let any_config = AnyConfig::Postgres(config.clone());
+        let mut rows = open_rows(&any_config, &gap).await?;
+        let (may_be_older, doubt, range) = match &gap.scope {
+            Some(scope) => {
+                let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
+                (scope.may_be_older, scope.doubt.clone(), Some(range))
+            }
+            None => {
+                let changes = Changes::between(gap.since.activity.as_ref(), &now.activity);
+                let tables: Vec<_> = outboxes
+                    .iter()
+                    .filter(|it| gap.covers(&it.table.name))
+                    .collect();
+                let doubt = if source.messages.is_some() && gap.moved_to.is_some() {
+                    Some("logical decoding messages have no rows to compare".to_owned())
+                } else if tables.len()
+                    < gap
+                        .tables
+                        .len()
+                        .max(usize::from(!source.has_messages_only()))
+                {
+                    Some("its outbox table no longer exists under that name".to_owned())
+                } else {
+                    find_doubt(&database, &gap, &tables, &rows, &changes).await?
+                };
+                // An update moves a row of the gap beyond the gap's last transaction.
+                let end = (!changes.may_have_rewritten).then_some(gap.until_xid);
+                let range = gap.since.xid.map(|first| (first, end));
+                (changes.may_have_rewritten || range.is_none(), doubt, range)
+            }
+        };
+        drop(database);
+        restrict(&mut rows, range, &gap);
+        let assumptions = assume(config, &gap, may_be_older, stream);
+        let mut missing = BTreeMap::<String, u64>::new();
+        let mut count_missing = |event: MissingEvent| {
+            *missing.entry(event.table.to_string()).or_default() += 1;
+            on_missing(event);
+        };
+        let audit = Audit::run_with(&any_config, rows, &assumptions, &mut count_missing).await?;
+        let mut result = Self {
+            audit,
+            doubt,
+            missing,
+            scope: gap.scope.clone(),
+        };
+        match (&gap.scope, range) {
+            (Some(scope), _) if result.audit.row_count < scope.rows => {
+                let reason =
+                    "some of its rows have been deleted or updated since it was first audited";
+                result.doubt.get_or_insert_with(|| reason.to_owned());
+            }
+            (None, Some(range)) if stream.is_some() && !result.missing.is_empty() => {
+                result.scope = result
+                    .narrow(&any_config, &gap, range, may_be_older)
+                    .await?;
+            }
+            _ => {}
+        }
+        if result.missing.is_empty()
+            && !result.is_complete()
+            && was_read_by_debezium(config, &gap).await
+        {
+            result.doubt = None;
+            result.audit.assume_delivered();
+        }
+        Ok(Progress::Done(Box::new(result)))
+    }
+
+    /// Returns the smallest range of transactions that contains the unresolved rows.
+    async fn narrow(
+        &self,
+        config: &AnyConfig,
+        gap: &Gap,
+        range: (u32, Option<u32>),
+        may_be_older: bool,
+    ) -> Result<Option<Scope>, RelayError> {
+        let mut rows = open_rows(config, gap).await?;
+        restrict(&mut rows, Some(range), gap);
+        let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
+        // Transaction ids wrap around, so they are compared by their distance from the start.
+        let mut bounds: Option<(u32, u32)> = None;
+        let mut on_row = |row: &StoredRow| {
+            let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+            let xid = row.get(1)?.and_then(|xid| xid.parse::<u32>().ok());
+            if let Some(xid) = xid.filter(|_| unresolved.contains(id)) {
+                let distance = xid.wrapping_sub(start);
+                let (first, last) = bounds.unwrap_or((distance, distance));
+                bounds = Some((first.min(distance), last.max(distance)));
+            }
+            Ok(())
+        };
+        for table in &rows.tables {
+            let columns = [id_column(&mut rows.translator, table)?, "xmin"];
+            let visit = rows
+                .reader
+                .visit(&table.table, &columns, &table.selection, &mut on_row);
+            visit.await?;
+        }
+        let Some((first, last)) = bounds else {
+            return Ok(None);
+        };
+        let (first_xid, last_xid) = (start.wrapping_add(first), start.wrapping_add(last));
+        restrict(
+            &mut rows,
+            Some((first_xid, Some(last_xid.wrapping_add(1)))),
+            gap,
+        );
+        let mut count = 0;
+        for table in &rows.tables {
+            count += rows.reader.count(&table.table, &table.selection).await?;
+        }
+        let counts = &self.audit.counts;
+        Ok(Some(Scope {
+            first_xid,
+            last_xid,
+            // A row that has disappeared since the audit must still count.
+            rows: count.max(counts.missing + counts.unknown_rows()),
+            missing: (counts.unknown_rows() == 0).then(|| self.audit.unresolved_checksum()),
+            may_be_older,
+            doubt: self.doubt.clone(),
+        }))
+    }
+
+    /// Returns whether every event of the gap is proven to be delivered.
+    pub(crate) fn is_complete(&self) -> bool {
+        let counts = &self.audit.counts;
+        self.doubt.is_none() && counts.missing + counts.unknown_rows() == 0
+    }
+
+    /// Returns the gap with this result.
+    pub(super) fn apply_to(&self, gap: &Gap) -> Gap {
+        let tables = self.missing.iter().map(|(table, count)| match count {
+            1 => format!("1 event of {table}"),
+            count => format!("{count} events of {table}"),
+        });
+        let doubts = self.audit.describe_doubts().into_iter();
+        let doubts =
+            doubts.map(|(count, reason)| format!("rows of unknown delivery: {count} ({reason})"));
+        let parts: Vec<String> = tables
+            .take(10)
+            .chain(doubts)
+            .chain(self.doubt.clone())
+            .collect();
+        Gap {
+            is_tentative: false,
+            scope: self.scope.clone(),
+            result: Some(AuditResult {
+                missing: self.audit.counts.missing,
+                summary: parts.join("; "),
+            }),
+            ..gap.clone()
+        }
+    }
+}
+
+fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationId> {
+    outboxes.into_iter().map(|outbox| outbox.table.id).collect()
+}
+
+/// Waits until the statistics include every transaction that wrote in the gap. Returns a reason if
+/// one is still open, or if `needs_stream` is set and the slot has not passed them yet.
+async fn wait_for_writers(
+    config: &Config,
+    gap: &Gap,
+    needs_stream: bool,
+) -> Result<Option<String>, RelayError> {
+    let source = &config.source;
+    let database = Database::connect(source).await?;
+    let outboxes = database.stream_facts(source).await?.tables;
+    let tables = ids(outboxes.iter().filter(|it| gap.covers(&it.table.name)));
+    if let Some(writer) = database.open_writer(&tables, Xid(gap.until_xid)).await? {
+        let reason = format!("transaction {writer} wrote to the outbox and has not ended");
+        return Ok(Some(reason));
+    }
+    let slot = database.slot_facts(&source.slot).await?;
+    let end = slot.and_then(|slot| slot.server_lsn);
+    // An open session would block a smart shutdown.
+    drop(database);
+    sleep(scale_interval(STATISTICS_DELAY)).await;
+    if !needs_stream {
+        return Ok(None);
+    }
+    let database = Database::connect(source).await?;
+    let slot = database.slot_facts(&source.slot).await?;
+    let has_passed = slot.is_some_and(|slot| slot.confirmed_flush_lsn >= end);
+    Ok((!has_passed).then(|| "the stream has not caught up".to_owned()))
+}
+
+async fn open_rows(config: &AnyConfig, gap: &Gap) -> Result<Replay, RelayError> {
+    let selection = Selection {
+        except: Vec::from_iter(gap.skipped.clone()),
+        ..Selection::default()
+    };
+    Replay::open(config, &selection).await
+}
+
+/// Restricts the rows to the gap's tables and to a half-open range of transactions.
+fn restrict(rows: &mut Replay, range: Option<(u32, Option<u32>)>, gap: &Gap) {
+    rows.tables.retain(|table| gap.covers(table.table.name()));
+    let Some((first, end)) = range else {
+        return;
+    };
+    for table in &mut rows.tables {
+        let conditions = &mut table.selection.conditions;
+        conditions.push(RowCondition::SinceTransaction(Xid(first)));
+        conditions.extend(end.map(Xid).map(written_before));
+    }
+}
+
+/// Returns what the gap and the stream imply about the gap's rows.
+fn assume(config: &Config, gap: &Gap, may_be_older: bool, stream: Option<&Gaps>) -> Assumptions {
+    let (streamed, is_complete) = stream.map(|gaps| gaps.streamed_during(gap)).unzip();
+    // Rows that are streamed from now on are not in that list, so only their topic can prove them.
+    let can_prove_later_rows = !may_be_older || matches!(config.sink, SinkOptions::Kafka(_));
+    let has_delivery_timestamps = config.router.timestamp_column.is_none();
+    Assumptions {
+        sent_after: gap.since.time.filter(|_| has_delivery_timestamps),
+        new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
+        streamed: streamed.unwrap_or_default(),
+        is_rest_unsent: is_complete == Some(true) && can_prove_later_rows,
+        unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
+        tolerates_unreadable: true,
+    }
+}
+
+/// Returns whether Debezium's stored offset accounts for the slot's move.
+async fn was_read_by_debezium(config: &Config, gap: &Gap) -> bool {
+    let Some(position) = gap.moved_to.filter(|_| !gap.is_tentative) else {
+        return false;
+    };
+    let offset = offsets::find(config, |_| true, DebeziumOffset::parse).await;
+    matches!(offset, OffsetLookup::There(offset) if !offset.is_behind(Lsn::new(position)))
+}

@@ -1,0 +1,109 @@
+//! Decides whether the outbox tables still contain every row that was written in a gap.
+//!
+//! An audit sees only the rows that exist. The server's statistics show whether others have been
+//! deleted, and whether old rows look new because they were updated.
+
+use crate::model::Xid;
+use crate::relay::error::RelayError;
+use crate::relay::log::gaps::Gap;
+use crate::relay::replay::Replay;
+use crate::source::postgres::{Database, OutboxFacts, RowCondition, RowSelection, TableActivity};
+
+/// What has happened to the outbox tables since a gap began.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Changes {
+    /// The number of inserts, including those that were rolled back.
+    inserted: u64,
+    may_have_deleted: bool,
+    /// Whether older rows may have a transaction id from that period.
+    pub(super) may_have_rewritten: bool,
+}
+
+impl Changes {
+    pub(super) fn between(before: Option<&TableActivity>, now: &TableActivity) -> Self {
+        let has_new_files = before.is_some_and(|before| before.files != now.files);
+        let comparable = before.filter(|before| {
+            before.since == now.since
+                && before.inserted <= now.inserted
+                && before.updated <= now.updated
+                && before.deleted <= now.deleted
+        });
+        // After a reset, whatever the application did before is assumed to have continued.
+        let has_grown = |count: fn(&TableActivity) -> u64| match comparable {
+            Some(before) => count(now) > count(before),
+            None => count(now) + before.map_or(0, count) > 0,
+        };
+        Self {
+            inserted: now.inserted - comparable.map_or(0, |before| before.inserted),
+            may_have_deleted: has_new_files || has_grown(|activity| activity.deleted),
+            may_have_rewritten: has_new_files || has_grown(|activity| activity.updated),
+        }
+    }
+}
+
+/// Returns the reason that rows of the gap may no longer exist, if there is one. `tables` are the
+/// gap's tables, and `rows` reads all outbox tables.
+pub(super) async fn find_doubt(
+    database: &Database,
+    gap: &Gap,
+    tables: &[&OutboxFacts],
+    rows: &Replay,
+    changes: &Changes,
+) -> Result<Option<String>, RelayError> {
+    for OutboxFacts { table, .. } in tables {
+        if !database.has_rows(table).await? && !database.is_unused(table.id).await? {
+            let name = &table.name;
+            return Ok(Some(format!("{name} keeps no rows, so it proves nothing")));
+        }
+    }
+    if !changes.may_have_deleted {
+        return Ok(None);
+    }
+    let since = gap.since.xid.map(Xid);
+    let selection = RowSelection {
+        conditions: Vec::from_iter(since.map(RowCondition::SinceTransaction)),
+        order_by: Vec::new(),
+    };
+    let mut remaining = 0;
+    for table in &rows.tables {
+        remaining += rows.reader.count(&table.table, &selection).await?;
+    }
+    Ok((remaining < changes.inserted).then(|| {
+        "rows have been deleted since the gap began, and fewer new rows remain than were inserted".to_owned()
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_overestimated_when_statistics_are_not_comparable() {
+        let activity = |[inserted, updated, deleted]: [u64; 3], files, since| TableActivity {
+            inserted,
+            updated,
+            deleted,
+            files,
+            since,
+        };
+        let before = activity([10, 0, 5], 1, 1);
+        for (before, now, expected) in [
+            (Some(&before), activity([14, 0, 5], 1, 1), (4, false, false)),
+            (Some(&before), activity([14, 1, 6], 1, 1), (4, true, true)),
+            // The table was truncated or rewritten.
+            (Some(&before), activity([14, 0, 5], 2, 1), (4, true, true)),
+            // The server crashed or failed over.
+            (Some(&before), activity([14, 0, 0], 1, 2), (14, true, false)),
+            (Some(&before), activity([4, 0, 0], 1, 1), (4, true, false)),
+            (None, activity([14, 0, 0], 1, 1), (14, false, false)),
+        ] {
+            let changes = Changes::between(before, &now);
+            let result = (
+                changes.inserted,
+                changes.may_have_deleted,
+                changes.may_have_rewritten,
+            );
+            assert_eq!(result, expected, "{now:?}");
+        }
+    }
+}

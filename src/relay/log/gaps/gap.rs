@@ -1,0 +1,140 @@
+//! A gap, in the form in which it is stored.
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::Common;
+use crate::model::{GapState, GapView, TableName};
+use crate::relay::recovery_command;
+use crate::source::postgres::{Observation, TableActivity};
+
+/// A point in time before which every event is accounted for.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Mark {
+    /// The end of the WAL at that time, or 0 if unknown.
+    pub(crate) lsn: u64,
+    /// The oldest transaction that can have committed since.
+    pub(crate) xid: Option<u32>,
+    /// The server's clock, in Unix milliseconds.
+    pub(crate) time: Option<i64>,
+    pub(crate) activity: Option<TableActivity>,
+}
+
+impl Mark {
+    pub(super) fn at(now: &Observation) -> Self {
+        Self {
+            lsn: now.log_end.offset(),
+            xid: Some(now.oldest_running.0),
+            time: Some(now.time),
+            activity: Some(now.activity.clone()),
+        }
+    }
+}
+
+/// A period in which events may have been written without reaching the stream.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Gap {
+    /// The server's clock when the gap was detected, in Unix seconds, made unique.
+    pub(crate) id: u64,
+    /// The cause and the WAL positions, as a clause.
+    pub(crate) cause: String,
+    /// The affected tables. If empty, all outbox tables are affected.
+    pub(crate) tables: Vec<String>,
+    /// The cluster that the transaction ids belong to.
+    pub(crate) system: String,
+    pub(crate) since: Mark,
+    /// The first transaction that began after the gap.
+    pub(crate) until_xid: u32,
+    /// The position to which the slot was moved, if that is the cause.
+    pub(crate) moved_to: Option<u64>,
+    /// Whether the cause looks ordinary, such as a crash. The period is audited once, and counts as
+    /// a gap only if events are missing.
+    pub(crate) is_tentative: bool,
+    /// An event that was skipped deliberately.
+    pub(crate) skipped: Option<String>,
+    pub(crate) scope: Option<Scope>,
+    pub(crate) result: Option<AuditResult>,
+}
+
+/// The rows that an audit left unresolved. Later audits of the gap read only these.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Scope {
+    pub(crate) first_xid: u32,
+    pub(crate) last_xid: u32,
+    /// The number of rows that these transactions wrote.
+    pub(crate) rows: u64,
+    /// The checksum of the unresolved rows, if all of them were missing.
+    pub(crate) missing: Option<u64>,
+    /// Whether some of the rows may predate the gap.
+    pub(crate) may_be_older: bool,
+    /// The reason that the tables may not contain all of the gap's events.
+    pub(crate) doubt: Option<String>,
+}
+
+/// The result of an audit that did not close the gap.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct AuditResult {
+    pub(crate) missing: u64,
+    /// What is missing and what is unknown.
+    pub(crate) summary: String,
+}
+
+impl Gap {
+    pub(crate) fn covers(&self, table: &TableName) -> bool {
+        self.tables.is_empty() || self.tables.contains(&table.to_string())
+    }
+
+    /// Extends this gap to the end of a later one.
+    pub(super) fn absorb(&mut self, later: Self) {
+        if !self.is_tentative {
+            let first_cause = self.cause.split(", and ").next().unwrap_or_default();
+            self.cause = format!("{first_cause}, and {}", later.cause);
+        }
+        self.until_xid = later.until_xid;
+        self.tables.clear();
+        (self.moved_to, self.scope, self.result) = (None, None, None);
+    }
+
+    /// Returns the command that sends the missing events. Unless the gap is stored, the command
+    /// contains all of it.
+    pub(crate) fn command(&self, config: &Common, is_stored: bool) -> String {
+        let argument = match is_stored {
+            true => self.id.to_string(),
+            false => super::store::encode(self),
+        };
+        recovery_command::command(config, "audit", &format!("--gap {argument} --send"))
+    }
+
+    pub(crate) fn view(&self, config: &Common, is_stored: bool) -> GapView {
+        let (id, cause) = (self.id, &self.cause);
+        let (state, statement) = match &self.result {
+            None => (
+                GapState::Checking,
+                format!("Gap {id} is open and has not been audited yet: {cause}"),
+            ),
+            Some(AuditResult {
+                missing: 0,
+                summary,
+            }) => (
+                GapState::Unknown,
+                format!("Events may be missing in gap {id} ({cause}): {summary}"),
+            ),
+            Some(AuditResult { summary, .. }) => (
+                GapState::Missing,
+                format!("Events are missing in gap {id} ({cause}): {summary}"),
+            ),
+        };
+        GapView {
+            id,
+            state,
+            missing: self.result.as_ref().map_or(0, |result| result.missing),
+            description: format!(
+                "{statement}. See `outboxd runbook gap`. To send the missing events, run: {}",
+                self.command(config, is_stored)
+            ),
+        }
+    }
+}

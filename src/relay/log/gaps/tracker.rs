@@ -1,0 +1,404 @@
+//! Turns successive observations of the server into gaps. It performs no I/O.
+
+use super::cause::{Suspicion, publication_change, slot_change};
+use super::gap::{Gap, Mark};
+use super::store::{Checkpoint, Stored};
+use super::streamed::Streamed;
+use crate::model::{Lsn, RelationId, TableName, Xid};
+use crate::source::postgres::{
+    Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
+};
+
+/// The interval between checkpoints while events flow. Each is a DDL statement, so they are rare.
+const CHECKPOINT_INTERVAL_MS: i64 = 60 * 60 * 1000;
+/// The number of open gaps beyond which the last one is extended, to keep the comment small.
+const MAX_GAPS: usize = 8;
+/// The number of tables beyond which a gap covers all of them.
+const MAX_LISTED_TABLES: usize = 20;
+
+/// The reason for an observation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::relay::log) enum Occasion {
+    /// A periodic check, or one while the slot cannot be read yet.
+    Check,
+    /// This process is about to read the slot.
+    Start {
+        /// Whether it has just watched another relay release the slot.
+        is_takeover: bool,
+    },
+}
+
+/// The settings that detection depends on.
+#[derive(Debug, Default)]
+pub(super) struct Settings {
+    pub(super) slot: String,
+    pub(super) publication: String,
+    /// See [`Checkpoint::writer`].
+    pub(super) writer: u32,
+    /// See [`Checkpoint::destination`].
+    pub(super) destination: u32,
+    /// Whether the slot is dropped at every shutdown, so that a new one is expected.
+    pub(super) drops_slot: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    pub(super) settings: Settings,
+    pub(super) tables: Vec<(RelationId, TableName)>,
+    /// Whether the last inspection found the inserts of an outbox unpublished.
+    pub(super) is_unpublished: bool,
+    /// Whether the role can write the publication's comment.
+    pub(super) can_store: bool,
+    /// The comment as last read or written.
+    pub(super) stored: Stored,
+    /// Gaps that are not in the comment.
+    pub(super) unstored: Vec<Gap>,
+    pub(super) streamed: Streamed,
+    /// The server process of the current or last stream.
+    backend_pid: Option<i32>,
+    phase: Phase,
+    /// The last slot position that a relay accounts for.
+    pub(super) anchor: Option<SlotRecord>,
+    /// Whether this process is that relay.
+    is_anchor_own: bool,
+    pub(super) fingerprint: Option<Fingerprint>,
+    /// The newest mark that the slot has passed, and one that it has yet to pass.
+    passed: Option<Mark>,
+    ahead: Option<Mark>,
+    /// A position that the stored mark should reach, so that the next audit does not start earlier.
+    checkpoint_target: Option<u64>,
+    /// The event that stopped the stream, which `outboxd skip` may then pass.
+    pub(super) poison_event: Option<String>,
+    has_read_comment: bool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Idle,
+    Connecting,
+    Streaming,
+}
+
+impl Tracker {
+    pub(super) fn gaps(&self) -> impl Iterator<Item = &Gap> {
+        let is_current = |gap: &&Gap| self.unstored.iter().all(|newer| newer.id != gap.id);
+        let stored = self.stored.gaps.open.iter().filter(is_current);
+        stored.chain(&self.unstored)
+    }
+
+    pub(super) fn is_streaming(&self) -> bool {
+        self.phase == Phase::Streaming
+    }
+
+    pub(super) fn on_connected(&mut self, backend_pid: i32) {
+        (self.phase, self.backend_pid) = (Phase::Streaming, Some(backend_pid));
+    }
+
+    /// Records the end of an attempt. Everything before `confirmed` was acknowledged.
+    pub(super) fn on_disconnected(&mut self, confirmed: Lsn) {
+        let was_reading = std::mem::take(&mut self.phase) != Phase::Idle && self.is_anchor_own;
+        if let Some(anchor) = self.anchor.as_mut().filter(|_| was_reading) {
+            anchor.confirmed = anchor.confirmed.max(confirmed);
+            anchor.is_last = true;
+        }
+    }
+
+    /// Takes over what other processes have written since the comment was last read.
+    pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
+        let is_first_read = !std::mem::replace(&mut self.has_read_comment, true);
+        self.can_store = can_store;
+        // A process that cannot write the comment must keep its gaps itself. So must one that finds
+        // the comment erased.
+        if !can_store || stored.gaps.checkpoint.is_none() && self.stored.gaps.checkpoint.is_some() {
+            self.unstored = self.gaps().cloned().collect();
+        }
+        if !can_store {
+            self.stored = Stored::default();
+            self.unstored
+                .extend(stored.gaps.open.into_iter().filter(|_| is_first_read));
+            return;
+        }
+        let previous = std::mem::replace(&mut self.stored, stored);
+        let Stored { record, gaps } = &self.stored;
+        let writer = self.settings.writer;
+        let checkpoint = gaps.checkpoint.as_ref().filter(|checkpoint| {
+            checkpoint.writer != writer && previous.gaps.checkpoint.as_ref() != Some(checkpoint)
+        });
+        if let Some(checkpoint) = checkpoint {
+            self.fingerprint = checkpoint.fingerprint.clone().or(self.fingerprint.take());
+            if self
+                .passed
+                .as_ref()
+                .is_none_or(|own| own.lsn < checkpoint.mark.lsn)
+            {
+                self.passed = Some(checkpoint.mark.clone());
+            }
+        }
+        if let Some(record) = record
+            && (checkpoint.is_some() || previous.record.as_ref() != Some(record))
+            && self.phase == Phase::Idle
+        {
+            self.passed.get_or_insert_with(|| Mark {
+                xid: Some(record.oldest_running.0),
+                ..Mark::default()
+            });
+            (self.anchor, self.is_anchor_own) = (Some(record.clone()), false);
+            self.streamed.interrupt();
+        }
+    }
+
+    /// Processes an observation, and returns the gaps that it reveals. `predates_slot` says that the
+    /// publication is unchanged since the slot's position; it is used if there is no fingerprint.
+    pub(super) fn observe(
+        &mut self,
+        now: &Observation,
+        occasion: Occasion,
+        predates_slot: bool,
+    ) -> Vec<Gap> {
+        let publication = now.publication.as_ref().filter(|_| !self.is_unpublished);
+        let Some(slot) = &now.slot else {
+            if self.anchor.is_none() {
+                // No event can have been missed before the first start.
+                self.passed.get_or_insert_with(|| Mark::at(now));
+                let current = publication.map(|publication| publication.fingerprint.clone());
+                self.fingerprint = self.fingerprint.take().or(current);
+                self.streamed.resume(Lsn::ZERO);
+            }
+            return Vec::new();
+        };
+        self.passed.get_or_insert_with(|| Mark {
+            xid: slot.catalog_xmin.map(|xid| xid.0),
+            ..Mark::default()
+        });
+        let is_own = slot.holder.is_some() && slot.holder == self.backend_pid;
+        let is_other_relay = slot.is_held_by_relay && !is_own && self.phase != Phase::Connecting;
+        let is_reader = occasion != Occasion::Check || is_own && self.is_streaming();
+        let mut opened = Vec::new();
+        if let Occasion::Start { is_takeover } = occasion {
+            opened.extend(self.check_slot(slot, now, is_takeover));
+            self.phase = Phase::Connecting;
+        }
+        if is_other_relay {
+            self.streamed.interrupt();
+        }
+        let is_vouched = publication.is_some_and(|publication| {
+            if is_reader || self.fingerprint.is_none() && predates_slot {
+                opened.extend(self.check_publication(publication, now, predates_slot));
+            }
+            self.fingerprint.as_ref() == Some(&publication.fingerprint)
+        });
+        if occasion != Occasion::Check || !opened.is_empty() {
+            self.checkpoint_target = Some(now.log_end.offset());
+        }
+        if is_reader || is_other_relay {
+            if is_vouched {
+                let has_passed = |mark: &mut Mark| mark.lsn <= slot.confirmed.offset();
+                self.passed = self.ahead.take_if(has_passed).or(self.passed.take());
+                self.ahead.get_or_insert_with(|| Mark::at(now));
+            }
+            self.is_anchor_own = is_reader;
+            self.anchor = Some(SlotRecord {
+                confirmed: slot.confirmed,
+                oldest_running: Xid::NONE,
+                reads: now.reads.clone(),
+                is_last: false,
+            });
+        }
+        opened
+    }
+
+    fn check_slot(
+        &mut self,
+        slot: &ObservedSlot,
+        now: &Observation,
+        is_takeover: bool,
+    ) -> Option<Gap> {
+        let poison_event = self.poison_event.take();
+        let Some(known) = self.anchor.clone().filter(|_| !self.settings.drops_slot) else {
+            self.streamed.resume(slot.confirmed);
+            return None;
+        };
+        let suspicion = slot_change(&known, slot, now);
+        let is_unread = known.is_last && known.left_at(&now.reads).is_some();
+        self.streamed.resume(match is_unread {
+            true => known.confirmed,
+            false => slot.confirmed,
+        });
+        let since = self.mark_before(known.confirmed);
+        // Positions and transaction ids are reused after a failover, and differ between clusters.
+        let is_other_system = known.reads.system != now.reads.system;
+        let is_rewound = known.reads.since != now.reads.since
+            && now.recovery_end.is_some_and(|end| end.offset() < since.lsn);
+        let since = match &self.stored.gaps.checkpoint {
+            Some(stored) if is_rewound && !is_other_system => stored.mark.clone(),
+            _ if is_rewound || is_other_system => Mark {
+                time: since.time,
+                ..Mark::default()
+            },
+            _ => since,
+        };
+        if is_rewound || is_other_system {
+            (self.passed, self.ahead) = (Some(since.clone()), None);
+            self.streamed = Streamed::default();
+            self.streamed.resume(slot.confirmed);
+        }
+        let checkpoint = self.stored.gaps.checkpoint.as_ref();
+        let is_redirected =
+            checkpoint.is_some_and(|old| old.destination != self.settings.destination);
+        // Without the comment, `outboxd skip` cannot record that it moved the slot.
+        let skipped = poison_event.filter(|_| !self.can_store);
+        let is_tentative = match suspicion? {
+            Suspicion::Tentative if is_takeover || is_redirected => return None,
+            Suspicion::Tentative => true,
+            Suspicion::Definite => skipped.is_some(),
+        };
+        let (name, from, to) = (&self.settings.slot, known.confirmed, slot.confirmed);
+        let gap = Gap {
+            cause: format!(
+                "replication slot {name} was moved or recreated between {from} and {to}"
+            ),
+            since,
+            moved_to: Some(to.offset()),
+            is_tentative,
+            skipped,
+            ..Gap::default()
+        };
+        Some(self.open(gap, now))
+    }
+
+    fn check_publication(
+        &mut self,
+        publication: &ObservedPublication,
+        now: &Observation,
+        predates_slot: bool,
+    ) -> Option<Gap> {
+        let known = self.fingerprint.replace(publication.fingerprint.clone());
+        if known.is_none() && predates_slot {
+            return None;
+        }
+        let since = self.passed.clone().unwrap_or_default();
+        let is_recent = |xid: u32| {
+            let distance = |xid: u32, first: u32| xid.wrapping_sub(first);
+            since
+                .xid
+                .is_none_or(|first| distance(xid, first) < distance(now.next_xid.0, first))
+        };
+        let (suspicion, changed) = publication_change(known.as_ref(), publication, is_recent)?;
+        let tables = self.tables.iter().filter(|(id, _)| changed.contains(&id.0));
+        let tables: Vec<String> = tables.map(|(_, name)| name.to_string()).collect();
+        let period = match since.lsn {
+            0 => format!("before {}", now.log_end),
+            lsn => format!("between {} and {}", Lsn::new(lsn), now.log_end),
+        };
+        let gap = Gap {
+            cause: format!(
+                "publication {} was changed {period}",
+                self.settings.publication
+            ),
+            tables: Some(tables)
+                .filter(|tables| tables.len() <= MAX_LISTED_TABLES)
+                .unwrap_or_default(),
+            since,
+            is_tentative: suspicion == Suspicion::Tentative,
+            ..Gap::default()
+        };
+        Some(self.open(gap, now))
+    }
+
+    /// Adds a gap that ends now, and returns it.
+    fn open(&mut self, mut gap: Gap, now: &Observation) -> Gap {
+        let next_id = self.gaps().map(|gap| gap.id + 1).max().unwrap_or_default();
+        gap.id = next_id.max(now.time.unsigned_abs() / 1000);
+        gap.system.clone_from(&now.reads.system);
+        gap.until_xid = now.next_xid.0;
+        let similar = self
+            .gaps()
+            .filter(|open| open.is_tentative == gap.is_tentative);
+        let limit = if gap.is_tentative { 1 } else { MAX_GAPS };
+        if let Some(mut last) = similar.skip(limit - 1).last().cloned() {
+            last.absorb(gap);
+            gap = last;
+        }
+        self.unstored.retain(|open| open.id != gap.id);
+        self.unstored.push(gap.clone());
+        gap
+    }
+
+    /// Returns the newest mark at or before this position.
+    fn mark_before(&self, position: Lsn) -> Mark {
+        let ahead = self.ahead.as_ref();
+        let mark = ahead.filter(|mark| mark.lsn <= position.offset());
+        mark.or(self.passed.as_ref()).cloned().unwrap_or_default()
+    }
+
+    /// Returns the checkpoint to store while this process reads the slot, if one is due.
+    pub(super) fn due_checkpoint(&self, occasion: Occasion) -> Option<(Checkpoint, SlotRecord)> {
+        let is_reader = occasion != Occasion::Check || self.is_streaming() && self.is_anchor_own;
+        let mark = self
+            .passed
+            .clone()
+            .filter(|_| is_reader && self.can_store)?;
+        let (Some(stored), Some(record)) = (&self.stored.gaps.checkpoint, &self.stored.record)
+        else {
+            return self.checkpoint(mark);
+        };
+        let is_old = mark.time.zip(stored.mark.time);
+        let is_old = is_old.is_some_and(|(new, old)| new - old >= CHECKPOINT_INTERVAL_MS);
+        let has_reached_target = self
+            .checkpoint_target
+            .is_some_and(|target| stored.mark.lsn <= target && target < mark.lsn);
+        let is_due = stored.writer != self.settings.writer
+            || record.is_last
+            || self
+                .anchor
+                .as_ref()
+                .is_some_and(|now| now.reads.since != record.reads.since)
+            || stored.fingerprint != self.fingerprint
+            || !self.unstored.is_empty()
+            || has_reached_target
+            || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
+        self.checkpoint(mark).filter(|_| is_due)
+    }
+
+    /// Returns the checkpoint to store at shutdown, unless another process has taken over.
+    pub(super) fn final_checkpoint(&self, now: &Observation) -> Option<(Checkpoint, SlotRecord)> {
+        let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
+        let anchor = self.anchor.as_ref().filter(|_| self.is_anchor_own)?;
+        // The server may not have noticed yet that the stream is closed.
+        let is_free = slot.holder.is_none() || slot.holder == self.backend_pid;
+        if !is_free || !self.can_store || slot.confirmed > anchor.confirmed {
+            return None;
+        }
+        let is_vouched =
+            !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
+        let mut mark = self.mark_before(anchor.confirmed);
+        if is_vouched && now.log_end <= anchor.confirmed {
+            mark = Mark::at(now);
+        }
+        let position = Lsn::new(mark.lsn);
+        if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
+            mark.lsn = anchor.confirmed.offset();
+        }
+        let (checkpoint, mut record) = self.checkpoint(mark)?;
+        record.reads = now.reads.clone();
+        Some((checkpoint, record))
+    }
+
+    fn checkpoint(&self, mark: Mark) -> Option<(Checkpoint, SlotRecord)> {
+        let record = SlotRecord {
+            oldest_running: mark.xid.map_or(Xid::NONE, Xid),
+            ..self.anchor.clone()?
+        };
+        let checkpoint = Checkpoint {
+            writer: self.settings.writer,
+            destination: self.settings.destination,
+            fingerprint: self.fingerprint.clone(),
+            mark,
+        };
+        Some((checkpoint, record))
+    }
+}
+
+#[cfg(test)]
+mod tests;

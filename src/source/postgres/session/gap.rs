@@ -1,0 +1,105 @@
+//! Statements that store a gap and examine its tables.
+
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::publication::{execute_publication_change, wrap_in_do_block};
+use crate::model::{RelationId, Xid};
+use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError, SourceOptions};
+
+/// Expands `$1` to the tables and their partitions.
+const PARTITIONS: &str = "
+WITH RECURSIVE partitions (rel) AS (
+    SELECT unnest($1::oid[])
+  UNION ALL
+    SELECT inhrelid FROM partitions JOIN pg_catalog.pg_inherits ON inhparent = rel)";
+
+impl Database {
+    /// Returns the publication's comment, or `None` if it has none or does not exist.
+    pub(crate) async fn read_comment(
+        &self,
+        options: &SourceOptions,
+    ) -> Result<Option<String>, SourceError> {
+        let sql = "SELECT (SELECT pg_catalog.obj_description(oid, 'pg_publication')
+                           FROM pg_catalog.pg_publication WHERE pubname = $1)";
+        let name = options.publication.as_str();
+        let row = self
+            .query_one("reading the publication's comment", sql, &[&name])
+            .await?;
+        Ok(row.get(0))
+    }
+
+    /// Replaces the publication's comment if it is still `old`. Returns whether it was.
+    pub(crate) async fn replace_comment(
+        &self,
+        options: &SourceOptions,
+        old: Option<&str>,
+        new: &str,
+    ) -> Result<bool, SourceError> {
+        const OPERATION: &str = "storing the connector's state in the publication's comment";
+        let name = options.publication.as_str();
+        let block = wrap_in_do_block(&format!(
+            "BEGIN
+  PERFORM FROM pg_catalog.pg_publication WHERE pubname = {}
+    AND coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '') = {};
+  IF FOUND THEN COMMENT ON PUBLICATION {} IS {}; END IF;
+END",
+            escape_literal(name),
+            escape_literal(old.unwrap_or_default()),
+            escape_identifier(name),
+            escape_literal(new),
+        ));
+        // A synchronous commit could be blocked by a standby, and delivery with it.
+        let sql = format!("SET LOCAL synchronous_commit = local; {block}");
+        execute_publication_change(self, options, OPERATION, &sql).await?;
+        Ok(self.read_comment(options).await?.as_deref() == Some(new))
+    }
+
+    /// Returns a transaction older than `before` that has written to these tables and is still open
+    /// or prepared.
+    pub(crate) async fn open_writer(
+        &self,
+        tables: &[RelationId],
+        before: Xid,
+    ) -> Result<Option<String>, SourceError> {
+        let sql = format!(
+            "{PARTITIONS}, locks AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks)
+             SELECT x.transactionid::text || CASE WHEN x.pid IS NULL THEN ' (prepared)'
+                                                  ELSE ' (server process ' || x.pid || ')' END
+             FROM locks t JOIN partitions ON t.relation = rel
+             JOIN locks x ON x.virtualtransaction = t.virtualtransaction AND x.locktype = 'transactionid'
+                         AND x.mode = 'ExclusiveLock'
+             WHERE t.mode = 'RowExclusiveLock'
+               AND t.database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
+               AND pg_catalog.age(x.transactionid) > pg_catalog.age($2::text::xid)
+             LIMIT 1"
+        );
+        let (tables, before) = (oids(tables), before.0.to_string());
+        let rows = self
+            .query("looking for open transactions", &sql, &[&tables, &before])
+            .await?;
+        Ok(rows.first().map(|row| row.get(0)))
+    }
+
+    /// Returns whether a table has never had a row, as far as its files and statistics show.
+    pub(crate) async fn is_unused(&self, table: RelationId) -> Result<bool, SourceError> {
+        let sql = format!(
+            "{PARTITIONS} SELECT coalesce(bool_and(pg_catalog.pg_relation_size(rel) = 0
+                 AND pg_catalog.pg_stat_get_tuples_inserted(rel) = 0), false) FROM partitions"
+        );
+        let tables = oids(&[table]);
+        let row = self
+            .query_one("inspecting the outbox table", &sql, &[&tables])
+            .await?;
+        Ok(row.get(0))
+    }
+}
+
+fn oids(tables: &[RelationId]) -> Vec<u32> {
+    tables.iter().map(|table| table.0).collect()
+}
+
+/// Returns the condition for rows that were written by a transaction older than `xid`.
+pub(crate) fn written_before(xid: Xid) -> RowCondition {
+    let condition = format!("NOT ({})", xid.written_since_condition());
+    RowCondition::Delivered(DeliveredRows(condition))
+}

@@ -1,0 +1,187 @@
+//! A single query for everything that determines whether the outbox's rows reach the stream.
+
+use serde::{Deserialize, Serialize};
+use tokio_postgres::types::PgLsn;
+
+use super::inspect::is_relay;
+use super::slot_record::slot_reads_sql;
+use crate::model::{Lsn, RelationId, Xid};
+use crate::source::postgres::{Database, SlotReads, SourceError, SourceOptions};
+
+/// The state of the slot, the publication and the outbox tables at one point in time.
+#[derive(Debug, Clone)]
+pub(crate) struct Observation {
+    /// The oldest running transaction. All earlier ones ended before `log_end`.
+    pub(crate) oldest_running: Xid,
+    /// The first transaction id that has not been assigned yet.
+    pub(crate) next_xid: Xid,
+    pub(crate) log_end: Lsn,
+    /// The server's clock, in Unix milliseconds.
+    pub(crate) time: i64,
+    /// The position at which the server finished recovery, if it was promoted or had crashed.
+    pub(crate) recovery_end: Option<Lsn>,
+    pub(crate) slot: Option<ObservedSlot>,
+    pub(crate) reads: SlotReads,
+    pub(crate) publication: Option<ObservedPublication>,
+    pub(crate) activity: TableActivity,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ObservedSlot {
+    pub(crate) confirmed: Lsn,
+    pub(crate) catalog_xmin: Option<Xid>,
+    /// Whether the slot was synchronised from a former primary.
+    pub(crate) is_synced: bool,
+    /// The server process that is using the slot.
+    pub(crate) holder: Option<i32>,
+    /// Whether its client is outboxd or Debezium, which deliver what they read.
+    pub(crate) is_held_by_relay: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct ObservedPublication {
+    pub(crate) comment: Option<String>,
+    pub(crate) may_alter: bool,
+    pub(crate) fingerprint: Fingerprint,
+    /// The transaction that last changed the publication's own row.
+    pub(crate) changed_by: u32,
+    /// For each catalog row that publishes an outbox: the outbox and the transaction that wrote it.
+    pub(crate) entries: Vec<(u32, u32)>,
+}
+
+/// The catalog rows that publish the outboxes. A change shows even after it has been reverted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fingerprint {
+    /// The OID and version of the publication's row.
+    pub(crate) publication: (u32, u32),
+    pub(crate) owner: u32,
+    /// A hash of the entries for the outboxes. Entries for other tables are not included.
+    pub(crate) entries: i64,
+}
+
+/// The server's cumulative statistics for the outbox tables. They lag by up to about 10 s.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TableActivity {
+    pub(crate) inserted: u64,
+    pub(crate) updated: u64,
+    pub(crate) deleted: u64,
+    /// A hash of the tables' files, which changes if one is truncated, rewritten or replaced.
+    pub(crate) files: i64,
+    /// The time at which the statistics were reset, as in [`SlotReads::since`].
+    pub(crate) since: i64,
+}
+
+/// `pg_depend` links a publication to its tables and schemas in every version. The last branch of
+/// `entries` finds a table that was moved into a published schema after it was created.
+const QUERY: &str = "
+WITH RECURSIVE
+  publication AS (SELECT oid, xmin, pubowner FROM pg_catalog.pg_publication WHERE pubname = $1),
+  partitions (outbox, rel) AS (
+      SELECT t, t FROM unnest($3::oid[]) t
+    UNION ALL
+      SELECT outbox, c.oid FROM partitions JOIN pg_catalog.pg_inherits ON inhparent = rel
+      JOIN pg_catalog.pg_class c ON c.oid = inhrelid AND c.relispartition),
+  ancestors (outbox, rel) AS (
+      SELECT t, t FROM unnest($3::oid[]) t
+    UNION ALL
+      SELECT outbox, inhparent FROM ancestors JOIN pg_catalog.pg_inherits ON inhrelid = rel),
+  family AS (
+    SELECT outbox, rel, relnamespace, reltype
+    FROM (TABLE partitions UNION TABLE ancestors) f JOIN pg_catalog.pg_class c ON c.oid = rel),
+  members AS MATERIALIZED (
+    SELECT m.objid, m.xmin::text AS xid, t.refobjid AS target,
+           t.refclassid = 'pg_catalog.pg_class'::regclass AS is_table
+    FROM publication p
+    JOIN pg_catalog.pg_depend m ON m.refclassid = 'pg_catalog.pg_publication'::regclass AND m.refobjid = p.oid
+    JOIN pg_catalog.pg_depend t ON t.classid = m.classid AND t.objid = m.objid AND t.refclassid <> m.refclassid),
+  entries AS (
+      SELECT outbox, objid, xid FROM family JOIN members ON is_table AND target = rel
+    UNION
+      SELECT outbox, objid, xid FROM family JOIN members ON NOT is_table AND target = relnamespace
+    UNION
+      SELECT outbox, rel, moved.xmin::text FROM family JOIN members ON NOT is_table AND target = relnamespace
+      JOIN pg_catalog.pg_depend moved ON moved.classid = 'pg_catalog.pg_class'::regclass AND moved.objid = rel
+           AND moved.refclassid = 'pg_catalog.pg_namespace'::regclass
+      JOIN pg_catalog.pg_depend created ON created.classid = 'pg_catalog.pg_type'::regclass AND created.objid = reltype
+           AND NOT created.xmin = moved.xmin)
+SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
+       pg_catalog.pg_snapshot_xmax(snapshot)::text::bigint + pg_catalog.age(pg_catalog.pg_snapshot_xmax(snapshot)::xid),
+       pg_catalog.pg_current_wal_insert_lsn(),
+       (extract(epoch FROM now()) * 1000)::bigint,
+       pg_catalog.pg_last_wal_replay_lsn(),
+       s.confirmed_flush_lsn, s.catalog_xmin::text::bigint, coalesce(to_jsonb(s) ->> 'synced' = 'true', false),
+       s.active_pid, (SELECT application_name FROM pg_catalog.pg_stat_activity WHERE pid = s.active_pid),
+       reads.read, reads.system::text,
+       (SELECT jsonb_build_object(
+            'comment', pg_catalog.obj_description(oid, 'pg_publication'),
+            'may_alter', pg_catalog.pg_has_role(pubowner, 'USAGE'),
+            'changed_by', xmin::text::bigint,
+            'entries', (SELECT coalesce(jsonb_agg(ARRAY[outbox::bigint, xid::bigint]), '[]') FROM entries),
+            'fingerprint', jsonb_build_object(
+                'publication', ARRAY[oid::bigint, xmin::text::bigint], 'owner', pubowner::bigint,
+                'entries', (SELECT pg_catalog.hashtextextended(
+                    coalesce(string_agg(objid || ':' || xid, ' ' ORDER BY objid, xid), ''), 0) FROM entries)))::text
+        FROM publication),
+       (SELECT jsonb_build_object(
+            'inserted', coalesce(sum(pg_catalog.pg_stat_get_tuples_inserted(rel)), 0),
+            'updated', coalesce(sum(pg_catalog.pg_stat_get_tuples_updated(rel)), 0),
+            'deleted', coalesce(sum(pg_catalog.pg_stat_get_tuples_deleted(rel)), 0),
+            'files', pg_catalog.hashtextextended(coalesce(string_agg(relfilenode::text, ' ' ORDER BY rel), ''), 0),
+            'since', reads.since)::text
+        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel)
+FROM pg_catalog.pg_current_snapshot() AS snapshot CROSS JOIN (SELECT {reads}) AS reads
+LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2::text AND NOT s.temporary";
+
+impl Database {
+    /// Observes the slot, the publication and these outbox tables. This locks none of the tables.
+    pub(crate) async fn observe(
+        &self,
+        options: &SourceOptions,
+        tables: &[RelationId],
+    ) -> Result<Observation, SourceError> {
+        const OPERATION: &str = "checking the slot and the publication for gaps";
+        let sql = QUERY.replace("{reads}", &slot_reads_sql("$2::text"));
+        let tables: Vec<u32> = tables.iter().map(|table| table.0).collect();
+        let (publication, slot) = (options.publication.as_str(), options.slot.as_str());
+        let row = self
+            .query_one(OPERATION, &sql, &[&publication, &slot, &tables])
+            .await?;
+        let invalid = |error: serde_json::Error| SourceError::Protocol {
+            doing: OPERATION,
+            what: error.to_string(),
+        };
+        let lsn = |index| {
+            let lsn: Option<PgLsn> = row.get(index);
+            lsn.map(|lsn| Lsn::new(lsn.into()))
+        };
+        // Truncation yields the 32-bit id.
+        let xid = |number: i64| Xid(number as u32);
+        let application: Option<&str> = row.get(9);
+        let publication: Option<&str> = row.get(12);
+        let activity: TableActivity = serde_json::from_str(row.get(13)).map_err(invalid)?;
+        Ok(Observation {
+            oldest_running: xid(row.get(0)),
+            next_xid: xid(row.get(1)),
+            log_end: lsn(2).unwrap_or_default(),
+            time: row.get(3),
+            recovery_end: lsn(4),
+            slot: lsn(5).map(|confirmed| ObservedSlot {
+                confirmed,
+                catalog_xmin: row.get::<_, Option<i64>>(6).map(xid),
+                is_synced: row.get(7),
+                holder: row.get(8),
+                is_held_by_relay: application.is_some_and(is_relay),
+            }),
+            reads: SlotReads {
+                transactions: row.get::<_, i64>(10).unsigned_abs(),
+                system: row.get(11),
+                since: activity.since,
+            },
+            publication: publication
+                .map(serde_json::from_str)
+                .transpose()
+                .map_err(invalid)?,
+            activity,
+        })
+    }
+}
