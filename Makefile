@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test unit it test-sqlserver golden cutover vectors take-over chaos fuzz lint bench micro image image-test release
+.PHONY: help build demo test unit it test-sqlserver golden cutover vectors take-over chaos gaps fuzz lint bench micro image image-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -47,6 +47,11 @@ chaos: ## injects faults under load and checks that no event is lost: SEED=n (or
 	dev/install
 	@SEED="$(SEED)" MINUTES="$(MINUTES)" BROKERS="$(BROKERS)" GAPS="$(GAPS)" BREAK="$(BREAK)" SOURCE="$(SOURCE)" \
 		EVENTS="$(EVENTS)" KILLS="$(KILLS)" dev/chaos
+
+gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
+	dev/install
+	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) \
+	  dev/with-services cargo test --features failpoints --test it -- log::gap_matrix:: log::routine_events:: --nocapture
 
 lint: ## checks formatting, clippy, Python, shell scripts, deployments and dependencies; fails on any warning
 	@dev/lint

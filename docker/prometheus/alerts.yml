@@ -104,6 +104,45 @@ groups:
             and compare it with the outbox table before creating a new slot. Rows still in the table
             can be sent again.
 
+      - alert: OutboxdGapOpen
+        expr: sum without (state) (outboxd_open_gaps{state=~"missing|unknown"}) > 0
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/runbooks/gap.md
+          summary: Events of connector {{ $labels.connector }} are missing, or may be missing.
+          meaning: >-
+            The publication or the slot changed, and events written at that time did not reach the
+            broker, or their delivery cannot be proven. Later events are being delivered.
+          action: >-
+            Stop any job that deletes outbox rows. Run outboxd gaps list FILE, then
+            outboxd audit FILE --gap ID --send.
+
+      - alert: OutboxdGapUnresolved
+        expr: outboxd_open_gaps{state="checking"} > 0
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          runbook_url: docs/runbooks/gap.md
+          summary: A gap of connector {{ $labels.connector }} has not been audited yet.
+          meaning: >-
+            Events may be missing. The audit waits for every transaction that could have written in
+            the gap, and needs the database and the broker.
+          action: >-
+            Run outboxd gaps list FILE, and look for an old transaction in pg_stat_activity and
+            pg_prepared_xacts.
+
+      - alert: OutboxdCheckFailing
+        expr: outboxd_check_failing == 1 and outboxd_streaming == 1
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          runbook_url: docs/runbooks/README.md
+          summary: Connector {{ $labels.connector }} cannot check its slot, publication and tables.
+          meaning: >-
+            Events are being delivered, but a change that keeps events out of the stream is not
+            detected until a check succeeds.
+          action: Read the reason on the status page, then run outboxd check FILE.
+
       - alert: OutboxdLagHigh
         expr: >-
           outboxd_slot_confirmed_lag_bytes > 1073741824

@@ -15,6 +15,11 @@ pub struct Xid(pub u32);
 impl Xid {
     /// The invalid transaction ID (`InvalidTransactionId`).
     pub const NONE: Self = Self(0);
+
+    /// Returns whether this transaction is `other` or began after it, allowing for wraparound.
+    pub(crate) const fn follows(self, other: Self) -> bool {
+        self.0.wrapping_sub(other.0).cast_signed() >= 0
+    }
 }
 
 /// A timestamp in the server's format: microseconds since 2000-01-01 00:00 UTC on the server's

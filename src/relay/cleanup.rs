@@ -38,6 +38,7 @@ use crate::config::{Config, PoisonPolicy};
 use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::translation;
+use crate::relay::log::gaps::Gaps;
 use crate::sink::{KafkaOptions, SinkOptions, Span, TopicReader, TopicState};
 use crate::source::postgres::{Database, SourceError};
 
@@ -50,6 +51,7 @@ struct CleanupTask {
     delay: Duration,
     progress: CleanupProgress,
     status: ConnectorStatus,
+    gaps: Gaps,
 }
 
 /// Starts the cleanup task if cleanup is enabled. Dropping the returned set stops the task.
@@ -57,6 +59,7 @@ pub(super) fn start(
     config: &Config,
     status: &ConnectorStatus,
     progress: &CleanupProgress,
+    gaps: &Gaps,
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     if let (Some(delay), SinkOptions::Kafka(kafka)) = (config.cleanup_after, &config.sink) {
@@ -66,6 +69,7 @@ pub(super) fn start(
             delay,
             progress: progress.clone(),
             status: status.clone(),
+            gaps: gaps.clone(),
         };
         tasks.spawn(task.run());
     }
@@ -82,6 +86,7 @@ impl CleanupTask {
                     warnings.reset();
                     last_success = SystemTime::now();
                 }
+                Err(_) if self.gaps.has_open() => {}
                 Err(error) => {
                     let message = ErrorChain(&error).to_string();
                     if warnings.is_due(&message, Instant::now()) {
@@ -97,6 +102,7 @@ impl CleanupTask {
 
     /// Deletes the rows that are old enough. `last_success` is the startup time on the first run.
     async fn clean(&self, last_success: SystemTime) -> Result<(), RelayError> {
+        self.require_no_gap()?;
         let source = &self.config.source;
         let database = Database::connect(source).await?;
         database.prepare_for_cleaning().await?;
@@ -117,6 +123,7 @@ impl CleanupTask {
             let mut deleter = Deleter::new(&database, &mut translator, &mut tables, until);
             self.clean_topics(&reader, &mut deleter, &surveyed).await?;
             if let Err(error) = self.clean_topics(&reader, &mut deleter, &learned).await {
+                self.require_no_gap()?;
                 // The topics may receive only logical messages. A new survey decides whether they
                 // matter, and if so, the next run reports the error.
                 tracing::debug!("Could not clean up new topics: {}", ErrorChain(&error));
@@ -191,7 +198,9 @@ impl CleanupTask {
         let delete_rows = async move {
             while let Some(records) = batches.recv().await {
                 let started_at = Instant::now();
-                batch_deleter.delete_verified_rows(&records).await?;
+                self.require_no_gap()?;
+                let deleted = batch_deleter.delete_verified_rows(&records).await?;
+                self.gaps.on_cleanup(deleted);
                 // Sleep for as long as the deletion took, to leave capacity for other clients.
                 sleep(started_at.elapsed()).await;
             }
@@ -213,6 +222,14 @@ impl CleanupTask {
             });
         }
         Ok(())
+    }
+
+    /// Fails while a gap is open, because its audit could not tell these deletions from others.
+    fn require_no_gap(&self) -> Result<(), SourceError> {
+        match self.gaps.has_open() {
+            true => Err(SourceError::NotYet("a gap is open".to_owned())),
+            false => Ok(()),
+        }
     }
 
     fn delay_millis(&self) -> i64 {

@@ -40,10 +40,10 @@ pub async fn run(
         match config.mode() {
             RelayMode::Log(config) => {
                 let cleanup_progress = CleanupProgress::default();
-                let cleanup = || cleanup::start(config, status, &cleanup_progress);
                 let gaps = Gaps::new(config, status);
+                let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
                 let _resolver = gaps::start(config, status, &gaps);
-                let connector = WalConnector::new(config, context, gaps, &cleanup, None);
+                let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);
                 supervise(connector, process_mode).await.map(drop)
             }
             RelayMode::Cdc(config) => supervise(ChangeReader::new(config, context), process_mode)

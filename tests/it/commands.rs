@@ -2,6 +2,7 @@
 
 mod audit;
 mod audit_permissions;
+mod audit_verdicts;
 mod by_source;
 mod check;
 mod fixes;

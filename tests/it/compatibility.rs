@@ -5,3 +5,4 @@
 mod ops;
 mod polling;
 mod postgres;
+mod stored_formats;

@@ -88,6 +88,14 @@ impl TestDatabase {
         .await
     }
 
+    /// Waits until no client is using the slot. The server releases it after the client has gone.
+    pub async fn wait_until_slot_is_free(&self) {
+        eventually("the slot is inactive", async || {
+            (self.slot_column("active").await? == "false").then_some(())
+        })
+        .await;
+    }
+
     /// Returns whether the slot's confirmed LSN has reached `lsn`.
     pub async fn is_confirmed(&self, lsn: &str) -> bool {
         let sql = format!(

@@ -31,7 +31,7 @@ pub struct Setup {
 }
 
 const CONNECTOR_FILE: &str = "connector.json";
-const TIMER_SPEEDUP_VAR: &str = "OUTBOXD_TEST_HURRY";
+pub(super) const TIMER_SPEEDUP_VAR: &str = "OUTBOXD_TEST_HURRY";
 const BOOTSTRAP_OVERRIDE: &str = "producer.override.bootstrap.servers";
 
 /// Returns the release binary that `dev/check-memory` tests instead of the debug build, if any.

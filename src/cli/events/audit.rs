@@ -162,13 +162,14 @@ impl AuditArgs {
     async fn check_open_gaps(&self, config: &Config) -> anyhow::Result<Exit> {
         let gaps = GapList::read(config).await?;
         let mut exit = Exit::Clean;
-        for gap in gaps.open.iter().filter(|_| gaps.is_stored) {
+        for gap in &gaps.open {
             let progress = GapAudit::run(config, gap, &mut drop).await?;
             let is_proven = matches!(progress, Progress::Done(result) if result.is_complete());
             if !is_proven {
                 print_line(&format_args!("\n{}", gap.view(config, true).description));
             }
-            if !is_proven || self.send && close(config, gap).await? != Exit::Clean {
+            let may_close = self.send && gaps.is_stored;
+            if !is_proven || may_close && close(config, gap).await? != Exit::Clean {
                 exit = Exit::Failed;
             }
         }

@@ -100,11 +100,12 @@ impl<'a> Deleter<'a> {
         }
     }
 
-    /// Deletes the rows whose delivery is verified by `records`.
+    /// Deletes the rows whose delivery is verified by `records`, and returns their number.
     pub(super) async fn delete_verified_rows(
         &mut self,
         records: &RecordBatch,
-    ) -> Result<(), SourceError> {
+    ) -> Result<u64, SourceError> {
+        let mut total = 0;
         let rows = self.find_candidates(records).await?;
         let fingerprints = rows.iter().map(|row| &row.fingerprint);
         let verdicts = verify_rows(&records.fingerprints, fingerprints);
@@ -125,8 +126,9 @@ impl<'a> Deleter<'a> {
                 .await?;
             table.metrics.record_deleted(deleted);
             table.has_deletions |= deleted > 0;
+            total += deleted;
         }
-        Ok(())
+        Ok(total)
     }
 
     /// Logs the rows that were kept since the last report.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::retention::{Changes, find_doubt};
+use super::retention::{Changes, find_deletions, find_empty_table};
 use crate::config::{AnyConfig, Config};
 use crate::model::{Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, Audit, MissingEvent, id_column};
@@ -90,8 +90,12 @@ impl GapAudit {
                         .max(usize::from(!source.has_messages_only()))
                 {
                     Some("its outbox table no longer exists under that name".to_owned())
+                } else if config.cleanup_after.is_none()
+                    && let Some(reason) = find_empty_table(&database, &tables).await?
+                {
+                    Some(reason)
                 } else {
-                    find_doubt(&database, &gap, &tables, &rows, &changes).await?
+                    find_deletions(&gap, &rows, &changes, now.next_xid).await?
                 };
                 // An update moves a row of the gap beyond the gap's last transaction.
                 let end = (!changes.may_have_rewritten).then_some(gap.until_xid);
@@ -198,8 +202,8 @@ impl GapAudit {
         self.doubt.is_none() && counts.missing + counts.unknown_rows() == 0
     }
 
-    /// Returns the gap with this result.
-    pub(super) fn apply_to(&self, gap: &Gap) -> Gap {
+    /// Returns what is missing and what is unknown.
+    pub(super) fn summary(&self) -> String {
         let tables = self.missing.iter().map(|(table, count)| match count {
             1 => format!("1 event of {table}"),
             count => format!("{count} events of {table}"),
@@ -212,12 +216,17 @@ impl GapAudit {
             .chain(doubts)
             .chain(self.doubt.clone())
             .collect();
+        parts.join("; ")
+    }
+
+    /// Returns the gap with this result.
+    pub(super) fn apply_to(&self, gap: &Gap) -> Gap {
         Gap {
             is_tentative: false,
             scope: self.scope.clone(),
             result: Some(AuditResult {
                 missing: self.audit.counts.missing,
-                summary: parts.join("; "),
+                summary: self.summary(),
             }),
             ..gap.clone()
         }
@@ -296,7 +305,7 @@ fn assume(config: &Config, gap: &Gap, may_be_older: bool, stream: Option<&Gaps>)
 
 /// Returns whether Debezium's stored offset accounts for the slot's move.
 async fn was_read_by_debezium(config: &Config, gap: &Gap) -> bool {
-    let Some(position) = gap.moved_to.filter(|_| !gap.is_tentative) else {
+    let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;
     };
     let offset = offsets::find(config, |_| true, DebeziumOffset::parse).await;

@@ -123,10 +123,16 @@ impl Resolver {
             Ok(Progress::Done(result)) => {
                 let counts = &result.audit.counts;
                 let is_clear = gap.is_tentative && counts.missing == counts.unsendable;
+                if is_clear && !result.is_complete() {
+                    report_unverified(&result.summary());
+                }
                 (!is_clear && !result.is_complete()).then(|| result.apply_to(gap))
             }
             Err(error) if error.class().is_transient() => return Err(error),
-            Err(_) if gap.is_tentative => None,
+            Err(error) if gap.is_tentative => {
+                report_unverified(&ErrorChain(&error));
+                None
+            }
             // An earlier result remains true.
             Err(_) if gap.result.is_some() => Some(gap.clone()),
             Err(error) => Some(Gap {
@@ -142,9 +148,7 @@ impl Resolver {
             return Ok(());
         }
         match audited {
-            None if gap.is_tentative => {
-                tracing::debug!("No missing event was found after a restart.")
-            }
+            None if gap.is_tentative => {}
             None => tracing::info!("Gap {id} closed: no event is missing, although {cause}."),
             Some(gap) => {
                 let message = gap.view(&self.config, self.gaps.can_store()).description;
@@ -156,6 +160,14 @@ impl Resolver {
         }
         Ok(())
     }
+}
+
+/// Logs that the audit of a tentative gap was inconclusive.
+fn report_unverified(reason: &dyn std::fmt::Display) {
+    tracing::info!(
+        "No gap was opened after a crash or a change of the publication's owner, but the events of that period \
+         could not all be verified: {reason}."
+    );
 }
 
 impl Schedule {

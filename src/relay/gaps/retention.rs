@@ -7,13 +7,16 @@ use crate::model::Xid;
 use crate::relay::error::RelayError;
 use crate::relay::log::gaps::Gap;
 use crate::relay::replay::Replay;
-use crate::source::postgres::{Database, OutboxFacts, RowCondition, RowSelection, TableActivity};
+use crate::source::postgres::{
+    Database, OutboxFacts, RowCondition, RowSelection, TableActivity, written_before,
+};
 
 /// What has happened to the outbox tables since a gap began.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Changes {
-    /// The number of inserts, including those that were rolled back.
-    inserted: u64,
+    /// The number of rows that must have a new transaction id if none of the new rows was deleted.
+    /// It includes inserts that were rolled back, and is `None` if the statistics cannot tell.
+    written: Option<u64>,
     may_have_deleted: bool,
     /// Whether older rows may have a transaction id from that period.
     pub(super) may_have_rewritten: bool,
@@ -33,22 +36,20 @@ impl Changes {
             Some(before) => count(now) > count(before),
             None => count(now) + before.map_or(0, count) > 0,
         };
+        let written = |activity: &TableActivity| activity.inserted + activity.updated;
+        let has_lost_count = comparable.is_none() && before.is_some_and(|it| it.deleted > 0);
         Self {
-            inserted: now.inserted - comparable.map_or(0, |before| before.inserted),
+            written: (!has_lost_count).then(|| written(now) - comparable.map_or(0, written)),
             may_have_deleted: has_new_files || has_grown(|activity| activity.deleted),
             may_have_rewritten: has_new_files || has_grown(|activity| activity.updated),
         }
     }
 }
 
-/// Returns the reason that rows of the gap may no longer exist, if there is one. `tables` are the
-/// gap's tables, and `rows` reads all outbox tables.
-pub(super) async fn find_doubt(
+/// Returns a reason if one of these tables is empty although it has had rows.
+pub(super) async fn find_empty_table(
     database: &Database,
-    gap: &Gap,
     tables: &[&OutboxFacts],
-    rows: &Replay,
-    changes: &Changes,
 ) -> Result<Option<String>, RelayError> {
     for OutboxFacts { table, .. } in tables {
         if !database.has_rows(table).await? && !database.is_unused(table.id).await? {
@@ -56,21 +57,39 @@ pub(super) async fn find_doubt(
             return Ok(Some(format!("{name} keeps no rows, so it proves nothing")));
         }
     }
+    Ok(None)
+}
+
+/// Returns a reason if rows that were written since the gap began may have been deleted. `rows`
+/// reads all outbox tables, and `changes` covers the transactions before `next_xid`.
+pub(super) async fn find_deletions(
+    gap: &Gap,
+    rows: &Replay,
+    changes: &Changes,
+    next_xid: Xid,
+) -> Result<Option<String>, RelayError> {
     if !changes.may_have_deleted {
         return Ok(None);
     }
-    let since = gap.since.xid.map(Xid);
+    let since = gap
+        .since
+        .xid
+        .map(|oldest| gap.since.next_xid.unwrap_or(oldest));
+    let since = since.map(Xid).map(RowCondition::SinceTransaction);
     let selection = RowSelection {
-        conditions: Vec::from_iter(since.map(RowCondition::SinceTransaction)),
+        conditions: since
+            .into_iter()
+            .chain([written_before(next_xid)])
+            .collect(),
         order_by: Vec::new(),
     };
     let mut remaining = 0;
     for table in &rows.tables {
         remaining += rows.reader.count(&table.table, &selection).await?;
     }
-    Ok((remaining < changes.inserted).then(|| {
-        "rows have been deleted since the gap began, and fewer new rows remain than were inserted".to_owned()
-    }))
+    let is_accounted_for = changes.written.is_some_and(|written| remaining >= written);
+    let reason = "rows have been deleted since the gap began, and they may have been written in it";
+    Ok((!is_accounted_for).then(|| reason.to_owned()))
 }
 
 #[cfg(test)]
@@ -88,18 +107,38 @@ mod tests {
         };
         let before = activity([10, 0, 5], 1, 1);
         for (before, now, expected) in [
-            (Some(&before), activity([14, 0, 5], 1, 1), (4, false, false)),
-            (Some(&before), activity([14, 1, 6], 1, 1), (4, true, true)),
+            (
+                Some(&before),
+                activity([14, 0, 5], 1, 1),
+                (Some(4), false, false),
+            ),
+            (
+                Some(&before),
+                activity([14, 1, 6], 1, 1),
+                (Some(5), true, true),
+            ),
             // The table was truncated or rewritten.
-            (Some(&before), activity([14, 0, 5], 2, 1), (4, true, true)),
+            (
+                Some(&before),
+                activity([14, 0, 5], 2, 1),
+                (Some(4), true, true),
+            ),
             // The server crashed or failed over.
-            (Some(&before), activity([14, 0, 0], 1, 2), (14, true, false)),
-            (Some(&before), activity([4, 0, 0], 1, 1), (4, true, false)),
-            (None, activity([14, 0, 0], 1, 1), (14, false, false)),
+            (
+                Some(&before),
+                activity([14, 0, 0], 1, 2),
+                (None, true, false),
+            ),
+            (
+                Some(&before),
+                activity([4, 0, 0], 1, 1),
+                (None, true, false),
+            ),
+            (None, activity([14, 0, 0], 1, 1), (Some(14), false, false)),
         ] {
             let changes = Changes::between(before, &now);
             let result = (
-                changes.inserted,
+                changes.written,
                 changes.may_have_deleted,
                 changes.may_have_rewritten,
             );

@@ -294,6 +294,15 @@ impl Gaps {
             .collect()
     }
 
+    pub(in crate::relay) fn has_open(&self) -> bool {
+        self.tracker().gaps().next().is_some()
+    }
+
+    /// Records that cleanup has deleted this many delivered rows.
+    pub(in crate::relay) fn on_cleanup(&self, rows: u64) {
+        self.tracker().on_cleanup(rows);
+    }
+
     pub(in crate::relay) fn can_store(&self) -> bool {
         self.tracker().can_store
     }
@@ -301,7 +310,7 @@ impl Gaps {
     /// Returns the recently streamed events, and whether no others were delivered during the gap.
     pub(in crate::relay) fn streamed_during(&self, gap: &Gap) -> (IdSet, bool) {
         let streamed = &self.tracker().streamed;
-        let is_complete = streamed.is_complete_from(Lsn::new(gap.since.lsn));
+        let is_complete = streamed.is_complete_from(Lsn::new(gap.since.xid_lsn));
         (streamed.to_set(), is_complete)
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::Services;
-use crate::support::{eventually, topic};
+use crate::support::topic;
 
 /// Returns the event IDs in the topic, in order.
 fn topic_event_ids(database: &TestDatabase) -> Vec<String> {
@@ -158,12 +158,17 @@ async fn find_traces_event_from_row_to_topic_offset() {
                 "is pending",
             ],
         );
+    // A UUID is found in either case, with or without its row.
+    for (id, expected) in [(&deleted, topic.as_str()), (&pending, "is pending")] {
+        let output = setup.run_command("find", &[&id.to_uppercase()]);
+        output.assert_exit(0, &[id, expected]);
+    }
     let unknown = "00000000-0000-0000-0000-000000000000";
     assert_eq!(setup.run_command("find", &[unknown]).code, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_of_emptied_topic_reports_events_within_retention_as_missing() {
+async fn audit_of_emptied_topic_reports_rows_as_unknown() {
     let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
     assert_eq!(outboxd.stop().await, 0);
     let backdate = "UPDATE outbox SET created_at = now() - interval '30 days' RETURNING id::text";
@@ -174,22 +179,20 @@ async fn audit_of_emptied_topic_reports_events_within_retention_as_missing() {
     )
     .await;
     insert_events(&database, 3).await;
-    eventually("the slot is inactive", async || {
-        (database.slot_column("active").await? == "false").then_some(())
-    })
-    .await;
+    database.wait_until_slot_is_free().await;
     database
         .execute(&format!(
             "SELECT pg_drop_replication_slot('{}')",
             database.name
         ))
         .await;
-    setup
-        .run_command("audit", &["--all"])
-        .assert_exit(1, &["missing        3\n", "unknown        1"]);
+    setup.run_command("audit", &["--all"]).assert_exit(
+        1,
+        &["missing        0\n", "unknown        4: their records may"],
+    );
     setup
         .run_command("find", &[&old])
-        .assert_exit(1, &["either the record has expired from the topic"]);
+        .assert_exit(1, &["its delivery is unknown"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,14 +203,34 @@ async fn audit_handles_local_timestamps_and_reports_duplicate_ids() {
     setup
         .run_command("audit", &["--all"])
         .assert_exit(0, &["delivered      1\n"]);
-    let duplicate_rows =
-        "ALTER TABLE outbox DROP CONSTRAINT outbox_pkey; INSERT INTO outbox SELECT * FROM outbox";
-    database.execute(duplicate_rows).await;
+    // The copy is not streamed, so two rows have one record.
+    let duplicate_rows = "ALTER TABLE outbox DROP CONSTRAINT outbox_pkey; ALTER PUBLICATION $N DROP TABLE outbox;
+                          INSERT INTO outbox SELECT * FROM outbox; ALTER PUBLICATION $N ADD TABLE outbox";
+    database
+        .execute(&duplicate_rows.replace("$N", &database.name))
+        .await;
+    database.wait_until_confirmed().await;
     setup
         .run_command("audit", &["--all"])
-        .assert_exit(1, &["duplicate id   1"]);
+        .assert_exit(1, &["unknown        2: identical rows share an id"]);
     // The events endpoint still finds the topics when the table is empty.
     database.execute("TRUNCATE outbox").await;
     let (_, body) = outboxd.get("/connectors/test/events?aggregate=CLM-0").await;
     assert!(body.contains(r#""state":"delivered""#), "{body}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_without_matching_rows_fails() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = Setup::new(&database);
+    setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
+    let output = setup.run_command("audit", &["--all"]);
+    output.assert_exit(1, &[]);
+    assert!(output.stderr.contains("nothing is proven"), "{output}");
+    // No table matches `table.include.list`.
+    database.insert_event("CLM-1", "{}").await;
+    database
+        .execute("ALTER TABLE outbox RENAME TO renamed")
+        .await;
+    setup.run_command("audit", &["--all"]).assert_exit(1, &[]);
 }

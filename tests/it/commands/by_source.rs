@@ -105,7 +105,7 @@ fn outboxd() -> Command {
 type CommandCase = (&'static str, &'static str, &'static [i32], &'static str);
 
 /// The cases, ordered so that the event is pending before `run` and delivered after it.
-const CASES: [CommandCase; 15] = [
+const CASES: [CommandCase; 16] = [
     ("init", "", &[0], "outboxd run"),
     ("setup", "", &[0], "--"),
     ("setup --apply", "", &[0], ""),
@@ -119,6 +119,7 @@ const CASES: [CommandCase; 15] = [
     ("audit", "--all", &[0], ""),
     ("find", "$ID", &[0], "offset 0"),
     ("replay", "--id $ID", &[0], "$ID"),
+    ("gaps", "", &[0], "No gap is open"),
     ("dead", "", &[0], "no dead rows"),
     (
         "skip",
@@ -158,7 +159,7 @@ impl SourceFixture {
                         .unwrap(),
                 )
             }
-            "dead" => self.setup.run_subcommand(&["dead", "list"], &[]),
+            "dead" | "gaps" => self.setup.run_subcommand(&[command, "list"], &[]),
             _ => self
                 .setup
                 .run_subcommand(&Vec::from_iter(command.split(' ')), &arguments),

@@ -56,8 +56,8 @@ const TABLE_AND_PUBLICATION_CASES: &[FixCase] = &[
     FixCase {
         breaking_sql: "CREATE PUBLICATION $N FOR TABLE other (id, a), outbox WHERE (type = 'x')",
         min_version: 15,
-        finding: "only the rows of table public.outbox WHERE",
-        fix: "COMMIT;",
+        finding: "filter column 'type' is not in its replica identity",
+        fix: "REPLICA IDENTITY FULL;",
         failing_sql: "UPDATE outbox SET type = 'y'",
         ..DEFAULTS
     },

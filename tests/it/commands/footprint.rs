@@ -92,6 +92,8 @@ const WAL_CASES: &[FootprintCase] = &[
         &["position $N", "comment $N"],
     ),
     ("run", 0, &["position $N", "comment $N"]),
+    ("gaps list", 0, &[]),
+    ("gaps close --gap 1 --reason test", 1, &[]),
     ("find $ID", 1, &[]),
     ("audit --all", 1, &[]),
     ("audit --all --send", 0, &[]),
@@ -239,7 +241,7 @@ impl Harness {
                 outboxd(&[&arguments[..], &rest].concat())
             }
             "alerts" | "dashboard" => outboxd(&arguments),
-            "dead" | "runbook" => setup.run_subcommand(&arguments[..2], &arguments[2..]),
+            "dead" | "gaps" | "runbook" => setup.run_subcommand(&arguments[..2], &arguments[2..]),
             _ => setup.run_subcommand(&arguments[..1], &arguments[1..]),
         }
     }

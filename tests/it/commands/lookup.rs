@@ -14,8 +14,7 @@ async fn read_counter(database: &TestDatabase, name: &str) -> u64 {
     text.parse().expect("a number")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replay_looks_up_ids_and_aggregates_by_index() {
+async fn create_large_outbox() -> TestDatabase {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     // The index is built on the empty table, so that no rows are scanned.
     database
@@ -26,6 +25,12 @@ async fn replay_looks_up_ids_and_aggregates_by_index() {
              ANALYZE outbox"
         ))
         .await;
+    database
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_looks_up_ids_and_aggregates_by_index() {
+    let database = create_large_outbox().await;
     let id = database.insert_event("CLM-1", "{}").await.to_string();
     let (upper_case, braced) = (id.to_uppercase(), format!("{{{}}}", id.replace('-', "")));
     let setup = Setup::new(&database);
@@ -45,5 +50,35 @@ async fn replay_looks_up_ids_and_aggregates_by_index() {
         .await;
         let scanned = read_counter(&database, "seq_tup_read").await;
         assert!(scanned < ROWS, "{arguments:?} read {scanned} rows");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn find_does_not_read_the_whole_table() {
+    let database = create_large_outbox().await;
+    let publish = format!("CREATE PUBLICATION {} FOR TABLE outbox", database.name);
+    database.execute(&publish).await;
+    let known = database.insert_event("CLM-1", "{}").await.to_string();
+    let unknown = uuid::Uuid::nil().to_string();
+    let setup = Setup::new(&database);
+    for (id, expected) in [
+        (known, "is not in any topic"),
+        (unknown, "no matching row or record"),
+    ] {
+        let before = read_counter(&database, "idx_scan").await;
+        let output = setup.run_command("find", &[&id]);
+        assert!(
+            output.code == 1 && output.to_string().contains(expected),
+            "{output}"
+        );
+        let others = "SELECT count(*)::text FROM pg_stat_activity
+                      WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
+        eventually("the sessions have reported their scans", async || {
+            let have_ended = database.query_text(others).await? == "0";
+            (have_ended && read_counter(&database, "idx_scan").await > before).then_some(())
+        })
+        .await;
+        let scanned = read_counter(&database, "seq_tup_read").await;
+        assert!(scanned < ROWS, "find {id} read {scanned} rows");
     }
 }

@@ -4,36 +4,32 @@
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::missing_events::{delivered_keys, pause_and_resume, run_suggested_replay};
+use crate::support::missing_events::{
+    delivered_keys, pause_and_resume, reports_gap, run_suggested_replay, wait_until_gaps_close,
+};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::second_slot::SecondSlot;
 use crate::support::services::Services;
 
-/// Applies a change, writes CLM-1 and CLM-2, reverts it and writes CLM-3, all between checks.
+/// Applies a change, writes CLM-1 and CLM-2, reverts it and writes CLM-3. The change is reverted in
+/// the same transaction, so that outboxd never finds the publication unusable.
 async fn alter_publication_temporarily(database: &TestDatabase, [apply, revert]: [&str; 2]) {
-    let change = async |clause: &str| {
-        let alter = format!("ALTER PUBLICATION {} {clause}", database.name);
-        database.execute(&alter).await;
-    };
-    change(apply).await;
-    database.insert_event("CLM-1", "{}").await;
-    database.insert_event("CLM-2", "{}").await;
-    change(revert).await;
+    let name = &database.name;
+    database
+        .execute(&format!(
+            "ALTER PUBLICATION {name} {apply};
+             INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'CLM-' || i, 't', '{{}}' FROM generate_series(1, 2) AS i;
+             ALTER PUBLICATION {name} {revert}"
+        ))
+        .await;
     database.insert_event("CLM-3", "{}").await;
 }
 
-async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Outboxd, count: &str) {
-    outboxd
-        .wait_for_log("Events are missing: publication")
-        .await;
+async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Outboxd) {
+    outboxd.wait_for_log("): 2 events of public.outbox.").await;
     let log = outboxd.log();
-    assert!(log.contains(&format!("by this process: {count}")), "{log}");
     assert!(!log.contains("were not acknowledged in time"), "{log}");
-    // This message is the only evidence if outboxd is stopped before the search completes.
-    assert!(
-        log.contains("searched for missing events, because publication"),
-        "{log}"
-    );
+    assert!(log.contains(" opened: publication "), "{log}");
     database.wait_until_confirmed().await;
     run_suggested_replay(&log);
     let expected = ["CLM-0", "CLM-3", "CLM-1", "CLM-2"];
@@ -42,6 +38,7 @@ async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Out
         expected,
         "each event should be delivered once"
     );
+    wait_until_gaps_close(outboxd).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
@@ -52,7 +49,7 @@ const WITHOUT_INSERTS: [&str; 2] = ["SET (publish = 'update')", "SET (publish = 
 async fn briefly_unpublished_table_reports_missing_events() {
     let (database, _setup, mut outboxd) = Setup::start_with_one_event().await;
     alter_publication_temporarily(&database, WITHOUT_TABLE).await;
-    assert_reported_and_replayed(&database, &mut outboxd, "2 events").await;
+    assert_reported_and_replayed(&database, &mut outboxd).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,7 +59,7 @@ async fn inserts_unpublished_during_pause_are_reported_missing() {
     outboxd.wait_for_log("Paused.").await;
     alter_publication_temporarily(&database, WITHOUT_INSERTS).await;
     outboxd.send_control("resume").await;
-    assert_reported_and_replayed(&database, &mut outboxd, "2 events").await;
+    assert_reported_and_replayed(&database, &mut outboxd).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,9 +67,8 @@ async fn publication_change_during_downtime_reports_missing_events() {
     let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
     assert_eq!(outboxd.stop().await, 0);
     alter_publication_temporarily(&database, WITHOUT_TABLE).await;
-    // A new process cannot distinguish events delivered by its predecessor from missing events.
     let mut outboxd = setup.start().await;
-    assert_reported_and_replayed(&database, &mut outboxd, "up to ").await;
+    assert_reported_and_replayed(&database, &mut outboxd).await;
 }
 
 /// The suggested command skips only the events that can no longer be decoded from the slot.
@@ -102,10 +98,11 @@ async fn recreated_publication_skips_only_undecodable_events() {
     .await;
     outboxd.wait_for_log("Events are missing").await;
     let log = outboxd.log();
-    assert!(log.contains("by this process: 2 events"), "{log}");
+    assert!(log.contains("): 2 events of public.outbox."), "{log}");
     database.wait_until_confirmed().await;
     assert_eq!(delivered_keys(&database), ["CLM-0", "CLM-3"]);
     run_suggested_replay(&log);
+    wait_until_gaps_close(&outboxd).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
@@ -143,8 +140,9 @@ async fn harmless_publication_change_logs_no_error() {
         ))
         .await;
     pause_and_resume(&mut outboxd).await;
-    outboxd.wait_for_log("No event is missing").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
     let log = outboxd.log();
-    assert!(!log.contains("ERROR"), "{log}");
+    assert!(!reports_gap(&log) && !log.contains("ERROR"), "{log}");
 }

@@ -165,7 +165,7 @@ async fn assert_smart_shutdown_completes(
     setups: [Setup; 2],
     standby_message: &str,
 ) {
-    let mut instances = [setups[0].start().await, setups[1].spawn()];
+    let mut instances = setups.each_ref().map(Setup::spawn);
     eventually("one instance stands by", async || {
         let mut logs = instances.iter().map(|instance| instance.log());
         logs.any(|log| log.contains(standby_message)).then_some(())

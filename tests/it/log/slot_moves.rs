@@ -1,7 +1,10 @@
 //! If the slot was moved externally, exactly the skipped events are reported as missing.
 
 use crate::support::database::TestDatabase;
-use crate::support::missing_events::{delivered_keys, pause_and_resume, run_suggested_replay};
+use crate::support::missing_events::{
+    delivered_keys, pause_and_resume, reports_gap, reports_loss, run_suggested_replay,
+    wait_until_gaps_close,
+};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{DedicatedPostgres, Services};
 use crate::support::{deduplicate, eventually};
@@ -13,6 +16,7 @@ async fn start_paused(database: &TestDatabase, setup: &Setup) -> Outboxd {
     database.wait_until_confirmed().await;
     outboxd.send_control("pause").await;
     outboxd.wait_for_log("Paused.").await;
+    database.wait_until_slot_is_free().await;
     outboxd
 }
 
@@ -60,9 +64,7 @@ async fn slot_record(database: &TestDatabase) -> String {
 async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Outboxd) {
     database.insert_event("CLM-5", "{}").await;
     outboxd.send_control("resume").await;
-    outboxd
-        .wait_for_log("it was moved forward, or recreated")
-        .await;
+    outboxd.wait_for_log("was moved or recreated between").await;
     outboxd.wait_for_log("Events are missing").await;
     let log = outboxd.log();
     assert!(log.contains("4 events of public.outbox."), "{log}");
@@ -75,6 +77,7 @@ async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Out
         expected,
         "each event should be delivered once"
     );
+    wait_until_gaps_close(outboxd).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
@@ -121,9 +124,10 @@ async fn events_delivered_by_another_replica_are_not_reported_missing() {
     database.insert_event("CLM-5", "{}").await;
     database.wait_until_confirmed().await;
     assert_eq!(delivered_keys(&database).len(), 6);
+    wait_until_gaps_close(&outboxd).await;
     assert_eq!(outboxd.stop().await, 0);
     let log = outboxd.log();
-    assert!(!log.contains("was left at"), "{log}");
+    assert!(!reports_loss(&log), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,10 +158,9 @@ async fn skipped_event_is_not_reported_missing() {
         .await;
     database.insert_event("CLM-4", "{}").await;
     database.wait_until_confirmed().await;
-    // No move is reported if outboxd saw the `skip` process, which delivered everything it read.
-    if outboxd.log().contains("was left at") {
-        outboxd.wait_for_log("No event is missing").await;
-    }
+    wait_until_gaps_close(&outboxd).await;
+    let log = outboxd.log();
+    assert!(!reports_loss(&log), "{log}");
     assert_eq!(
         deduplicate(delivered_keys(&database)),
         ["CLM-1", "CLM-3", "CLM-4"]
@@ -165,15 +168,14 @@ async fn skipped_event_is_not_reported_missing() {
     assert_eq!(outboxd.stop().await, 0);
 }
 
-/// Asserts that the suggested command sends the four events. Duplicates are allowed, because a new
-/// process does not know which events were delivered just before it started.
+/// Asserts that the suggested command sends the four events and no others, and closes the gap.
 async fn assert_replay_sends_missing_events(database: &TestDatabase, outboxd: &mut Outboxd) {
-    outboxd.wait_for_log("Events are missing").await;
+    outboxd.wait_for_log("): 4 events of public.outbox.").await;
+    let before = delivered_keys(database).len();
     run_suggested_replay(&outboxd.log());
-    let sent = delivered_keys(database);
-    for number in 1..=4 {
-        assert!(sent.contains(&format!("CLM-{number}")), "{sent:?}");
-    }
+    let sent = delivered_keys(database).split_off(before);
+    assert_eq!(sent, ["CLM-1", "CLM-2", "CLM-3", "CLM-4"]);
+    wait_until_gaps_close(outboxd).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
@@ -185,9 +187,7 @@ async fn slot_recreated_after_clean_shutdown_is_detected() {
     write_four_events(&database).await;
     recreate_slot(&database).await;
     let mut outboxd = setup.start().await;
-    outboxd
-        .wait_for_log("it was moved forward, or recreated")
-        .await;
+    outboxd.wait_for_log("was moved or recreated between").await;
     assert_replay_sends_missing_events(&database, &mut outboxd).await;
 }
 
@@ -202,40 +202,44 @@ async fn slot_recreated_after_kill_is_detected() {
         slot_record.starts_with("at=").then_some(())
     })
     .await;
+    database.wait_until_confirmed().await;
+    eventually("the slot statistics show a read", async || {
+        let name = &database.name;
+        let query = format!("SELECT total_txns::text FROM pg_stat_get_replication_slot('{name}')");
+        (database.query_text(&query).await? != "0").then_some(())
+    })
+    .await;
     outboxd.kill();
     // A restart alone does not report a slot move.
     let mut outboxd = setup.start().await;
     outboxd.kill();
     let log = outboxd.log();
-    assert!(!log.contains("was left at"), "{log}");
+    assert!(!reports_gap(&log), "{log}");
     write_four_events(&database).await;
     recreate_slot(&database).await;
     let mut outboxd = setup.start().await;
     assert_replay_sends_missing_events(&database, &mut outboxd).await;
 }
 
-/// The other relay may be Debezium, or an outboxd that does not record the slot position.
+/// A client that reads the slot through SQL leaves the same statistics as a relay.
 #[tokio::test(flavor = "multi_thread")]
-async fn events_read_by_another_relay_are_not_reported_missing() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    assert_eq!(setup.start().await.stop().await, 0);
-    write_four_events(&database).await;
-    let name = &database.name;
-    eventually("another relay reads the slot", async || {
-        let query = format!(
-            "SELECT pg_logical_slot_get_binary_changes('{name}', NULL, NULL, 'proto_version', '1', 'publication_names', '{name}')"
-        );
-        database.client.batch_execute(&query).await.ok()
-    })
-    .await;
-    let mut outboxd = setup.start().await;
-    database.insert_event("CLM-5", "{}").await;
-    database.wait_until_confirmed().await;
-    assert_eq!(outboxd.stop().await, 0);
-    let log = outboxd.log();
-    assert!(!log.contains("was left at"), "{log}");
-    assert_eq!(delivered_keys(&database), ["CLM-5"]);
+async fn events_read_and_discarded_through_sql_are_reported() {
+    const ARGUMENTS: &str = "('$N', NULL, NULL, 'proto_version', '1', 'publication_names', '$N')";
+    for sql in [
+        format!(
+            "SELECT pg_logical_slot_peek_binary_changes{ARGUMENTS};
+             SELECT pg_replication_slot_advance('$N', pg_current_wal_insert_lsn())"
+        ),
+        format!("SELECT pg_logical_slot_get_binary_changes{ARGUMENTS}"),
+    ] {
+        let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
+        assert_eq!(outboxd.stop().await, 0);
+        write_four_events(&database).await;
+        database.wait_until_slot_is_free().await;
+        database.execute(&sql.replace("$N", &database.name)).await;
+        let mut outboxd = setup.start().await;
+        assert_replay_sends_missing_events(&database, &mut outboxd).await;
+    }
 }
 
 /// Such a role cannot record the slot position, so only the server's statistics reveal the change.

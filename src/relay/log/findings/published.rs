@@ -3,11 +3,11 @@
 mod columns;
 mod identity;
 
-use super::alteration::{has_only_outboxes, republish, set_option};
+use super::alteration::{has_only_outboxes, set_option};
 use crate::config::Config;
 use crate::model::{Finding, advice, sql};
-use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
-use columns::{affected_statements, check_unpublished_columns, extend_column_list};
+use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted};
+use columns::{affected_statements, check_unpublished_columns};
 use identity::{check_identity_columns, check_missing_identity};
 
 /// Checks an outbox's published name, column list and row filter, and whether the publication
@@ -33,7 +33,7 @@ pub(super) fn findings(
         }
     }
     let check_filter =
-        |table: &&PublishedTable| check_row_filter(table, outbox, publication, config);
+        |table: &&PublishedTable| check_row_filter(table, outbox, publication, stream, config);
     findings.extend(tables.iter().find_map(check_filter));
     findings
 }
@@ -78,6 +78,7 @@ fn check_row_filter(
     table: &PublishedTable,
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
+    stream: &StreamFacts,
     config: &Config,
 ) -> Option<Finding> {
     let filter = table.row_filter.as_ref()?;
@@ -92,22 +93,27 @@ fn check_row_filter(
         ),
         _ => String::new(),
     };
-    let columns = table.columns.as_deref().filter(|_| table.has_column_list);
+    // The filter may be one of several shards, so no fix removes it.
+    let fix = if side_effect.is_empty() {
+        advice(
+            "if no other connector sends the other rows, remove the filter with ALTER PUBLICATION",
+        )
+    } else if has_only_outboxes(publication, stream) {
+        sql(set_option(&config.source, "publish = 'insert'"))
+    } else if table.has_column_list {
+        advice("move the outbox to a publication of its own, with publish = 'insert'")
+    } else {
+        sql(format!(
+            "ALTER TABLE {} REPLICA IDENTITY FULL;",
+            quoted(&table.name)
+        ))
+    };
     Some(Finding::warning(
         format!(
             "Publication {} publishes only the rows of table {} WHERE {filter}; other events will not be sent.{side_effect}",
             config.source.publication, table.name
         ),
-        sql(match columns {
-            Some(_) => {
-                let unfiltered_table = PublishedTable {
-                    row_filter: None,
-                    ..table.clone()
-                };
-                extend_column_list(&unfiltered_table, outbox, publication, config)
-            }
-            None => republish(&config.source, &table.name, None, None),
-        }),
+        fix,
     ))
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::config::Common;
-use crate::model::{GapState, GapView, TableName};
+use crate::model::{GapState, GapView, TableName, Xid};
 use crate::relay::recovery_command;
 use crate::source::postgres::{Observation, TableActivity};
 
@@ -15,16 +15,29 @@ pub(crate) struct Mark {
     pub(crate) lsn: u64,
     /// The oldest transaction that can have committed since.
     pub(crate) xid: Option<u32>,
+    /// A WAL position before which neither `xid` nor a later transaction committed.
+    pub(crate) xid_lsn: u64,
+    /// The first transaction that began afterwards.
+    pub(crate) next_xid: Option<u32>,
     /// The server's clock, in Unix milliseconds.
     pub(crate) time: Option<i64>,
     pub(crate) activity: Option<TableActivity>,
 }
 
 impl Mark {
-    pub(super) fn at(now: &Observation) -> Self {
+    /// Returns the mark for an observation. `previous` is any earlier mark.
+    pub(super) fn at(now: &Observation, previous: Option<&Self>) -> Self {
+        let began_after = |xid| now.oldest_running.follows(Xid(xid));
+        let xid_lsn = match previous {
+            _ if began_after(now.next_xid.0) => now.log_end.offset(),
+            Some(previous) if previous.next_xid.is_some_and(began_after) => previous.lsn,
+            previous => previous.map_or(0, |previous| previous.xid_lsn),
+        };
         Self {
             lsn: now.log_end.offset(),
             xid: Some(now.oldest_running.0),
+            xid_lsn,
+            next_xid: Some(now.next_xid.0),
             time: Some(now.time),
             activity: Some(now.activity.clone()),
         }
@@ -48,6 +61,8 @@ pub(crate) struct Gap {
     pub(crate) until_xid: u32,
     /// The position to which the slot was moved, if that is the cause.
     pub(crate) moved_to: Option<u64>,
+    /// Whether the slot's statistics show that a client read it, which may have been Debezium.
+    pub(crate) was_read: bool,
     /// Whether the cause looks ordinary, such as a crash. The period is audited once, and counts as
     /// a gap only if events are missing.
     pub(crate) is_tentative: bool,
@@ -95,7 +110,8 @@ impl Gap {
         }
         self.until_xid = later.until_xid;
         self.tables.clear();
-        (self.moved_to, self.scope, self.result) = (None, None, None);
+        self.moved_to = self.moved_to.max(later.moved_to);
+        (self.was_read, self.scope, self.result) = (false, None, None);
     }
 
     /// Returns the command that sends the missing events. Unless the gap is stored, the command

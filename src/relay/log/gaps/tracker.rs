@@ -104,6 +104,14 @@ impl Tracker {
         }
     }
 
+    /// Excludes rows that cleanup has deleted, and therefore proven, from later statistics.
+    pub(super) fn on_cleanup(&mut self, rows: u64) {
+        let marks = self.passed.iter_mut().chain(&mut self.ahead);
+        for activity in marks.filter_map(|mark| mark.activity.as_mut()) {
+            activity.deleted += rows;
+        }
+    }
+
     /// Takes over what other processes have written since the comment was last read.
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
         let is_first_read = !std::mem::replace(&mut self.has_read_comment, true);
@@ -160,7 +168,7 @@ impl Tracker {
         let Some(slot) = &now.slot else {
             if self.anchor.is_none() {
                 // No event can have been missed before the first start.
-                self.passed.get_or_insert_with(|| Mark::at(now));
+                self.passed.get_or_insert_with(|| Mark::at(now, None));
                 let current = publication.map(|publication| publication.fingerprint.clone());
                 self.fingerprint = self.fingerprint.take().or(current);
                 self.streamed.resume(Lsn::ZERO);
@@ -195,7 +203,8 @@ impl Tracker {
             if is_vouched {
                 let has_passed = |mark: &mut Mark| mark.lsn <= slot.confirmed.offset();
                 self.passed = self.ahead.take_if(has_passed).or(self.passed.take());
-                self.ahead.get_or_insert_with(|| Mark::at(now));
+                self.ahead
+                    .get_or_insert_with(|| Mark::at(now, self.passed.as_ref()));
             }
             self.is_anchor_own = is_reader;
             self.anchor = Some(SlotRecord {
@@ -260,6 +269,10 @@ impl Tracker {
             ),
             since,
             moved_to: Some(to.offset()),
+            was_read: match known.reads.since == now.reads.since {
+                true => now.reads.transactions > known.reads.transactions,
+                false => now.reads.transactions > 0,
+            },
             is_tentative,
             skipped,
             ..Gap::default()
@@ -277,14 +290,17 @@ impl Tracker {
         if known.is_none() && predates_slot {
             return None;
         }
-        let since = self.passed.clone().unwrap_or_default();
-        let is_recent = |xid: u32| {
-            let distance = |xid: u32, first: u32| xid.wrapping_sub(first);
-            since
-                .xid
-                .is_none_or(|first| distance(xid, first) < distance(now.next_xid.0, first))
+        let change_since = |mark: &Mark| {
+            let is_recent = |xid| mark.xid.is_none_or(|first| Xid(xid).follows(Xid(first)));
+            publication_change(known.as_ref(), publication, is_recent)
         };
-        let (suspicion, changed) = publication_change(known.as_ref(), publication, is_recent)?;
+        let passed = self.passed.clone().unwrap_or_default();
+        let change = change_since(&passed)?;
+        // The later mark is better, unless its check missed a table that was just being created.
+        let is_better =
+            |mark: &Mark| mark.lsn > passed.lsn && change_since(mark).as_ref() == Some(&change);
+        let since = self.ahead.clone().filter(is_better).unwrap_or(passed);
+        let (suspicion, changed) = change;
         let tables = self.tables.iter().filter(|(id, _)| changed.contains(&id.0));
         let tables: Vec<String> = tables.map(|(_, name)| name.to_string()).collect();
         let period = match since.lsn {
@@ -312,6 +328,19 @@ impl Tracker {
         gap.id = next_id.max(now.time.unsigned_abs() / 1000);
         gap.system.clone_from(&now.reads.system);
         gap.until_xid = now.next_xid.0;
+        // Rows that an open gap covers are not reported twice.
+        for open in self.gaps().filter(|open| !open.is_tentative) {
+            let covers = |table| open.covers(table) || !gap.covers(table);
+            if open.system == gap.system
+                && self.tables.iter().all(|(_, table)| covers(table))
+                && let (Some(first), Some(own_first)) = (open.since.xid, gap.since.xid)
+                && now.next_xid.follows(Xid(open.until_xid))
+                && Xid(own_first).follows(Xid(first))
+                && Xid(open.until_xid).follows(Xid(own_first))
+            {
+                gap.since.xid = Some(open.until_xid);
+            }
+        }
         let similar = self
             .gaps()
             .filter(|open| open.is_tentative == gap.is_tentative);
@@ -374,11 +403,11 @@ impl Tracker {
             !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
         let mut mark = self.mark_before(anchor.confirmed);
         if is_vouched && now.log_end <= anchor.confirmed {
-            mark = Mark::at(now);
+            mark = Mark::at(now, Some(&mark));
         }
-        let position = Lsn::new(mark.lsn);
+        let position = Lsn::new(mark.xid_lsn);
         if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
-            mark.lsn = anchor.confirmed.offset();
+            mark.xid_lsn = anchor.confirmed.offset();
         }
         let (checkpoint, mut record) = self.checkpoint(mark)?;
         record.reads = now.reads.clone();

@@ -107,8 +107,8 @@ impl Outcome {
                 "{overreported} events were reported missing but were delivered"
             ));
         }
-        if self.chaos_run.gaps == GapMode::Never && self.log.contains("was left at") {
-            violations.push("outboxd reported a slot move that did not happen".to_owned());
+        if self.chaos_run.gaps == GapMode::Never && missing_events::reports_loss(&self.log) {
+            violations.push("outboxd reported a loss that did not happen".to_owned());
         }
         if self.events != self.wal_events {
             violations.push(format!(

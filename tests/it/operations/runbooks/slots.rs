@@ -75,7 +75,6 @@ async fn lost_slot_runbook_recovers_missing_events() {
     runbook.set_variable("GAP", &wait_for_gap(&outboxd, "missing").await);
     runbook.run_next("gaps list");
     runbook.run_next("--send");
-    runbook.skip_next("outboxd replay");
     runbook.run_next_until("outboxd health", &["No gap is open."]);
     runbook.assert_finished();
     assert_eq!(keys(&database), ["CLM-1", "CLM-3", "CLM-2"]);
@@ -112,11 +111,9 @@ async fn lost_slot_runbook_supports_service_bus_and_failover_slots() {
     }
     runbook.run_next("/resume");
     wait_for_delivery(&outboxd, &database).await;
-    runbook.set_variable("GAP", &wait_for_gap(&outboxd, "unknown").await);
-    runbook.set_variable("SINCE", "yesterday");
+    runbook.set_variable("GAP", &wait_for_gap(&outboxd, "missing").await);
     runbook.run_next("gaps list");
-    runbook.skip_next("--send");
-    runbook.run_next("outboxd replay");
+    runbook.run_next("--send");
     runbook.run_next_until("outboxd health", &["No gap is open."]);
     runbook.assert_finished();
     eventually("the lost event arrives", async || {

@@ -1,1 +1,314 @@
-//! Tests of gap detection.
+//! Tests of gap detection, with observations from a simulated server.
+
+use super::*;
+use crate::source::postgres::{SlotReads, TableActivity};
+
+const OUTBOX: u32 = 100;
+const CHECK: Occasion = Occasion::Check;
+const START: Occasion = Occasion::Start { is_takeover: false };
+const TAKEOVER: Occasion = Occasion::Start { is_takeover: true };
+
+struct Server {
+    now: Observation,
+    stored: Stored,
+    can_store: bool,
+}
+
+impl Server {
+    fn new(can_store: bool) -> Self {
+        let now = Observation {
+            oldest_running: Xid(10),
+            next_xid: Xid(10),
+            log_end: Lsn::new(1000),
+            time: 0,
+            recovery_end: None,
+            slot: Some(ObservedSlot {
+                confirmed: Lsn::new(1000),
+                catalog_xmin: Some(Xid(9)),
+                is_synced: false,
+                holder: None,
+                is_held_by_relay: false,
+            }),
+            reads: SlotReads {
+                transactions: 0,
+                system: "1".to_owned(),
+                since: 1,
+            },
+            publication: Some(ObservedPublication {
+                comment: None,
+                may_alter: can_store,
+                fingerprint: Fingerprint {
+                    publication: (1, 5),
+                    owner: 1,
+                    entries: 5,
+                },
+                changed_by: 5,
+                entries: vec![(OUTBOX, 5)],
+            }),
+            activity: TableActivity::default(),
+        };
+        Self {
+            now,
+            stored: Stored::default(),
+            can_store,
+        }
+    }
+
+    fn slot(&mut self) -> &mut ObservedSlot {
+        self.now.slot.as_mut().unwrap()
+    }
+
+    fn publication(&mut self) -> &mut ObservedPublication {
+        self.now.publication.as_mut().unwrap()
+    }
+
+    /// Commits a transaction, and returns its id.
+    fn commit(&mut self) -> u32 {
+        let xid = self.now.next_xid.0;
+        (self.now.oldest_running, self.now.next_xid) = (Xid(xid + 1), Xid(xid + 1));
+        self.now.log_end = Lsn::new(self.now.log_end.offset() + 100);
+        self.now.time += 10_000;
+        xid
+    }
+
+    fn advance_slot(&mut self) {
+        self.slot().confirmed = self.now.log_end;
+    }
+
+    /// Commits a transaction that the slot's client reads.
+    fn deliver(&mut self) {
+        self.commit();
+        self.advance_slot();
+        self.now.reads.transactions += 1;
+    }
+
+    fn set_holder(&mut self, pid: Option<i32>) {
+        (self.slot().holder, self.slot().is_held_by_relay) = (pid, pid.is_some());
+    }
+
+    fn fail_over(&mut self) {
+        self.set_holder(None);
+        self.now.recovery_end = Some(self.now.log_end);
+        (self.now.reads.since, self.now.reads.transactions) = (2, 0);
+    }
+
+    fn republish_outbox(&mut self) {
+        let xid = self.commit();
+        self.publication().entries = vec![(OUTBOX, xid)];
+        self.publication().fingerprint.entries = xid.into();
+    }
+
+    /// Returns whether each opened gap is tentative.
+    fn observe(&mut self, process: &mut Tracker, occasion: Occasion) -> Vec<bool> {
+        process.load(self.stored.clone(), self.can_store);
+        let opened = process.observe(&self.now, occasion, true);
+        let checkpoint = process.due_checkpoint(occasion);
+        self.save(process, checkpoint);
+        opened.iter().map(|gap| gap.is_tentative).collect()
+    }
+
+    fn save(&mut self, process: &mut Tracker, due: Option<(Checkpoint, SlotRecord)>) {
+        if let Some((checkpoint, record)) = due {
+            (self.stored.gaps.checkpoint, self.stored.record) = (Some(checkpoint), Some(record));
+            self.stored.gaps.open = process.gaps().cloned().collect();
+            (process.stored, process.unstored) = (self.stored.clone(), Vec::new());
+        }
+    }
+
+    /// Starts a process that delivers a few transactions.
+    fn run(&mut self) -> Tracker {
+        let mut process = process(1);
+        assert!(self.observe(&mut process, START).is_empty());
+        process.on_connected(1);
+        self.set_holder(Some(1));
+        for _ in 0..4 {
+            self.deliver();
+            assert!(self.observe(&mut process, CHECK).is_empty());
+        }
+        process
+    }
+
+    fn stop(&mut self, mut process: Tracker) {
+        process.on_disconnected(self.slot().confirmed);
+        self.set_holder(None);
+        let checkpoint = process.final_checkpoint(&self.now);
+        self.save(&mut process, checkpoint);
+    }
+}
+
+fn process(writer: u32) -> Tracker {
+    let name = TableName {
+        schema: "public".to_owned(),
+        name: "outbox".to_owned(),
+    };
+    let mut tracker = Tracker::default();
+    tracker.settings.writer = writer;
+    tracker.tables = vec![(RelationId(OUTBOX), name)];
+    tracker
+}
+
+#[test]
+fn slot_moved_after_clean_stop_opens_gap_at_first_unread_transaction() {
+    for was_peeked in [false, true] {
+        let mut server = Server::new(true);
+        let first = server.run();
+        server.stop(first);
+        let lost = server.commit();
+        server.advance_slot();
+        server.now.reads.transactions += u64::from(was_peeked);
+        let mut second = process(2);
+        assert_eq!(server.observe(&mut second, START), [false]);
+        let gap = &server.stored.gaps.open[0];
+        assert_eq!((gap.since.xid, gap.until_xid), (Some(lost), lost + 1));
+        // Whoever read the slot may have delivered events.
+        let is_witnessed = second
+            .streamed
+            .is_complete_from(Lsn::new(gap.since.xid_lsn));
+        assert_eq!(is_witnessed, !was_peeked);
+    }
+}
+
+#[test]
+fn restart_opens_no_gap_and_crash_only_a_tentative_one() {
+    let mut server = Server::new(true);
+    let first = server.run();
+    server.stop(first);
+    server.commit();
+    drop(server.run());
+    server.set_holder(None);
+    assert_eq!(server.observe(&mut process(2), START), [true]);
+}
+
+#[test]
+fn standby_tells_synchronised_slot_from_recreated_one() {
+    for can_store in [true, false] {
+        for (is_recreated, expected) in [(false, &[][..]), (true, &[false])] {
+            let mut server = Server::new(can_store);
+            drop(server.run());
+            let mut standby = process(2);
+            assert!(server.observe(&mut standby, CHECK).is_empty());
+            server.deliver();
+            server.fail_over();
+            server.commit();
+            if is_recreated {
+                server.advance_slot();
+            }
+            assert_eq!(server.observe(&mut standby, TAKEOVER), expected);
+        }
+    }
+}
+
+#[test]
+fn slot_recreated_after_crash_is_definite() {
+    let mut server = Server::new(true);
+    drop(server.run());
+    server.set_holder(None);
+    server.commit();
+    server.advance_slot();
+    server.now.reads.transactions = 0;
+    assert_eq!(server.observe(&mut process(2), START), [false]);
+}
+
+#[test]
+fn publication_gap_starts_at_last_check_that_saw_the_outbox_published() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    let first_lost = server.now.next_xid.0;
+    process.is_unpublished = true;
+    for _ in 0..4 {
+        server.deliver();
+        assert!(server.observe(&mut process, CHECK).is_empty());
+    }
+    server.republish_outbox();
+    process.is_unpublished = false;
+    assert_eq!(server.observe(&mut process, CHECK), [false]);
+    assert!(server.observe(&mut process, CHECK).is_empty());
+    let gap = &server.stored.gaps.open[0];
+    assert_eq!(gap.tables, ["public.outbox"]);
+    assert!(gap.since.xid.is_some_and(|xid| xid <= first_lost));
+}
+
+#[test]
+fn new_owner_is_tentative_and_other_changes_are_definite() {
+    for (owner, expected) in [(2, [true]), (1, [false])] {
+        let mut server = Server::new(true);
+        let mut process = server.run();
+        server.publication().fingerprint.publication.1 = server.commit();
+        server.publication().fingerprint.owner = owner;
+        assert_eq!(server.observe(&mut process, CHECK), expected);
+    }
+}
+
+#[test]
+fn gaps_are_stored_again_after_the_comment_is_erased() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    server.republish_outbox();
+    server.observe(&mut process, CHECK);
+    let gaps = std::mem::take(&mut server.stored).gaps.open;
+    server.observe(&mut process, CHECK);
+    assert_eq!((gaps.len(), &server.stored.gaps.open), (1, &gaps));
+    // A gap that an operator closes stays closed.
+    server.stored.gaps.open.clear();
+    server.observe(&mut process, CHECK);
+    assert_eq!(process.gaps().count(), 0);
+}
+
+#[test]
+fn number_of_gaps_is_bounded_without_losing_a_period() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    for _ in 0..2 * MAX_GAPS {
+        server.republish_outbox();
+        server.observe(&mut process, CHECK);
+    }
+    let gaps = &server.stored.gaps.open;
+    assert_eq!(gaps.len(), MAX_GAPS);
+    assert_eq!(gaps[MAX_GAPS - 1].until_xid, server.now.next_xid.0);
+    assert!(gaps[MAX_GAPS - 1].since.xid <= Some(gaps[MAX_GAPS - 2].until_xid));
+}
+
+#[test]
+fn long_transaction_from_before_the_start_prevents_witnessing() {
+    let mut server = Server::new(false);
+    let long_transaction = Xid(server.commit());
+    server.deliver();
+    let mut process = process(1);
+    for occasion in [START, CHECK, CHECK, CHECK] {
+        server.now.oldest_running = long_transaction;
+        server.observe(&mut process, occasion);
+        process.on_connected(1);
+        server.set_holder(Some(1));
+        server.deliver();
+    }
+    server.republish_outbox();
+    server.observe(&mut process, CHECK);
+    let since = &process.gaps().next().unwrap().since;
+    assert!(process.streamed.is_complete_from(Lsn::new(since.lsn)));
+    assert!(!process.streamed.is_complete_from(Lsn::new(since.xid_lsn)));
+}
+
+#[test]
+fn audit_after_crash_leaves_out_the_rows_of_an_open_gap() {
+    let mut server = Server::new(true);
+    let mut first = server.run();
+    server.republish_outbox();
+    server.observe(&mut first, CHECK);
+    server.deliver();
+    server.set_holder(None);
+    assert_eq!(server.observe(&mut process(2), START), [true]);
+    let gaps = &server.stored.gaps.open;
+    assert_eq!(gaps[1].since.xid, Some(gaps[0].until_xid));
+}
+
+#[test]
+fn idle_process_stops_writing_checkpoints() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    let stored = server.stored.clone();
+    for _ in 0..1000 {
+        server.deliver();
+        server.observe(&mut process, CHECK);
+    }
+    assert_eq!(server.stored, stored);
+}

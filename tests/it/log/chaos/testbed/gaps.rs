@@ -60,9 +60,11 @@ impl Testbed {
                 self.postgres
                     .fail_over_to_standby(copied, &SERVER_SETTINGS)
                     .await;
-                if !has_slot {
-                    self.create_slot().await?;
+                if has_slot {
+                    // Nothing is lost, so outboxd need not open a gap.
+                    return Ok("the slot survived".to_owned());
                 }
+                self.create_slot().await?;
             }
         }
         let _search_guard = self.search_lock.lock().await;
@@ -146,6 +148,10 @@ impl Testbed {
             let deadline = Instant::now() + SEARCH_TIMEOUT;
             // Retry, because connection faults also affect the replay command.
             while let Err(error) = tokio::task::block_in_place(|| missing_events::replay(command)) {
+                // A gap that was logged more than once is closed by its first command.
+                if error.contains("is not open") {
+                    break;
+                }
                 if Instant::now() > deadline {
                     return Err(error);
                 }

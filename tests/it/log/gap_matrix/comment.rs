@@ -1,0 +1,40 @@
+//! Reads the state that outboxd stores in the publication's comment.
+
+use serde_json::Value;
+
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+
+/// Returns the stored checkpoint and gaps, or `None` if nothing has been stored yet.
+pub(in crate::log) async fn read(database: &TestDatabase) -> Option<Value> {
+    let sql = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
+    let comment = database.query_text(sql).await?;
+    let prefix = format!("outboxd gaps of {}: ", database.name);
+    let mut parts = comment.split(';');
+    let json = parts.find_map(|part| part.trim().strip_prefix(&prefix))?;
+    Some(serde_json::from_str(json).expect("the stored gaps should be JSON"))
+}
+
+/// Returns the end of the WAL in the form in which a checkpoint stores it.
+pub(super) async fn wal_end(database: &TestDatabase) -> u64 {
+    let sql = "SELECT (pg_current_wal_insert_lsn() - '0/0')::text";
+    database.query_text(sql).await.unwrap().parse().unwrap()
+}
+
+/// Waits for a checkpoint at or after `position`, and returns its fingerprint. A process stores one
+/// soon after it acquires the slot, together with the gaps that it has found.
+pub(super) async fn wait_for_checkpoint(database: &TestDatabase, position: u64) -> Value {
+    eventually("outboxd stores a checkpoint", async || {
+        let checkpoint = read(database).await?["checkpoint"].take();
+        (checkpoint["mark"]["lsn"].as_u64()? >= position).then(|| checkpoint["fingerprint"].clone())
+    })
+    .await
+}
+
+/// Waits until outboxd has noticed a change to the publication, and stored any resulting gap.
+pub(super) async fn wait_for_new_fingerprint(database: &TestDatabase, old: &Value) {
+    eventually("outboxd notices the changed publication", async || {
+        (read(database).await?["checkpoint"]["fingerprint"] != *old).then_some(())
+    })
+    .await;
+}

@@ -1,0 +1,7 @@
+//! A gap stays open until its events are proven delivered, or an operator closes it (rule R8).
+
+mod detection;
+mod false_alarms;
+mod fixture;
+mod repair;
+mod unknown;

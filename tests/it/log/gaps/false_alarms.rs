@@ -1,0 +1,60 @@
+//! Changes that lose no event log no error and leave no gap open.
+
+use super::fixture::{Fixture, Role, insert, keys};
+use crate::support::database::OUTBOX_DDL;
+use crate::support::missing_events::{delivered_keys, reports_gap, wait_until_gaps_close};
+use crate::support::services::Services;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unrelated_table_opens_no_gap_despite_backlog_and_updates() {
+    // These rows precede the slot, and `snapshot.mode` excludes them.
+    let schema = format!("{OUTBOX_DDL}\n{}", insert("old", 20));
+    let fixture = Fixture::create(Services::shared(), &schema, Role::Owner).await;
+    let database = &fixture.database;
+    let mut outboxd = fixture.setup.start().await;
+    fixture.deliver("delivered").await;
+    assert_eq!(outboxd.stop().await, 0);
+    fixture
+        .run_in_new_session(&format!(
+            "UPDATE outbox SET type = 'Updated' WHERE aggregate_id LIKE 'old-%'; {};
+             CREATE TABLE other (n int PRIMARY KEY); ALTER PUBLICATION {} ADD TABLE other",
+            insert("pending", 4),
+            database.name
+        ))
+        .await;
+    fixture.wait_for_counter("n_tup_upd", 20).await;
+
+    let mut outboxd = fixture.setup.start().await;
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.stop().await, 0);
+    let log = outboxd.log();
+    assert!(!reports_gap(&log) && !log.contains("ERROR"), "{log}");
+    assert_eq!(
+        delivered_keys(database),
+        [keys("delivered", 1), keys("pending", 4)].concat()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gap_closes_without_error_if_events_were_already_sent() {
+    let fixture = Fixture::new().await;
+    let database = &fixture.database;
+    let mut outboxd = fixture.setup.start().await;
+    fixture.deliver("delivered").await;
+    assert_eq!(outboxd.stop().await, 0);
+    database.execute(&insert("lost", 4)).await;
+    database.wait_until_slot_is_free().await;
+    let drop_slot = format!("SELECT pg_drop_replication_slot('{}')", database.name);
+    database.execute(&drop_slot).await;
+    fixture.create_slot().await;
+    fixture
+        .setup
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(0, &["missing        4\n"]);
+
+    let mut outboxd = fixture.setup.start().await;
+    outboxd.wait_for_log("closed: no event is missing").await;
+    wait_until_gaps_close(&outboxd).await;
+    let log = outboxd.log();
+    assert!(!log.contains("ERROR"), "{log}");
+}
