@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use super::ledger::NearMatch;
 use super::proof::{Digest, Evidence, hash};
 use super::read_error;
-use super::rows::{AuditedRow, Order, Output, for_each_row};
+use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
 use super::verdict::Judge;
 use crate::config::AnyConfig;
 use crate::relay::error::RelayError;
@@ -49,7 +49,7 @@ pub(super) async fn find_superseded(
         return Ok(HashSet::new());
     }
     let (mut candidates, mut topics) = (Vec::new(), BTreeSet::new());
-    for_each_row(rows, Order::cheapest(config), |row| {
+    for_all_rows(config, rows, |row| {
         if let Output::Record(record) = &row.output
             && record.key.is_some()
             && absent.contains_key(&row.digest)
@@ -65,7 +65,6 @@ pub(super) async fn find_superseded(
                 has_holes: topic.partitions.values().any(|state| state.has_holes),
             });
         }
-        Continue(())
     })
     .await?;
     let whole_topic = |topic| (topic, Span::Time(TimeWindow::default()));

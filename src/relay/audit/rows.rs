@@ -13,11 +13,11 @@ use crate::model::{Lsn, OutgoingRecord, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, RelayError};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
-use crate::relay::event::unsent;
+use crate::relay::event::{event_from_row, unsent};
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
 use crate::source::postgres::SourceError;
-use crate::source::table::RowSelection;
+use crate::source::table::{RowSelection, StoredRow};
 use crate::translate::{Event, EventTranslator, Position, RecordError};
 
 /// A row and its record.
@@ -29,6 +29,7 @@ pub(super) struct AuditedRow<'r> {
     pub(super) row_hash: Option<IdHash>,
     /// The value of the table's time column.
     pub(super) written: Option<&'r str>,
+    time_type: Option<TypeOid>,
     pub(super) output: Output<'r>,
 }
 
@@ -50,10 +51,7 @@ impl AuditedRow<'_> {
     /// Like [`Self::earliest_time`], but by the clock that filled the column.
     pub(super) fn time(&self) -> Option<i64> {
         let millis = convert::unix_micros(self.written?)? / 1000;
-        let mut columns = self.table.table.relation.columns.iter();
-        let column =
-            columns.find(|column| self.table.time_column.as_ref() == Some(&column.name))?;
-        Some(match column.type_oid {
+        Some(match self.time_type? {
             TypeOid::TIMESTAMPTZ | TypeOid::DATETIMEOFFSET => millis,
             _ => millis - TIME_ZONE_MS,
         })
@@ -85,51 +83,92 @@ pub(super) async fn for_each_row(
 ) -> Result<(), RelayError> {
     let translator = &mut rows.translator;
     for table in &rows.tables {
-        let relation = &table.table.relation;
         let mut selection: RowSelection = table.selection.clone();
         if order == Order::Any {
             selection.order_by.clear();
         }
-        let mut names = relation.columns.iter().map(|column| &column.name);
-        let time_index = names.position(|name| table.time_column.as_ref() == Some(name));
         let mut scan = RowScan::new(&*rows.reader, [(&table.table, &selection)].into_iter());
         while let Some(row) = scan.next(translator).await? {
-            let event = row.event()?;
-            let id = translator.row_id(&event).unwrap_or_default();
-            let row_hash = IdHash::of_row(translator, &event);
-            let written = time_index.and_then(|index| text(&event, index));
-            let mut visit = |digest, output: Output<'_>| {
-                visit(AuditedRow {
-                    table,
-                    id,
-                    digest,
-                    row_hash,
-                    written,
-                    output,
-                })
-            };
-            let result = translator.translate(&event, Position::from_table_row(Lsn::ZERO, 0));
-            let result = result.map(|translated| match translated {
-                Some(translated) => {
-                    let record = translated.record();
-                    visit(Digest::of_row(id, &record), Output::Record(record))
-                }
-                None => visit(Digest::of_unsendable_row(id), Output::Excluded),
-            });
-            let flow = match result {
-                Ok(flow) => flow,
-                Err(error) => {
-                    let reason = describe_rejection(translator, &event, error)?;
-                    visit(Digest::of_unsendable_row(id), Output::Unsendable(reason))
-                }
-            };
-            if flow.is_break() {
+            if visit_event(translator, table, &row.event()?, &mut visit)?.is_break() {
                 rows.reader.close().await?;
                 break;
             }
         }
     }
     Ok(rows.reader.release_locks().await?)
+}
+
+/// Passes every selected row to `visit`, in any order. On PostgreSQL the rows are not buffered.
+pub(super) async fn for_all_rows(
+    config: &AnyConfig,
+    rows: &mut Replay,
+    mut visit: impl FnMut(AuditedRow<'_>) + Send,
+) -> Result<(), RelayError> {
+    if Order::cheapest(config) == Order::Written {
+        let visit_all = |row: AuditedRow<'_>| {
+            visit(row);
+            ControlFlow::Continue(())
+        };
+        return for_each_row(rows, Order::Written, visit_all).await;
+    }
+    let (translator, mut outcome) = (&mut rows.translator, Ok(()));
+    for table in &rows.tables {
+        let relation = &table.table.relation;
+        translator.register_relation(relation, &table.table.facts)?;
+        let mut on_row = |row: &StoredRow| {
+            if outcome.is_ok() {
+                let event = event_from_row(relation.id, row)?;
+                outcome = visit_event(translator, table, &event, &mut visit);
+            }
+            Ok(())
+        };
+        let columns: Vec<&str> = relation.columns.iter().map(|it| it.name.as_str()).collect();
+        let reader = &rows.reader;
+        reader
+            .visit(&table.table, &columns, &table.selection, &mut on_row)
+            .await?;
+    }
+    rows.reader.release_locks().await?;
+    outcome
+}
+
+/// Translates an event, and passes the result to `visit`.
+fn visit_event<T>(
+    translator: &mut EventTranslator,
+    table: &SelectedRows,
+    event: &Event<'_>,
+    visit: &mut impl FnMut(AuditedRow<'_>) -> T,
+) -> Result<T, RelayError> {
+    let id = translator.row_id(event).unwrap_or_default();
+    let row_hash = IdHash::of_row(translator, event);
+    let mut columns = table.table.relation.columns.iter().enumerate();
+    let time_column = columns.find(|(_, column)| table.time_column.as_ref() == Some(&column.name));
+    let mut visit = |digest, output: Output<'_>| {
+        visit(AuditedRow {
+            table,
+            id,
+            digest,
+            row_hash,
+            written: time_column.and_then(|(index, _)| text(event, index)),
+            time_type: time_column.map(|(_, column)| column.type_oid),
+            output,
+        })
+    };
+    let result = translator.translate(event, Position::from_table_row(Lsn::ZERO, 0));
+    let result = result.map(|translated| match translated {
+        Some(translated) => {
+            let record = translated.record();
+            visit(Digest::of_row(id, &record), Output::Record(record))
+        }
+        None => visit(Digest::of_unsendable_row(id), Output::Excluded),
+    });
+    result.or_else(|error| {
+        let reason = describe_rejection(translator, event, error)?;
+        Ok(visit(
+            Digest::of_unsendable_row(id),
+            Output::Unsendable(reason),
+        ))
+    })
 }
 
 fn text<'e>(event: &Event<'e>, index: usize) -> Option<&'e str> {
@@ -179,19 +218,19 @@ pub(super) struct Survey {
 
 /// Reads the rows into a ledger. The first shard is split for as long as it is too large.
 pub(super) async fn survey(
+    config: &AnyConfig,
     rows: &mut Replay,
-    order: Order,
     shard: &mut Shard,
 ) -> Result<(Survey, Ledger), RelayError> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
-    for_each_row(rows, order, |row| {
+    for_all_rows(config, rows, |row| {
         survey.rows += 1;
         match &row.output {
             Output::Excluded => {
                 survey.excluded += 1;
-                return ControlFlow::Continue(());
+                return;
             }
             Output::Record(record) if !survey.topics.contains(record.topic) => {
                 survey.topics.insert(record.topic.to_owned());
@@ -217,7 +256,6 @@ pub(super) async fn survey(
         if shard.contains(row.digest.id) {
             entries.push(Entry::new(row.digest));
         }
-        ControlFlow::Continue(())
     })
     .await?;
     Ok((survey, Ledger::new(entries, *shard)))

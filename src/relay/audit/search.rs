@@ -6,7 +6,7 @@ use std::ops::ControlFlow::{self, Continue};
 use super::ledger::{Ledger, NearMatch, Shard};
 use super::pending::Bookmark;
 use super::proof::{Digest, Evidence, connector_name};
-use super::rows::{AuditedRow, Order, Survey, for_each_row, survey};
+use super::rows::{AuditedRow, Survey, for_all_rows, survey};
 use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
@@ -70,7 +70,7 @@ impl Search {
         let mut shard = Shard::ALL;
         while shard.index < shard.count {
             let ledger;
-            (search.survey, ledger) = survey(rows, Order::cheapest(config), &mut shard).await?;
+            (search.survey, ledger) = survey(config, rows, &mut shard).await?;
             if shard.count > 1 {
                 tracing::info!("Comparing part {} of {}.", shard.index + 1, shard.count);
             }
@@ -238,8 +238,7 @@ async fn digests_of(config: &AnyConfig, ids: Vec<String>) -> Result<HashSet<Dige
     let (mut rows, mut digests) = (Replay::open(config, &selection).await?, HashSet::new());
     let collect = |row: AuditedRow<'_>| {
         digests.insert(row.digest);
-        Continue(())
     };
-    for_each_row(&mut rows, Order::cheapest(config), collect).await?;
+    for_all_rows(config, &mut rows, collect).await?;
     Ok(digests)
 }

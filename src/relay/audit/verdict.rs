@@ -66,7 +66,7 @@ impl Doubt {
             }
             Self::MayBeCompacted => {
                 "the topic has a later record of the same key, and whether it is compacted is unknown; grant \
-                 DescribeConfigs on the topic, and audit again"
+                 DescribeConfigs on the topic and audit again, without token authentication"
             }
         }
     }

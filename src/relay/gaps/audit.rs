@@ -237,8 +237,8 @@ fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationI
     outboxes.into_iter().map(|outbox| outbox.table.id).collect()
 }
 
-/// Waits until the statistics include every transaction that wrote in the gap. Returns a reason if
-/// one is still open, or if `needs_stream` is set and the slot has not passed them yet.
+/// Waits until the statistics include every transaction that wrote in the gap. With `needs_stream`,
+/// also waits until the slot has passed them. Returns a reason at once if one is still open.
 async fn wait_for_writers(
     config: &Config,
     gap: &Gap,
@@ -257,13 +257,16 @@ async fn wait_for_writers(
     // An open session would block a smart shutdown.
     drop(database);
     sleep(scale_interval(STATISTICS_DELAY)).await;
-    if !needs_stream {
-        return Ok(None);
+    while needs_stream && !has_slot_passed(config, end).await? {
+        sleep(scale_interval(STATISTICS_DELAY)).await;
     }
-    let database = Database::connect(source).await?;
-    let slot = database.slot_facts(&source.slot).await?;
-    let has_passed = slot.is_some_and(|slot| slot.confirmed_flush_lsn >= end);
-    Ok((!has_passed).then(|| "the stream has not caught up".to_owned()))
+    Ok(None)
+}
+
+async fn has_slot_passed(config: &Config, position: Option<Lsn>) -> Result<bool, RelayError> {
+    let database = Database::connect(&config.source).await?;
+    let slot = database.slot_facts(&config.source.slot).await?;
+    Ok(slot.is_some_and(|slot| slot.confirmed_flush_lsn >= position))
 }
 
 async fn open_rows(config: &AnyConfig, gap: &Gap) -> Result<Replay, RelayError> {

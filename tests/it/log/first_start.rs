@@ -271,13 +271,19 @@ async fn concurrently_started_connectors_share_publication() {
         outboxd.wait_for_log("Streaming ").await;
     }
     let comment = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
+    // Returns the parts of the comment, apart from positions and gaps.
+    let read_parts = async || {
+        let comment = database.query_text(comment).await?;
+        let is_state = |part: &&str| part.starts_with("outboxd gaps") || part.contains(" xid=");
+        let parts = comment.split("; ").filter(|part| !is_state(part));
+        Some(parts.map(str::to_owned).collect::<Vec<_>>())
+    };
     let expected: Vec<String> = (0..CONNECTORS)
         .map(|number| format!("outboxd slot={}_{number}", database.name))
         .collect();
     // A connector that times out waiting for the others writes its marker later.
     eventually("all connectors have written their markers", async || {
-        let comment = database.query_text(comment).await?;
-        let mut markers: Vec<&str> = comment.split("; ").collect();
+        let mut markers = read_parts().await?;
         markers.sort_unstable();
         (markers == expected).then_some(())
     })
@@ -296,9 +302,9 @@ async fn concurrently_started_connectors_share_publication() {
     let _outboxd = setups[0].start().await;
     // A checkpoint logs the running transactions, which lets the slot advance its own horizon.
     database.execute("CHECKPOINT").await;
-    let expected = format!("of the claims team; {}", expected[0]);
+    let expected = ["of the claims team", &expected[0]];
     eventually("the marker is rewritten", async || {
-        (database.query_text(comment).await.as_ref() == Some(&expected)).then_some(())
+        (read_parts().await? == expected).then_some(())
     })
     .await;
 }

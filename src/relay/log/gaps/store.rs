@@ -20,8 +20,9 @@ use crate::source::postgres::{
 
 /// The number of gaps closed by an operator whose reasons are kept.
 const MAX_DISMISSALS: usize = 5;
-/// The number of attempts to change a comment that other processes keep changing.
-const MAX_ATTEMPTS: usize = 5;
+/// The number of attempts to change the comment. Connectors that share a publication and start
+/// together each lose one attempt to every other.
+const MAX_ATTEMPTS: usize = 200;
 
 /// Everything that the comment says about one slot, apart from the marker.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -155,7 +156,7 @@ impl Stored {
             }
         }
         Err(SourceError::NotYet(format!(
-            "publication {} does not exist, or its comment keeps changing",
+            "the comment of publication {} keeps changing",
             source.publication
         )))
     }

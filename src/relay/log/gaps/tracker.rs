@@ -9,8 +9,9 @@ use crate::source::postgres::{
     Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
 };
 
-/// The interval between checkpoints while events flow. Each is a DDL statement, so they are rare.
-const CHECKPOINT_INTERVAL_MS: i64 = 60 * 60 * 1000;
+/// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
+/// a crash has to cover the time since the last one.
+const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60 * 1000;
 /// The number of open gaps beyond which the last one is extended, to keep the comment small.
 const MAX_GAPS: usize = 8;
 /// The number of tables beyond which a gap covers all of them.

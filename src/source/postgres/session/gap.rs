@@ -28,7 +28,8 @@ impl Database {
         Ok(row.get(0))
     }
 
-    /// Replaces the publication's comment if it is still `old`. Returns whether it was.
+    /// Replaces the publication's comment if it is still `old`. Returns whether it now is `new`.
+    /// Fails if the publication does not exist.
     pub(crate) async fn replace_comment(
         &self,
         options: &SourceOptions,
@@ -39,9 +40,9 @@ impl Database {
         let name = options.publication.as_str();
         let block = wrap_in_do_block(&format!(
             "BEGIN
-  PERFORM FROM pg_catalog.pg_publication WHERE pubname = {}
-    AND coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '') = {};
-  IF FOUND THEN COMMENT ON PUBLICATION {} IS {}; END IF;
+  IF NOT EXISTS (SELECT FROM pg_catalog.pg_publication WHERE pubname = {}
+                 AND coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '') <> {})
+  THEN COMMENT ON PUBLICATION {} IS {}; END IF;
 END",
             escape_literal(name),
             escape_literal(old.unwrap_or_default()),

@@ -15,8 +15,6 @@ use crate::source::table::{
 const CURSOR: &str = "outboxd_rows";
 const OPERATION: &str = "reading the outbox table's rows";
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
-/// Rows per fetch when only short columns are selected.
-const NARROW_FETCH_ROWS: usize = 10_000;
 
 /// A reader for stored outbox rows. It returns them in the stream's format, from one consistent
 /// snapshot.
@@ -92,21 +90,9 @@ impl RowReader {
             .columns
             .iter()
             .map(|column| column.name.as_str());
-        self.declare(table, columns, selection).await
-    }
-
-    async fn declare(
-        &self,
-        table: &Table,
-        columns: impl Iterator<Item = &str>,
-        selection: &RowSelection,
-    ) -> Result<(), SourceError> {
-        let names: Vec<String> = columns.map(escape_identifier).collect();
         let declare = format!(
-            "DECLARE {CURSOR} NO SCROLL CURSOR WITH HOLD FOR SELECT {} FROM {}{}{}",
-            names.join(", "),
-            table.sql_target(),
-            selection.where_clause(&typed_columns(table)),
+            "DECLARE {CURSOR} NO SCROLL CURSOR WITH HOLD FOR {}{}",
+            select_sql(table, columns, selection),
             selection.order_by_clause(),
         );
         let row_security = self
@@ -128,24 +114,21 @@ impl RowReader {
         selection: &RowSelection,
         on_row: &mut (dyn FnMut(&StoredRow) -> Result<(), SourceError> + Send),
     ) -> Result<(), SourceError> {
-        let unordered_selection = RowSelection {
-            conditions: selection.conditions.clone(),
-            order_by: Vec::new(),
-        };
-        self.declare(table, columns.iter().copied(), &unordered_selection)
+        let sql = select_sql(table, columns.iter().copied(), selection);
+        let row_security = self
+            .session
+            .require_all_rows_visible(table.relation.id)
             .await?;
-        let fetch = format!("FETCH {NARROW_FETCH_ROWS} FROM {CURSOR}");
-        loop {
-            let rows = self.session.query_text_rows(OPERATION, &fetch).await?;
-            let count = rows.len();
-            for row in rows {
-                on_row(&StoredRow::new(row))?;
+        // Rows are handled as they arrive, so memory use does not depend on their size or number.
+        let mut outcome = Ok(());
+        let visit = |row| {
+            if outcome.is_ok() {
+                outcome = on_row(&StoredRow::new(row));
             }
-            if count < NARROW_FETCH_ROWS {
-                break;
-            }
-        }
-        self.close().await
+        };
+        let result = self.session.for_each_text_row(OPERATION, &sql, visit).await;
+        result.map_err(|error| row_security.explain(error, table.name()))?;
+        outcome
     }
 
     /// Fetches the next rows. The result is empty at the end of the table.
@@ -191,6 +174,20 @@ impl RowReader {
         self.session.execute(OPERATION, "COMMIT").await?;
         Ok(self.session)
     }
+}
+
+fn select_sql<'c>(
+    table: &Table,
+    columns: impl Iterator<Item = &'c str>,
+    selection: &RowSelection,
+) -> String {
+    let names: Vec<String> = columns.map(escape_identifier).collect();
+    let condition = selection.where_clause(&typed_columns(table));
+    format!(
+        "SELECT {} FROM {}{condition}",
+        names.join(", "),
+        table.sql_target()
+    )
 }
 
 #[async_trait]

@@ -35,10 +35,12 @@ pub(super) fn of_event(case: Case, event: &Event) -> Option<Limit> {
 /// Returns the reason that a gap cannot be proven complete, if there is one.
 pub(super) fn of_gap(case: Case, lost: &[Event]) -> Option<Limit> {
     let has_expired = case.topic == Topic::Expired && !is_witnessed(case);
+    // Only the process that ran the cleanup knows which deletions were its own.
+    let has_lost_count = case.has_cleanup && !is_witnessed(case);
     let of_events = lost.iter().find_map(|event| of_event(case, event));
     of_events
         .or((case.rows != Rows::Kept).then_some(Limit::RowsDeletedByApplication))
-        .or(case.has_cleanup.then_some(Limit::RowsDeletedByCleanup))
+        .or(has_lost_count.then_some(Limit::RowsDeletedByCleanup))
         .or(has_expired.then_some(Limit::RecordsExpired))
 }
 

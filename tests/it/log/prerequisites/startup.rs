@@ -272,7 +272,14 @@ async fn publication_created_after_slot_is_detected() {
     assert_eq!(outboxd.get("/health/live").await.0, 200);
     let fatal = outboxd.metric("outboxd_errors_total,class=\"fatal\"").await;
     assert_eq!(fatal, Some(1.0));
-    assert_eq!(replication_state(&database).await, before);
+    // Only the comment has changed, because it stores the gap.
+    let without_comment = |state: Option<String>| {
+        let mut state: serde_json::Value = serde_json::from_str(&state.unwrap()).unwrap();
+        state["publications"][0]["comment"].take();
+        state
+    };
+    let after = replication_state(&database).await;
+    assert_eq!(without_comment(after), without_comment(before));
 
     // The suggested fix works without a restart.
     eventually("the slot is released and advanced", async || {
