@@ -1,4 +1,4 @@
-//! Matches large numbers of rows with records, using 16 bytes per row.
+//! Matches large numbers of rows with records, using 18 bytes per row.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,11 +8,15 @@ use crate::relay::event::ids::IdHash;
 
 /// The maximum number of stray records whose ids are kept.
 const MAX_STRAYS: usize = 10_000;
+const ROWS_PER_BUCKET: usize = 4;
 
 /// The rows of one shard, and the records that were found for them.
 pub(super) struct Ledger {
     /// Sorted by digest, so that rows with the same id are adjacent.
     entries: Vec<Entry>,
+    /// For each range of id hashes, the index of its first entry. A binary search would miss the
+    /// CPU's cache at every step.
+    bucket_starts: Vec<usize>,
     shard: Shard,
     /// Records that have a row's id but match no row, with that id as text.
     strays: HashMap<Digest, String>,
@@ -83,8 +87,15 @@ pub(super) enum NearMatch {
 impl Ledger {
     pub(super) fn new(mut entries: Vec<Entry>, shard: Shard) -> Self {
         entries.sort_unstable_by_key(Entry::digest);
+        let count = entries.len() / ROWS_PER_BUCKET + 1;
+        let mut bucket_starts = Vec::with_capacity(count);
+        for (index, entry) in entries.iter().enumerate() {
+            bucket_starts.resize(entry.id.bucket(count) + 1, index);
+        }
+        bucket_starts.resize(count, entries.len());
         Self {
             entries,
+            bucket_starts,
             shard,
             strays: HashMap::new(),
             records_without_row: 0,
@@ -93,8 +104,11 @@ impl Ledger {
     }
 
     fn rows_with_id(&mut self, id: IdHash) -> &mut [Entry] {
-        let start = self.entries.partition_point(|entry| entry.id < id);
+        let bucket = self.bucket_starts.get(id.bucket(self.bucket_starts.len()));
+        let start = bucket.copied().unwrap_or_default();
         let rest = self.entries.get_mut(start..).unwrap_or_default();
+        let smaller = rest.iter().take_while(|entry| entry.id < id).count();
+        let rest = rest.get_mut(smaller..).unwrap_or_default();
         let count = rest.iter().take_while(|entry| entry.id == id).count();
         rest.get_mut(..count).unwrap_or_default()
     }
@@ -255,6 +269,19 @@ mod tests {
             let (counts, absent) = close(ledger(rows, records));
             let result = (counts.delivered, absent.get(&digest("1=a")).copied());
             assert_eq!(result, (delivered, near_match), "{rows:?} {records:?}");
+        }
+    }
+
+    #[test]
+    fn every_row_is_found_in_ledgers_of_any_size() {
+        for size in [0, 1, 3, 4, 5, 1000] {
+            let records: Vec<String> = (0..=size).map(|id| format!("{id}=a")).collect();
+            let records: Vec<&str> = records.iter().map(String::as_str).collect();
+            let (counts, absent) = close(ledger(&records[1..], &records));
+            assert_eq!(
+                (counts.delivered, counts.unknown, absent.len()),
+                (size, 1, 0)
+            );
         }
     }
 

@@ -27,6 +27,11 @@ impl IdHash {
         Some(Self(FixedState::default().hash_one(row)))
     }
 
+    /// Returns which of `count` equal ranges of hashes contains this one.
+    pub(crate) fn bucket(self, count: usize) -> usize {
+        ((u128::from(self.0) * count as u128) >> u64::BITS) as usize
+    }
+
     /// Returns whether the hash belongs to the given shard, out of the given number of shards.
     pub(crate) fn is_in_shard(self, shard: u64, shard_count: u64) -> bool {
         self.0.checked_rem(shard_count).unwrap_or_default() == shard
