@@ -412,6 +412,8 @@ impl<'c> Relay<'c> for WalConnector<'c> {
             }
             self.producer.close().await;
         }
+        // Another instance may be the next to read the slot.
+        self.save_slot_position().await;
         self.status.set_starting();
     }
 

@@ -102,6 +102,19 @@ impl Gap {
         self.tables.is_empty() || self.tables.contains(&table.to_string())
     }
 
+    /// Adds a definite gap that was found at the same time.
+    pub(super) fn combine(&mut self, other: Self) {
+        self.cause = match self.is_tentative {
+            true => other.cause,
+            false => format!("{}, and {}", self.cause, other.cause),
+        };
+        if other.since.lsn < self.since.lsn {
+            self.since = other.since;
+        }
+        self.moved_to = self.moved_to.filter(|_| !self.is_tentative);
+        (self.is_tentative, self.was_read) = (false, false);
+    }
+
     /// Extends this gap to the end of a later one.
     pub(super) fn absorb(&mut self, later: Self) {
         if !self.is_tentative {

@@ -183,9 +183,9 @@ impl Tracker {
         let is_own = slot.holder.is_some() && slot.holder == self.backend_pid;
         let is_other_relay = slot.is_held_by_relay && !is_own && self.phase != Phase::Connecting;
         let is_reader = occasion != Occasion::Check || is_own && self.is_streaming();
-        let mut opened = Vec::new();
+        let (mut slot_gap, mut publication_gap) = (None, None);
         if let Occasion::Start { is_takeover } = occasion {
-            opened.extend(self.check_slot(slot, now, is_takeover));
+            slot_gap = self.check_slot(slot, now, is_takeover);
             self.phase = Phase::Connecting;
         }
         if is_other_relay {
@@ -193,10 +193,20 @@ impl Tracker {
         }
         let is_vouched = publication.is_some_and(|publication| {
             if is_reader || self.fingerprint.is_none() && predates_slot {
-                opened.extend(self.check_publication(publication, now, predates_slot));
+                publication_gap = self.check_publication(publication, now, predates_slot);
             }
             self.fingerprint.as_ref() == Some(&publication.fingerprint)
         });
+        // Two causes for the same rows are one gap.
+        if let Some(gap) = &mut slot_gap
+            && let Some(other) = publication_gap.take_if(|other| {
+                !other.is_tentative && self.tables.iter().all(|(_, table)| other.covers(table))
+            })
+        {
+            gap.combine(other);
+        }
+        let gaps = slot_gap.into_iter().chain(publication_gap);
+        let opened: Vec<Gap> = gaps.map(|gap| self.open(gap, now)).collect();
         if occasion != Occasion::Check || !opened.is_empty() {
             self.checkpoint_target = Some(now.log_end.offset());
         }
@@ -264,7 +274,7 @@ impl Tracker {
             Suspicion::Definite => skipped.is_some(),
         };
         let (name, from, to) = (&self.settings.slot, known.confirmed, slot.confirmed);
-        let gap = Gap {
+        Some(Gap {
             cause: format!(
                 "replication slot {name} was moved or recreated between {from} and {to}"
             ),
@@ -277,8 +287,7 @@ impl Tracker {
             is_tentative,
             skipped,
             ..Gap::default()
-        };
-        Some(self.open(gap, now))
+        })
     }
 
     fn check_publication(
@@ -308,7 +317,7 @@ impl Tracker {
             0 => format!("before {}", now.log_end),
             lsn => format!("between {} and {}", Lsn::new(lsn), now.log_end),
         };
-        let gap = Gap {
+        Some(Gap {
             cause: format!(
                 "publication {} was changed {period}",
                 self.settings.publication
@@ -319,8 +328,7 @@ impl Tracker {
             since,
             is_tentative: suspicion == Suspicion::Tentative,
             ..Gap::default()
-        };
-        Some(self.open(gap, now))
+        })
     }
 
     /// Adds a gap that ends now, and returns it.
@@ -391,13 +399,15 @@ impl Tracker {
         self.checkpoint(mark).filter(|_| is_due)
     }
 
-    /// Returns the checkpoint to store at shutdown, unless another process has taken over.
+    /// Returns the checkpoint to store at a shutdown or pause, unless another process has taken over.
     pub(super) fn final_checkpoint(&self, now: &Observation) -> Option<(Checkpoint, SlotRecord)> {
         let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
         let anchor = self.anchor.as_ref().filter(|_| self.is_anchor_own)?;
         // The server may not have noticed yet that the stream is closed.
         let is_free = slot.holder.is_none() || slot.holder == self.backend_pid;
-        if !is_free || !self.can_store || slot.confirmed > anchor.confirmed {
+        let mut stored = self.stored.record.iter();
+        let is_stored = stored.any(|it| it.is_last && it.confirmed == anchor.confirmed);
+        if !is_free || !self.can_store || is_stored || slot.confirmed > anchor.confirmed {
             return None;
         }
         let is_vouched =

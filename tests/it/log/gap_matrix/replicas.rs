@@ -36,6 +36,10 @@ impl Replicas {
         let setup = configure(database, case);
         let output = setup.run_command("setup", &["--apply", "--as", &url]);
         output.assert_exit(0, &[]);
+        if case.has_cleanup {
+            let grant = format!("GRANT DELETE ON outbox TO {}", database.name);
+            database.execute(&grant).await;
+        }
         let replicas = Self {
             active: setup.start().await,
             standby: case.has_standby.then(|| configure(database, case).spawn()),

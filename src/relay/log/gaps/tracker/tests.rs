@@ -302,6 +302,16 @@ fn audit_after_crash_leaves_out_the_rows_of_an_open_gap() {
 }
 
 #[test]
+fn publication_change_after_crash_is_one_gap() {
+    let mut server = Server::new(true);
+    drop(server.run());
+    server.set_holder(None);
+    server.republish_outbox();
+    assert_eq!(server.observe(&mut process(2), START), [false]);
+    assert!(server.stored.gaps.open[0].cause.starts_with("publication"));
+}
+
+#[test]
 fn idle_process_stops_writing_checkpoints() {
     let mut server = Server::new(true);
     let mut process = server.run();
