@@ -255,7 +255,8 @@ mod tests {
     #[test]
     fn record_proves_one_row_with_same_content_and_connector() {
         assert_eq!(size_of::<Entry>(), 16);
-        let cases: [(&[&str], &[&str], u64, Option<NearMatch>); 8] = [
+        type Events = &'static [&'static str];
+        let cases: [(Events, Events, u64, Option<NearMatch>); 8] = [
             (&["1=a"], &["1=a", "1=a", "2=a"], 1, None),
             (&["1=a"], &["1=b"], 0, Some(NearMatch::OtherContent)),
             (&["1=a"], &["1=a?", "1=b?"], 0, Some(NearMatch::None)),

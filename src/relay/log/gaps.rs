@@ -251,7 +251,9 @@ impl Gaps {
         let tracker = self.tracker();
         let gaps = tracker.gaps().filter(|gap| !gap.is_tentative);
         let views = gaps.map(|gap| gap.view(&self.0.config, tracker.can_store));
-        self.0.status.set_gaps(views.collect(), tracker.can_store);
+        // A publication that does not exist yet will belong to the role that creates it.
+        let is_stored = tracker.can_store || !tracker.has_read_comment;
+        self.0.status.set_gaps(views.collect(), is_stored);
         if tracker.is_streaming() && tracker.gaps().next().is_some() {
             self.0.has_work.notify_one();
         }

@@ -70,7 +70,7 @@ pub(super) struct Tracker {
     checkpoint_target: Option<u64>,
     /// The event that stopped the stream, which `outboxd skip` may then pass.
     pub(super) poison_event: Option<String>,
-    has_read_comment: bool,
+    pub(super) has_read_comment: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
