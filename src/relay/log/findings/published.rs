@@ -180,13 +180,9 @@ mod tests {
                 findings[0]
             );
         }
-        assert!(
-            findings[1]
-                .to_string()
-                .contains(&format!("{add_table_sql};")),
-            "{}",
-            findings[1]
-        );
+        let filter_warning = findings[1].to_string();
+        assert!(filter_warning.contains("only the rows of table"));
+        assert!(!filter_warning.contains("ADD TABLE"), "{filter_warning}");
 
         assert_single_finding(
             &findings_for_unpublished(Some(Generated::Publishable), false),
