@@ -55,6 +55,7 @@ pub(in crate::relay) struct WalConnector<'c> {
     consecutive_timeouts: u32,
     /// Whether any attempt has started streaming.
     has_streamed: bool,
+    has_streamed_since_reset: bool,
     /// The PID of the last stream's server process.
     last_backend_pid: Option<i32>,
     /// Whether the slot was released since the last attempt. If another client acquired the slot
@@ -96,6 +97,7 @@ impl<'c> WalConnector<'c> {
             session_timeout: WAL_SENDER_TIMEOUT,
             consecutive_timeouts: 0,
             has_streamed: false,
+            has_streamed_since_reset: false,
             last_backend_pid: None,
             has_waited_for_slot: false,
             suspects: None,
@@ -164,6 +166,7 @@ impl<'c> WalConnector<'c> {
         let backend_pid = stream.backend_pid();
         self.last_backend_pid = Some(backend_pid);
         self.gaps.on_connected(backend_pid);
+        self.has_streamed_since_reset = true;
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));
         let health = DeliveryHealth::start_stream(
@@ -413,7 +416,9 @@ impl<'c> Relay<'c> for WalConnector<'c> {
             self.producer.close().await;
         }
         // Another instance may be the next to read the slot.
-        self.save_slot_position().await;
+        if std::mem::take(&mut self.has_streamed_since_reset) {
+            self.save_slot_position().await;
+        }
         self.status.set_starting();
     }
 
