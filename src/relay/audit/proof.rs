@@ -97,7 +97,7 @@ pub(in crate::relay) fn connector_name(config: &Common) -> String {
     config.topic_prefix.clone()
 }
 
-pub(in crate::relay) fn is_uuid(id: &[u8]) -> bool {
+pub(super) fn is_uuid(id: &[u8]) -> bool {
     uuid::Uuid::try_parse_ascii(id).is_ok()
 }
 

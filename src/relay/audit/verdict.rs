@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use super::CLOCK_SKEW_MS;
 use super::ledger::NearMatch;
-use super::proof::Digest;
+use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, Output};
 use crate::model::OutgoingRecord;
 use crate::relay::event::ids::IdSet;
@@ -122,6 +122,9 @@ impl Judge<'_> {
                 Some(_) => Some(Doubt::Compacted),
                 None => Some(Doubt::MayBeCompacted),
             }
+        } else if near_match == NearMatch::OtherContent && is_uuid(row.id) {
+            // No other event has this id, so that record is an earlier version of the row.
+            Some(Doubt::OtherContent)
         } else if self.is_unsent && !was_streamed {
             None
         } else if self.topics.is_none() {

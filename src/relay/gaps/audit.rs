@@ -14,7 +14,6 @@ use crate::relay::event::ids::IdHash;
 use crate::relay::log::gaps::{AuditResult, Gap, Gaps, Scope};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection};
-use crate::sink::SinkOptions;
 use crate::source::postgres::{Database, OutboxFacts, RowCondition, StoredRow, written_before};
 
 /// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
@@ -293,14 +292,13 @@ fn restrict(rows: &mut Replay, range: Option<(u32, Option<u32>)>, gap: &Gap) {
 /// Returns what the gap and the stream imply about the gap's rows.
 fn assume(config: &Config, gap: &Gap, may_be_older: bool, stream: Option<&Gaps>) -> Assumptions {
     let (streamed, is_complete) = stream.map(|gaps| gaps.streamed_during(gap)).unzip();
-    // Rows that are streamed from now on are not in that list, so only their topic can prove them.
-    let can_prove_later_rows = !may_be_older || matches!(config.sink, SinkOptions::Kafka(_));
     let has_delivery_timestamps = config.router.timestamp_column.is_none();
     Assumptions {
         sent_after: gap.since.time.filter(|_| has_delivery_timestamps),
         new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
         streamed: streamed.unwrap_or_default(),
-        is_rest_unsent: is_complete == Some(true) && can_prove_later_rows,
+        // An updated row may no longer match the event that was streamed.
+        is_rest_unsent: is_complete == Some(true) && !may_be_older,
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
         tolerates_unreadable: true,
     }
