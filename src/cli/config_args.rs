@@ -26,6 +26,16 @@ pub(super) struct ConfigArgs {
     overrides: Vec<String>,
 }
 
+/// Arguments that locate the connector configuration.
+#[derive(Debug, Args)]
+pub(super) struct ConnectorArgs {
+    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
+    #[arg(value_name = "FILE")]
+    pub(super) connector: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) sources: ConfigArgs,
+}
+
 /// An error that occurs while loading the configuration.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {

@@ -1,11 +1,9 @@
 //! `outboxd gaps`: lists and closes the gaps in a WAL stream.
 
-use std::path::PathBuf;
-
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
-use super::config_args::ConfigArgs;
+use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
 use super::events::timestamp::format_millis;
 use super::{Exit, print_error, print_line, try_block_on};
@@ -32,15 +30,6 @@ enum GapsCommand {
     ///
     /// Exit codes: 0 closed; 1 the gap is not open; 2 invalid configuration.
     Close(CloseArgs),
-}
-
-#[derive(Debug, Args)]
-struct ConnectorArgs {
-    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
-    #[arg(value_name = "FILE")]
-    connector: Option<PathBuf>,
-    #[command(flatten)]
-    sources: ConfigArgs,
 }
 
 #[derive(Debug, Args)]

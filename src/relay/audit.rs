@@ -19,7 +19,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use find::{Absence, Whereabouts, WrittenRow};
 pub(super) use rows::id_column;
@@ -48,6 +48,12 @@ pub(super) const CLOCK_SKEW_MS: i64 = 10 * 60 * 1000;
 pub(super) const TIME_ZONE_MS: i64 = 14 * 60 * 60 * 1000;
 /// The time without a response from the brokers after which a read fails.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Converts a time to the unit of record timestamps.
+pub(super) fn unix_millis(time: SystemTime) -> i64 {
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
+}
 
 /// The result of comparing outbox rows with their topics.
 pub struct Audit {

@@ -19,7 +19,7 @@ mod proof;
 mod survey;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ use progress::TopicProgress;
 use survey::{CleanupTable, Surveyor};
 
 use super::audit::proof::connector_name;
-use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error};
+use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error, unix_millis};
 use super::error::RelayError;
 use crate::config::{Config, PoisonPolicy};
 use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
@@ -275,9 +275,4 @@ fn report_lost_records(
              the topic's retention period, or delete rows by age with sql/cleanup.sql."
         );
     }
-}
-
-fn unix_millis(time: SystemTime) -> i64 {
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
 }

@@ -1,14 +1,12 @@
 //! `outboxd dead`: lists, retries and discards the dead rows of a polled outbox.
 
-use std::path::PathBuf;
-
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::BLOCKED_CHANGE_FIX;
 use super::records::escape_line;
-use crate::cli::config_args::ConfigArgs;
+use crate::cli::config_args::ConnectorArgs;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::{PollConfig, RelayMode};
 use crate::relay::{PolledOutboxes, RelayError};
@@ -39,16 +37,6 @@ enum DeadCommand {
     ///
     /// Exit codes: 0 success; 1 row not found; 2 invalid configuration.
     Discard(DiscardArgs),
-}
-
-/// Arguments that locate the connector configuration.
-#[derive(Debug, Args)]
-struct ConnectorArgs {
-    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
-    #[arg(value_name = "FILE")]
-    connector: Option<PathBuf>,
-    #[command(flatten)]
-    sources: ConfigArgs,
 }
 
 #[derive(Debug, Args)]

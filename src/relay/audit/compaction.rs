@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow::Continue;
-use std::time::UNIX_EPOCH;
+use std::time::SystemTime;
 
 use super::ledger::NearMatch;
 use super::proof::{Digest, Evidence, hash};
-use super::read_error;
 use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
 use super::verdict::Judge;
+use super::{read_error, unix_millis};
 use crate::config::AnyConfig;
 use crate::relay::error::RelayError;
 use crate::relay::replay::{Replay, Selection};
@@ -79,8 +79,7 @@ pub(super) async fn find_superseded(
     let (latest, _) = read.await.map_err(read_error)?;
     let latest_of = |row: &Candidate| latest.get(&row.key).and_then(Option::as_ref);
 
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    let tombstones_since = i64::try_from(now).unwrap_or(i64::MAX) - TOMBSTONE_RETENTION_MS;
+    let tombstones_since = unix_millis(SystemTime::now()) - TOMBSTONE_RETENTION_MS;
     candidates.retain(|row| match latest_of(row) {
         Some(record) => record.timestamp.is_none() || record.timestamp >= row.earliest_time,
         // A tombstone removes the records of its key, and is then removed itself.

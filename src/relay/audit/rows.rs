@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::time::UNIX_EPOCH;
+use std::time::SystemTime;
 
 use super::ledger::{Entry, Ledger, Shard};
 use super::proof::Digest;
-use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS};
+use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
 use crate::config::AnyConfig;
 use crate::convert;
 use crate::model::{Lsn, OutgoingRecord, Relation, TypeOid, Value};
@@ -223,8 +223,7 @@ pub(super) async fn survey(
     shard: &mut Shard,
 ) -> Result<(Survey, Ledger), RelayError> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    let now = i64::try_from(now).unwrap_or(i64::MAX);
+    let now = unix_millis(SystemTime::now());
     for_all_rows(config, rows, |row| {
         survey.rows += 1;
         match &row.output {

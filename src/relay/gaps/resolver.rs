@@ -9,6 +9,7 @@ use tracing::Instrument;
 
 use super::audit::{GapAudit, Progress};
 use crate::config::Config;
+use crate::convert::STACK_BYTES;
 use crate::model::{ErrorChain, ErrorClass, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::RelayError;
@@ -17,9 +18,6 @@ use crate::relay::log::gaps::{AuditResult, Gap, Gaps};
 /// The bounds of the delay between audits of a gap. It doubles, because each audit scans a table.
 const MIN_DELAY: Duration = Duration::from_secs(10);
 const MAX_DELAY: Duration = Duration::from_secs(3600);
-
-/// The stack that converting the deepest JSON payload needs.
-const STACK_SIZE: usize = 8 * 1024 * 1024;
 
 #[derive(Clone)]
 struct Resolver {
@@ -104,7 +102,7 @@ impl Resolver {
             // The receiver is gone if the connector has stopped.
             let _ = sender.send(result.map(|()| schedule));
         };
-        let thread = std::thread::Builder::new().stack_size(STACK_SIZE);
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
         thread.spawn(audit).map_err(RelayError::Runtime)?;
         receiver.await.unwrap_or(Err(RelayError::Overdue))
     }
