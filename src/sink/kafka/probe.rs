@@ -47,8 +47,8 @@ impl KafkaProbe {
         }
     }
 
-    /// Checks that a broker is reachable. A delivery since the previous check counts as success;
-    /// otherwise a request is sent. Blocks for at most `timeout`.
+    /// Checks that a broker is reachable. A delivery since the previous check or during this one
+    /// counts as success; otherwise a request is sent. Blocks for at most `timeout`.
     ///
     /// # Errors
     /// Returns a message if no broker responded or the producer has been closed.
@@ -71,6 +71,8 @@ impl KafkaProbe {
                 }
                 Ok(())
             }
+            // If this delivery were left for the next check, it would end the outage just reported.
+            Err(_) if self.reports.take_delivered() => Ok(()),
             Err(error) => {
                 let cutoff = Instant::now().checked_sub(MAX_ERROR_AGE);
                 let recent_error = || producer.context().last_error(cutoff?);
