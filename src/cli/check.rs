@@ -15,7 +15,7 @@ use crate::relay::{
     inspect_server,
 };
 use crate::sink::{self, ServiceBusOptions, SinkOptions};
-use crate::source::postgres::{Database, Facts, SnapshotMode, try_replication_login};
+use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
 
 /// Timeout for broker requests.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -218,7 +218,7 @@ async fn check_preexisting_rows(
     if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
         return findings;
     }
-    for outbox in &facts.stream.tables {
+    for outbox in outboxes_with_data(database, facts).await {
         // If the table cannot be read, the missing privilege has already been reported.
         if let Ok(true) = database.has_rows(&outbox.table).await {
             findings.push(findings::existing_rows_warning(&outbox.table.name));
@@ -227,10 +227,17 @@ async fn check_preexisting_rows(
     findings
 }
 
+/// Returns the outboxes that may have rows.
+async fn outboxes_with_data<'f>(database: &Database, facts: &'f Facts) -> Vec<&'f OutboxFacts> {
+    let outboxes = &facts.stream.tables;
+    let with_data = database.outboxes_with_data(outboxes).await;
+    with_data.unwrap_or_else(|_| outboxes.iter().collect())
+}
+
 /// Samples the routing column. Unreadable tables are skipped; they have already been reported.
 async fn sample_route_values(database: &Database, facts: &Facts, config: &Config) -> Vec<String> {
     let mut values = Vec::new();
-    for outbox in &facts.stream.tables {
+    for outbox in outboxes_with_data(database, facts).await {
         let column = &config.router.route_column;
         values.extend(
             database

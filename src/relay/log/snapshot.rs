@@ -13,7 +13,6 @@ use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{RowSelection, Snapshot, SourceOptions, remember_slot};
-use crate::source::table::OutboxFacts;
 use crate::translate::EventTranslator;
 
 /// The interval between progress messages.
@@ -101,19 +100,19 @@ impl InitialSnapshot<'_> {
         sent_rows: &mut u64,
     ) -> Result<(), RelayError> {
         let publication = self.prepared.publication.as_ref();
-        let selections = self.prepared.tables.iter().map(|outbox| RowSelection {
+        let outboxes = snapshot
+            .rows()
+            .session()
+            .outboxes_with_data(&self.prepared.tables)
+            .await?;
+        let selections = outboxes.iter().map(|outbox| RowSelection {
             conditions: Vec::from_iter(
                 publication.and_then(|publication| publication.row_filter(outbox)),
             ),
             order_by: self.source.snapshot_order.clone(),
         });
         let selections: Vec<RowSelection> = selections.collect();
-        let tables: Vec<_> = self
-            .prepared
-            .tables
-            .iter()
-            .map(OutboxFacts::to_table)
-            .collect();
+        let tables: Vec<_> = outboxes.iter().map(|outbox| outbox.to_table()).collect();
         let sender = EventSender {
             delivery,
             translator,

@@ -62,13 +62,14 @@ fn format_sql_target(table: &TableName, is_partitioned: bool) -> String {
 /// Overrides role, database and server settings that could terminate, delay or block outboxd's
 /// statements. Queries fail instead of omitting rows that a row-level security policy hides. Writes
 /// do not wait for synchronous standbys, because they would hang if one is unavailable. Constants
-/// in row filters are printed in a format that every session parses the same way.
+/// in row filters are printed in a format that every session parses the same way. JIT compilation
+/// would take longer than the catalog queries themselves.
 const SESSION_SETTINGS: &str = "SELECT pg_catalog.set_config(name, value, false) FROM (VALUES
      ('row_security', 'off'), ('idle_session_timeout', '0'), ('idle_in_transaction_session_timeout', '0'),
      ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'),
      ('standard_conforming_strings', 'on'), ('synchronous_commit', 'local'),
      ('default_transaction_isolation', 'read committed'), ('default_transaction_read_only', 'off'),
-     ('DateStyle', 'ISO'), ('IntervalStyle', 'postgres'), ('extra_float_digits', '1')
+     ('DateStyle', 'ISO'), ('IntervalStyle', 'postgres'), ('extra_float_digits', '1'), ('jit', 'off')
  ) AS pinned (name, value) WHERE pg_catalog.current_setting(name, true) IS NOT NULL";
 
 /// The channel on which a polled table's trigger sends notifications of new rows.
@@ -181,7 +182,7 @@ impl Database {
         statement_timeout: Duration,
     ) -> Result<(), SourceError> {
         let sql = format!(
-            "{TEXT_FORMAT_SETTINGS} SET statement_timeout = {}; SET synchronous_commit = off; SET enable_seqscan = off; SET jit = off;
+            "{TEXT_FORMAT_SETTINGS} SET statement_timeout = {}; SET synchronous_commit = off; SET enable_seqscan = off;
              SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3;
              SET tcp_user_timeout = 15000; LISTEN {NOTIFICATIONS}",
             statement_timeout.as_millis()

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::database::TestDatabase;
+use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
@@ -95,4 +95,27 @@ async fn open_transaction_increases_retained_wal_but_not_lag() {
     assert!(number("confirmed_lag_bytes") < 10_000_000, "{status}");
     open.batch_execute("ROLLBACK").await.unwrap();
     assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn decoding_error_is_reported_with_its_cause() {
+    let mut database = TestDatabase::empty(Services::shared()).await;
+    let (name, server) = (
+        &database.name,
+        connect(database.services.pg_port, "postgres").await,
+    );
+    execute(&server, &format!("DROP DATABASE {name} WITH (FORCE)")).await;
+    let create = format!("CREATE DATABASE {name} ENCODING WIN1252 LOCALE 'C' TEMPLATE template0");
+    execute(&server, &create).await;
+    database.reconnect().await;
+    database.execute(OUTBOX_DDL).await;
+    let setup = Setup::new(&database);
+    assert_eq!(setup.start().await.stop().await, 0);
+    database.wait_until_slot_is_free().await;
+    // This byte has no equivalent in UTF-8.
+    database
+        .execute(r"INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'CLM-1', E'\235')")
+        .await;
+    let reason = status_json(&setup)["pending_events_unknown"].to_string();
+    assert!(reason.contains("WIN1252"), "{reason}");
 }

@@ -121,7 +121,7 @@ impl Drop for Standby {
 
 /// The lock simulates a running VACUUM FULL or ALTER TABLE.
 #[tokio::test(flavor = "multi_thread")]
-async fn startup_reports_process_that_locks_outbox() {
+async fn first_start_reports_process_that_locks_outbox() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let lock_holder = database.open_session().await;
     lock_holder
@@ -129,7 +129,7 @@ async fn startup_reports_process_that_locks_outbox() {
         .await
         .expect("lock the table");
     let mut outboxd = Setup::new(&database).spawn();
-    let expected = "The query for the outbox tables' columns is blocked by the server process";
+    let expected = "is blocked by the server process";
     outboxd.wait_for_log(expected).await;
     assert!(outboxd.wait_for_ready_status(503).await.contains(expected));
     lock_holder
@@ -140,7 +140,7 @@ async fn startup_reports_process_that_locks_outbox() {
     outboxd.wait_for_ready_status(200).await;
 }
 
-/// Periodic checks of the outbox block on a long ALTER TABLE like any other query. If outboxd
+/// Periodic checks block on a VACUUM FULL of a system catalog like any other query. If outboxd
 /// simply abandoned those sessions, each of them would keep waiting on the server.
 #[tokio::test(flavor = "multi_thread")]
 async fn blocked_checks_do_not_accumulate_sessions() {
@@ -149,7 +149,7 @@ async fn blocked_checks_do_not_accumulate_sessions() {
     let mut outboxd = Setup::new(&database).start().await;
     let lock_holder = database.open_session().await;
     lock_holder
-        .batch_execute("BEGIN; LOCK TABLE outbox")
+        .batch_execute("BEGIN; LOCK TABLE pg_policy")
         .await
         .expect("lock the table");
     eventually("the server cancels a blocked check", async || {

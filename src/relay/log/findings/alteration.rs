@@ -3,6 +3,8 @@
 //! Each statement makes only the change that its finding requires, because other subscribers may
 //! use the publication.
 
+use std::collections::HashSet;
+
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::TableName;
@@ -13,12 +15,12 @@ use crate::source::postgres::{
 /// Returns whether the publication contains only this connector's outboxes, so that a
 /// publication-wide change affects no other table.
 pub(super) fn has_only_outboxes(publication: &PublicationFacts, stream: &StreamFacts) -> bool {
-    let is_outbox = |table: &PublishedTable| {
-        stream.tables.iter().any(|outbox| {
-            let mut partitions = outbox.partitions.iter();
-            outbox.table.name == table.name || partitions.any(|p| p.name == table.name)
-        })
-    };
+    let names = stream.tables.iter().flat_map(|outbox| {
+        let partitions = outbox.partitions.iter().map(|partition| &partition.name);
+        partitions.chain([&outbox.table.name])
+    });
+    let names: HashSet<&TableName> = names.collect();
+    let is_outbox = |table: &PublishedTable| names.contains(&table.name);
     !publication.all_tables && publication.tables.iter().all(is_outbox)
 }
 

@@ -1,5 +1,7 @@
 //! Catalog queries for column types and defaults.
 
+use std::collections::HashMap;
+
 use crate::model::{ColumnFacts, ColumnType, RelationId, TableFacts, TypeOid};
 use crate::source::postgres::{Database, SourceError};
 
@@ -9,7 +11,7 @@ WITH RECURSIVE behind AS (
     SELECT a.attnum, a.attname, a.attrelid, a.attnotnull, a.attgenerated,
            a.atttypid AS type, a.atttypmod AS modifier
     FROM pg_catalog.pg_attribute a
-    WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
+    WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped
   UNION ALL
     SELECT b.attnum, b.attname, b.attrelid, b.attnotnull, b.attgenerated, t.typbasetype,
            CASE WHEN b.modifier = -1 THEN t.typtypmod ELSE b.modifier END
@@ -17,10 +19,11 @@ WITH RECURSIVE behind AS (
 )
 SELECT b.attname, b.type, b.modifier, b.attnotnull,
        b.attnum = ANY (coalesce(k.conkey, '{}')) AS in_primary_key,
-       CASE WHEN b.attgenerated = '' THEN pg_catalog.pg_get_expr(d.adbin, d.adrelid) END,
+       CASE WHEN b.attgenerated = '' THEN pg_catalog.pg_get_expr(d.adbin, 0) END,
        t.typname, t.typtype::text, coalesce(e.oid, 0::oid), e.typname, coalesce(e.typtype, '-')::text,
        ARRAY(SELECT l.enumlabel::text FROM pg_catalog.pg_enum l
-             WHERE l.enumtypid = coalesce(e.oid, t.oid) ORDER BY l.enumsortorder)
+             WHERE l.enumtypid = coalesce(e.oid, t.oid) ORDER BY l.enumsortorder),
+       b.attrelid
 FROM behind b
 JOIN pg_catalog.pg_type t ON t.oid = b.type AND t.typtype <> 'd'
 LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem AND t.typcategory = 'A'
@@ -33,12 +36,18 @@ impl Database {
     /// # Errors
     /// Fails if the catalog cannot be read.
     pub async fn table_facts(&self, id: RelationId) -> Result<TableFacts, SourceError> {
+        let mut tables = self.tables_facts(&[id]).await?;
+        Ok(tables.remove(&id).unwrap_or_default())
+    }
+
+    /// Reads the metadata of several tables' columns with one statement.
+    pub(crate) async fn tables_facts(
+        &self,
+        ids: &[RelationId],
+    ) -> Result<HashMap<RelationId, TableFacts>, SourceError> {
+        let ids: Vec<u32> = ids.iter().map(|id| id.0).collect();
         let rows = self
-            .query(
-                "reading the outbox table's columns",
-                COLUMNS_QUERY,
-                &[&id.0],
-            )
+            .query("reading the outbox table's columns", COLUMNS_QUERY, &[&ids])
             .await?;
         let columns = rows.iter().map(|row| {
             let modifier = row.get(2);
@@ -65,9 +74,16 @@ impl Database {
                 in_primary_key: row.get(4),
                 constant_default: default.as_deref().and_then(parse_constant),
             };
-            (row.get(0), facts)
+            (RelationId(row.get(12)), (row.get(0), facts))
         });
-        Ok(columns.collect())
+        let mut tables = HashMap::<_, Vec<_>>::new();
+        for (table, column) in columns {
+            tables.entry(table).or_default().push(column);
+        }
+        let tables = tables.into_iter();
+        Ok(tables
+            .map(|(id, columns)| (id, columns.into_iter().collect()))
+            .collect())
     }
 }
 

@@ -2,10 +2,15 @@
 //!
 //! This module only collects facts; `relay::findings` evaluates them.
 //!
+//! The number of statements does not depend on the number of tables, and a lock on a table does not
+//! delay them.
+//!
 //! Catalog views differ between versions, so wide views are read as JSON with optional keys.
 
+mod outbox;
 mod pending;
 mod publication;
+mod published_tables;
 mod role;
 mod server;
 mod slot;
@@ -22,7 +27,7 @@ pub use table::OtherTable;
 use crate::model::TableName;
 use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::{Database, Server, SourceError, SourceOptions, UnmatchedEntry};
-use crate::source::table::OutboxFacts;
+use crate::source::table::{CapturedTable, OutboxFacts};
 
 /// The `application_name` of every outboxd session.
 pub const APPLICATION_NAME: &str = "outboxd";
@@ -113,8 +118,10 @@ impl Database {
         slot: Option<SlotFacts>,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
+        // In this order, a table that is created and published at once never appears unpublished.
+        let all_tables = self.tables().await?;
         let publication = self.publication_facts(options, role).await?;
-        self.collect_table_facts(options, slot, publication, role)
+        self.collect_table_facts(options, all_tables, slot, publication, role)
             .await
     }
 
@@ -128,23 +135,29 @@ impl Database {
         options: &SourceOptions,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
-        self.collect_table_facts(options, None, None, role).await
+        let all_tables = self.tables().await?;
+        self.collect_table_facts(options, all_tables, None, None, role)
+            .await
     }
 
     async fn collect_table_facts(
         &self,
         options: &SourceOptions,
+        all_tables: Vec<CapturedTable>,
         slot: Option<SlotFacts>,
-        publication: Option<PublicationFacts>,
+        mut publication: Option<PublicationFacts>,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
-        let (filter, all_tables) = (&options.tables, self.tables().await?);
         let names: Vec<&TableName> = all_tables.iter().map(|table| &table.name).collect();
-        let unmatched = filter
+        let unmatched = options
+            .tables
             .unmatched(&names)
             .map_err(|error| SourceError::Unusable(error.to_string()))?;
         let classification = self.outbox_facts(all_tables, options, publication.as_ref(), role);
         let (mut tables, others) = classification.await?;
+        if let Some(publication) = &mut publication {
+            self.load_row_filters(options, publication, &tables).await?;
+        }
         for outbox in &mut tables {
             publication::mark_published(outbox, publication.as_ref());
         }

@@ -56,8 +56,8 @@ pub(in crate::source::postgres) fn lock_waits(
     )
 }
 
-/// Collects the server facts. A table lock (ALTER TABLE, VACUUM FULL) prevents the table's columns
-/// from being read, in which case the lock holder is reported through the callback.
+/// Collects the server facts. If a lock on a system catalog, or on an outbox with a row filter, delays
+/// this, the lock holder is reported through the callback.
 ///
 /// # Errors
 /// Fails if a query fails.

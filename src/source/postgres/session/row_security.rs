@@ -1,5 +1,6 @@
 //! Detection of row-level security policies that hide outbox rows.
 
+use std::collections::HashMap;
 use std::fmt;
 
 use postgres_protocol::escape::escape_identifier;
@@ -45,27 +46,30 @@ impl fmt::Display for HiddenRows {
     }
 }
 
-/// Evaluates a table's policies. This is needed because `row_security = off` raises an error
-/// whenever a policy applies, even one that permits every row.
+/// Evaluates the tables' policies. This is needed because `row_security = off` raises an error
+/// whenever a policy applies, even one that permits every row. Only constants are deparsed, because
+/// other expressions would need a lock on the table.
 const POLICIES_QUERY: &str = "
 SELECT r.rolname::text,
        c.relrowsecurity AND NOT r.rolsuper AND NOT r.rolbypassrls
            AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')),
        coalesce(bool_or(p.polpermissive AND p.passes), false),
        coalesce(bool_or(NOT p.polpermissive AND NOT p.passes), false),
-       coalesce(array_agg(p.polname::text ORDER BY p.polname) FILTER (WHERE NOT p.passes), '{}')
+       coalesce(array_agg(p.polname::text ORDER BY p.polname) FILTER (WHERE NOT p.passes), '{}'),
+       c.oid
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_roles r ON r.rolname = coalesce($2::text, current_user::text)
 LEFT JOIN LATERAL (
     SELECT polname, polpermissive,
            CASE WHEN polqual IS NULL THEN NOT polpermissive
-                ELSE pg_catalog.pg_get_expr(polqual, polrelid) = 'true' END AS passes
+                WHEN polqual::text LIKE '{CONST %' THEN pg_catalog.pg_get_expr(polqual, 0) = 'true'
+                ELSE false END AS passes
     FROM pg_catalog.pg_policy
     WHERE polrelid = c.oid AND polcmd IN ('r', '*')
       AND EXISTS (SELECT FROM unnest(polroles) AS named (role)
                   WHERE role = 0 OR pg_catalog.pg_has_role(r.oid, role, 'USAGE'))
 ) p ON true
-WHERE c.oid = $1
+WHERE c.oid = ANY ($1) AND c.relrowsecurity
 GROUP BY c.oid, r.oid, r.rolname, r.rolsuper, r.rolbypassrls, c.relrowsecurity, c.relforcerowsecurity, c.relowner";
 
 impl Database {
@@ -75,22 +79,34 @@ impl Database {
         table: RelationId,
         role: Option<&str>,
     ) -> Result<RowSecurity, SourceError> {
+        let mut tables = self.tables_row_security(&[table], role).await?;
+        Ok(tables.remove(&table).unwrap_or_default())
+    }
+
+    /// Like [`Self::row_security`], with one statement. Omits the tables on which it has no effect.
+    pub(super) async fn tables_row_security(
+        &self,
+        tables: &[RelationId],
+        role: Option<&str>,
+    ) -> Result<HashMap<RelationId, RowSecurity>, SourceError> {
         let operation = "looking up the outbox table's policies";
+        let tables: Vec<u32> = tables.iter().map(|table| table.0).collect();
         let rows = self
-            .query(operation, POLICIES_QUERY, &[&table.0, &role])
+            .query(operation, POLICIES_QUERY, &[&tables, &role])
             .await?;
-        let Some(row) = rows.first().filter(|row| row.get(1)) else {
-            return Ok(RowSecurity::Off);
-        };
-        let (permits_all, restrictive): (bool, bool) = (row.get(2), row.get(3));
-        Ok(match permits_all && !restrictive {
-            true => RowSecurity::Open,
-            false => RowSecurity::Hides(HiddenRows {
-                role: row.get(0),
-                policies: row.get(4),
-                restrictive,
-            }),
-        })
+        let effects = rows.iter().filter(|row| row.get(1)).map(|row| {
+            let (permits_all, restrictive): (bool, bool) = (row.get(2), row.get(3));
+            let effect = match permits_all && !restrictive {
+                true => RowSecurity::Open,
+                false => RowSecurity::Hides(HiddenRows {
+                    role: row.get(0),
+                    policies: row.get(4),
+                    restrictive,
+                }),
+            };
+            (RelationId(row.get(5)), effect)
+        });
+        Ok(effects.collect())
     }
 
     /// Configures the session so that reading the table fails if a policy would hide rows.

@@ -52,6 +52,10 @@ impl RowReader {
         Self::begin(session, version, None).await
     }
 
+    pub(crate) fn session(&self) -> &Database {
+        &self.session
+    }
+
     /// Counts the selected rows.
     ///
     /// # Errors

@@ -55,9 +55,11 @@ impl Database {
             copy_result => copy_result?,
         };
         let pending = self.count_pending_in_slot(&copy, stream, options).await;
-        let sql = "SELECT pg_catalog.pg_drop_replication_slot($1::text::name)";
-        self.query(OPERATION, sql, &[&copy]).await?;
-        pending
+        // After an error, the server has already dropped the session's temporary slots.
+        let sql = "SELECT pg_catalog.pg_drop_replication_slot(slot_name)
+                   FROM pg_catalog.pg_replication_slots WHERE slot_name = $1";
+        let cleanup = self.query(OPERATION, sql, &[&copy]).await;
+        pending.and_then(|pending| cleanup.map(|_| pending))
     }
 
     async fn count_pending_in_slot(

@@ -1,7 +1,6 @@
 //! Inspection of a publication and its tables.
 
 use postgres_protocol::escape::escape_literal;
-use serde::Deserialize;
 
 use crate::model::{SlotName, TableName};
 use crate::source::postgres::{
@@ -35,7 +34,7 @@ pub struct PublicationFacts {
     /// read. `false` means only that it may be newer, because the catalog does not record when it
     /// was created. `None` if there is no slot or the result cannot be determined.
     pub older_than_slot: Option<bool>,
-    /// The published tables, listed under the names that appear in the stream.
+    /// The published tables, listed and sorted by the names that appear in the stream.
     pub tables: Vec<PublishedTable>,
 }
 
@@ -47,7 +46,7 @@ pub struct PublishedTable {
     pub columns: Option<Vec<String>>,
     /// Whether the entry has an explicit column list.
     pub has_column_list: bool,
-    /// The row filter (`WHERE`), if any.
+    /// The row filter (`WHERE`), if any. For a table that is not an outbox, its text is not read.
     pub row_filter: Option<String>,
     /// The columns that the row filter references.
     pub filter_columns: Vec<String>,
@@ -116,7 +115,10 @@ impl PublicationFacts {
     }
 
     fn table(&self, name: &TableName) -> Option<&PublishedTable> {
-        self.tables.iter().find(|table| table.name == *name)
+        let index = self.tables.binary_search_by(|table| table.name.cmp(name));
+        let table = index.ok().and_then(|index| self.tables.get(index));
+        // The field is public, so it is not necessarily sorted.
+        table.or_else(|| self.tables.iter().find(|table| table.name == *name))
     }
 }
 
@@ -139,15 +141,6 @@ pub(super) fn mark_published(outbox: &mut OutboxFacts, publication: Option<&Publ
             Some(Generated::Unpublishable | Generated::Virtual { .. }) => false,
         };
     }
-}
-
-/// A row of `pg_publication_tables`. Columns and row filters were added in PostgreSQL 15.
-#[derive(Deserialize)]
-struct PublicationTableRow {
-    schemaname: String,
-    tablename: String,
-    attnames: Option<Vec<String>>,
-    rowfilter: Option<String>,
 }
 
 impl Database {
@@ -184,44 +177,7 @@ impl Database {
         let Some(row) = rows.first() else {
             return Ok(None);
         };
-        let table_rows = self
-            .query(
-                OPERATION,
-                // The columns that a row filter references appear only in its stored expression.
-                "SELECT to_jsonb(t)::text,
-                        to_jsonb(r) ->> 'prattrs' IS NOT NULL,
-                        ARRAY(SELECT DISTINCT a.attname::text
-                              FROM regexp_matches(to_jsonb(r) ->> 'prqual', ':varattno (\\d+)', 'g') AS found
-                              JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = found[1]::int)
-                 FROM pg_catalog.pg_publication_tables t
-                 JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname
-                 JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
-                 JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
-                 LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
-                 WHERE t.pubname = $1",
-                &[&publication.as_str()],
-            )
-            .await?;
-        let tables = table_rows
-            .iter()
-            .map(|row| {
-                let table_rows: PublicationTableRow =
-                    serde_json::from_str(row.get(0)).map_err(|error| SourceError::Protocol {
-                        doing: OPERATION,
-                        what: error.to_string(),
-                    })?;
-                Ok(PublishedTable {
-                    name: TableName {
-                        schema: table_rows.schemaname,
-                        name: table_rows.tablename,
-                    },
-                    columns: table_rows.attnames,
-                    has_column_list: row.get(1),
-                    row_filter: table_rows.rowfilter,
-                    filter_columns: row.get(2),
-                })
-            })
-            .collect::<Result<_, SourceError>>()?;
+        let tables = self.published_tables(options).await?;
         Ok(Some(PublicationFacts {
             all_tables: row.get(0),
             inserts: row.get(1),

@@ -1,16 +1,16 @@
-//! Discovery and inspection of outbox tables.
+//! Discovery of the outbox tables, and queries on their rows.
 
 use std::collections::{HashMap, HashSet};
 
 use postgres_protocol::escape::escape_identifier;
 
 use super::PublicationFacts;
-use crate::model::{Column, RelationId, TableName, TypeOid};
+use crate::model::{RelationId, TableName};
 use crate::source::postgres::{
     CapturedTable, Database, IgnoreReason, PublicationAutocreate, SourceError, SourceOptions,
     TableKind,
 };
-use crate::source::table::{Generated, OutboxColumn, OutboxFacts, Partition, Storage};
+use crate::source::table::OutboxFacts;
 
 /// A captured table that is not an outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,17 +30,6 @@ impl OutboxFacts {
             false => format!("ONLY {}", self.table.quoted()),
         }
     }
-}
-
-/// The relationship of a table to an outbox with which it shares rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Relationship {
-    /// A partitioned ancestor.
-    Root,
-    /// A leaf partition.
-    Partition,
-    /// An inheritance child that is not a partition.
-    Child,
 }
 
 impl Database {
@@ -84,10 +73,7 @@ impl Database {
                 .collect();
             others = rest;
         }
-        let mut outbox_facts = Vec::new();
-        for table in outboxes {
-            outbox_facts.push(self.inspect_outbox(table, role).await?);
-        }
+        let mut outbox_facts = self.inspect_outboxes(outboxes, role).await?;
         let would_publish = |name: &TableName| match publication {
             // In filtered mode, Debezium replaces the publication's table list.
             Some(publication) => {
@@ -157,145 +143,6 @@ impl Database {
         classified_tables.collect()
     }
 
-    async fn inspect_outbox(
-        &self,
-        table: CapturedTable,
-        role: Option<&str>,
-    ) -> Result<OutboxFacts, SourceError> {
-        const OPERATION: &str = "inspecting the outbox table";
-        let row = self
-            .query_one(
-                OPERATION,
-                "SELECT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),
-                        coalesce(pg_catalog.has_schema_privilege(r.oid, c.relnamespace, 'USAGE'), false),
-                        coalesce(pg_catalog.has_table_privilege(r.oid, c.oid, 'SELECT'), false),
-                        coalesce(pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'), false),
-                        CASE WHEN c.relreplident <> 'f' THEN ARRAY(
-                            SELECT a.attname::text
-                            FROM pg_catalog.pg_index i
-                            JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = ANY (i.indkey)
-                            WHERE i.indrelid = c.oid AND i.indisvalid
-                              AND (c.relreplident = 'd' AND i.indisprimary
-                                   OR c.relreplident = 'i' AND i.indisreplident)
-                            ORDER BY a.attnum) END
-                 FROM pg_catalog.pg_class c
-                 LEFT JOIN pg_catalog.pg_roles r ON r.rolname = coalesce($2::text, current_user::text)
-                 WHERE c.oid = $1",
-                &[&table.id.0, &role],
-            )
-            .await?;
-        let related_tables = self.related_tables(table.id).await?;
-        let with_relationship = |kind: Relationship| {
-            related_tables
-                .iter()
-                .filter(move |(_, relationship, _)| *relationship == kind)
-        };
-        let names = |kind| {
-            with_relationship(kind)
-                .map(|(name, ..)| name.clone())
-                .collect()
-        };
-        Ok(OutboxFacts {
-            primary_key: row.get(0),
-            partitions: with_relationship(Relationship::Partition)
-                .map(|(name, _, storage)| Partition {
-                    name: name.clone(),
-                    storage: *storage,
-                })
-                .collect(),
-            roots: names(Relationship::Root),
-            children: names(Relationship::Child),
-            identity: row.get(4),
-            columns: self.columns(table.id).await?,
-            facts: self.table_facts(table.id).await?,
-            may_use_schema: row.get(1),
-            may_select: row.get(2),
-            row_security: self.row_security(table.id, role).await?,
-            owned: row.get(3),
-            table,
-        })
-    }
-
-    /// Lists a table's ancestors, leaf partitions and inheritance children.
-    async fn related_tables(
-        &self,
-        table: RelationId,
-    ) -> Result<Vec<(TableName, Relationship, Storage)>, SourceError> {
-        let rows = self
-            .query(
-                "listing the outbox table's partitions and children",
-                "WITH kin AS (
-                    SELECT relid, 'root' AS kin FROM pg_catalog.pg_partition_ancestors($1::oid::regclass) AS a (relid)
-                  UNION ALL
-                    SELECT relid, 'partition' FROM pg_catalog.pg_partition_tree($1::oid::regclass) WHERE isleaf
-                  UNION ALL
-                    SELECT i.inhrelid, 'child' FROM pg_catalog.pg_inherits i
-                    JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND NOT c.relispartition
-                    WHERE i.inhparent = $1
-                 )
-                 SELECT n.nspname::text, c.relname::text, k.kin, c.relkind::text, c.relpersistence::text
-                 FROM kin k
-                 JOIN pg_catalog.pg_class c ON c.oid = k.relid AND c.oid <> $1
-                 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-                 ORDER BY 1, 2",
-                &[&table.0],
-            )
-            .await?;
-        let parse_row = |row: &tokio_postgres::Row| {
-            let name = TableName {
-                schema: row.get(0),
-                name: row.get(1),
-            };
-            let relationship = match row.get(2) {
-                "root" => Relationship::Root,
-                "partition" => Relationship::Partition,
-                _ => Relationship::Child,
-            };
-            let storage = match (row.get(3), row.get(4)) {
-                ("f", _) => Storage::Foreign,
-                (_, "u") => Storage::Unlogged,
-                _ => Storage::Logged,
-            };
-            (name, relationship, storage)
-        };
-        Ok(rows.iter().map(parse_row).collect())
-    }
-
-    async fn columns(&self, id: RelationId) -> Result<Vec<OutboxColumn>, SourceError> {
-        let rows = self
-            .query(
-                "reading the outbox table's columns",
-                "SELECT a.attname::text, a.atttypid, a.atttypmod, a.attgenerated::text,
-                        current_setting('server_version_num')::int >= 180000,
-                        pg_catalog.format('%I %s GENERATED ALWAYS AS (%s) STORED',
-                            a.attname, pg_catalog.format_type(a.atttypid, a.atttypmod),
-                            pg_catalog.pg_get_expr(d.adbin, d.adrelid))
-                 FROM pg_catalog.pg_attribute a
-                 LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
-                 WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum",
-                &[&id.0],
-            )
-            .await?;
-        let generated = |row: &tokio_postgres::Row| match (row.get(3), row.get(4)) {
-            ("", _) => None,
-            ("v", _) => Some(Generated::Virtual { stored: row.get(5) }),
-            (_, true) => Some(Generated::Publishable),
-            (_, false) => Some(Generated::Unpublishable),
-        };
-        let column = |row: &tokio_postgres::Row| OutboxColumn {
-            column: Column {
-                name: row.get(0),
-                type_oid: TypeOid(row.get(1)),
-                type_modifier: row.get(2),
-                is_key: false,
-            },
-            generated: generated(row),
-            // Set later, when the publication is inspected.
-            published: false,
-        };
-        Ok(rows.iter().map(column).collect())
-    }
-
     /// Returns distinct values of a column, from a sample of rows if the table is large.
     ///
     /// # Errors
@@ -332,5 +179,23 @@ impl Database {
     /// Fails if the role cannot read the table.
     pub async fn has_rows(&self, table: &CapturedTable) -> Result<bool, SourceError> {
         Ok(self.count_rows(table, 1).await? > 0)
+    }
+
+    /// Returns the outboxes whose files are not empty, using one statement. The others have no rows
+    /// in any current snapshot.
+    pub(crate) async fn outboxes_with_data<'o>(
+        &self,
+        outboxes: &'o [OutboxFacts],
+    ) -> Result<Vec<&'o OutboxFacts>, SourceError> {
+        let ids: Vec<u32> = outboxes.iter().map(|outbox| outbox.table.id.0).collect();
+        // The size of a partitioned table is that of its partitions, which may be locked.
+        let sql = "SELECT oid FROM pg_catalog.pg_class
+                   WHERE oid = ANY ($1) AND (relkind = 'p' OR pg_catalog.pg_relation_size(oid) > 0)";
+        let rows = self
+            .query("inspecting the outbox tables", sql, &[&ids])
+            .await?;
+        let ids: HashSet<u32> = rows.iter().map(|row| row.get(0)).collect();
+        let has_data = |outbox: &&OutboxFacts| ids.contains(&outbox.table.id.0);
+        Ok(outboxes.iter().filter(has_data).collect())
     }
 }
