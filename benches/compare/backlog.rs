@@ -2,6 +2,7 @@
 
 use tokio_postgres::Client;
 
+use crate::contender::BenchRun;
 use crate::support::database::execute;
 use crate::testbed::Testbed;
 
@@ -18,9 +19,11 @@ pub struct BacklogShape {
     /// Events per transaction; 0 puts all events in one transaction.
     per_transaction: u64,
     unrelated_rows: u32,
+    /// The number of topics, with one partition each, if not the usual eight.
+    pub topic_count: Option<usize>,
 }
 
-pub const SHAPES: [BacklogShape; 7] = [
+pub const SHAPES: [BacklogShape; 9] = [
     shape(
         "single",
         "500,000 rows, 1 per transaction",
@@ -77,7 +80,24 @@ pub const SHAPES: [BacklogShape; 7] = [
         1,
         0,
     ),
+    spread(
+        "topics-50",
+        "300,000 rows, 1 per transaction, 50 topics",
+        50,
+    ),
+    spread(
+        "topics-500",
+        "300,000 rows, 1 per transaction, 500 topics",
+        500,
+    ),
 ];
+
+const fn spread(name: &'static str, description: &'static str, topic_count: usize) -> BacklogShape {
+    BacklogShape {
+        topic_count: Some(topic_count),
+        ..shape(name, description, 300_000, "300", 1, 0)
+    }
+}
 
 const fn shape(
     name: &'static str,
@@ -94,6 +114,7 @@ const fn shape(
         size,
         per_transaction,
         unrelated_rows,
+        topic_count: None,
     }
 }
 
@@ -116,6 +137,13 @@ impl<'s> Backlog<'s> {
             .await;
         let sql = testbed.session(&database).await;
         execute(&sql, SCHEMA).await;
+        if let Some(count) = shape.topic_count {
+            let kind = format!(
+                "CREATE OR REPLACE FUNCTION kind(i bigint) RETURNS text LANGUAGE sql IMMUTABLE
+                 AS $$ SELECT 'type' || i % {count} $$"
+            );
+            execute(&sql, &kind).await;
+        }
         execute(
             &sql,
             &format!("SELECT pg_create_logical_replication_slot('{database}', 'pgoutput')"),
@@ -151,8 +179,14 @@ impl<'s> Backlog<'s> {
         self.testbed
     }
 
-    /// Copies the slot for one run.
-    pub async fn copy_slot(&self, slot: &str) {
+    /// Creates the topics and copies the slot for one run.
+    pub async fn begin_run(&self) -> BenchRun<'s> {
+        let run = BenchRun::with_topic_count(self.testbed, self.shape.topic_count).await;
+        self.copy_slot(&run.slot).await;
+        run
+    }
+
+    async fn copy_slot(&self, slot: &str) {
         let sql = format!(
             "SELECT pg_copy_logical_replication_slot('{}', '{slot}')",
             self.database

@@ -287,11 +287,23 @@ pub struct BenchRun<'s> {
 impl<'s> BenchRun<'s> {
     /// Creates the topics. The caller creates the slot.
     pub async fn begin(testbed: &'s Testbed) -> Self {
+        Self::with_topic_count(testbed, None).await
+    }
+
+    /// Like [`Self::begin`], but with this many single-partition topics, if a count is given.
+    pub async fn with_topic_count(testbed: &'s Testbed, topic_count: Option<usize>) -> Self {
         let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
+        let topics = match topic_count {
+            None => testbed.create_topics(&prefix).await,
+            Some(count) => {
+                let names = (0..count).map(|number| format!("{prefix}.type{number}"));
+                testbed.create_named_topics(names.collect(), 1).await
+            }
+        };
         Self {
             testbed,
             slot: format!("turn_{prefix}"),
-            topics: testbed.create_topics(&prefix).await,
+            topics,
             prefix,
         }
     }

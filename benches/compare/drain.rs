@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::BenchOptions;
 use crate::backlog::{Backlog, BacklogShape, SHAPES};
 use crate::baseline::{self, Baseline};
-use crate::contender::{BenchRun, Contender, Goal, Relay, RelayProcess};
+use crate::contender::{Contender, Goal, Relay, RelayProcess};
 use crate::machine;
 use crate::report::{DrainResult, Report};
 use crate::support::WAIT_TIMEOUT;
@@ -96,8 +96,7 @@ impl CpuSnapshot {
 
 async fn run_relay(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
     let (testbed, events) = (backlog.testbed(), backlog.shape.events);
-    let run = BenchRun::begin(testbed).await;
-    backlog.copy_slot(&run.slot).await;
+    let run = backlog.begin_run().await;
     let relay = Relay::new(
         contender,
         &run.relay_spec(&backlog.database, Goal::Throughput),
@@ -190,8 +189,7 @@ impl StallTracker {
 
 async fn run_baseline(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
     let testbed = backlog.testbed();
-    let run = BenchRun::begin(testbed).await;
-    backlog.copy_slot(&run.slot).await;
+    let run = backlog.begin_run().await;
     let relay = Relay::new(
         Contender::Outboxd,
         &run.relay_spec(&backlog.database, Goal::Throughput),

@@ -62,7 +62,8 @@ struct BenchOptions {
     /// Benchmarks to run: drain, polling, changes, audit, latency, crash, idle. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-2m. Default: all.
+    /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-2m, topics-50, topics-500.
+    /// Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
     /// Rates at which to measure latency, in events per second.

@@ -97,15 +97,16 @@ impl Testbed {
 
     /// Creates eight empty topics with the given prefix.
     pub async fn create_topics(&self, prefix: &str) -> Topics {
+        let names = EVENT_TYPES.map(|event_type| format!("{prefix}.{event_type}"));
+        self.create_named_topics(names.into(), PARTITIONS).await
+    }
+
+    pub async fn create_named_topics(&self, names: Vec<String>, partitions: i32) -> Topics {
         let config = client_config(&self.kafka.address());
         let admin: AdminClient<DefaultClientContext> = config.create().expect("a client");
-        let names: Vec<String> = EVENT_TYPES
-            .iter()
-            .map(|event_type| format!("{prefix}.{event_type}"))
-            .collect();
         let topics: Vec<NewTopic<'_>> = names
             .iter()
-            .map(|name| NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(1)))
+            .map(|name| NewTopic::new(name, partitions, TopicReplication::Fixed(1)))
             .collect();
         let options = AdminOptions::new();
         for result in admin
@@ -122,6 +123,7 @@ impl Testbed {
             .expect("a consumer");
         let topics = Topics {
             names,
+            partitions,
             admin,
             consumer,
         };
@@ -140,6 +142,7 @@ pub fn client_config(kafka: &str) -> ClientConfig {
 /// The destination topics of one run.
 pub struct Topics {
     pub names: Vec<String>,
+    partitions: i32,
     admin: AdminClient<DefaultClientContext>,
     consumer: BaseConsumer,
 }
@@ -153,7 +156,7 @@ impl Topics {
     fn try_count(&self) -> Option<u64> {
         let mut ends = TopicPartitionList::new();
         for name in &self.names {
-            for partition in 0..PARTITIONS {
+            for partition in 0..self.partitions {
                 // Used as a timestamp, `Offset::End` requests the end offset.
                 ends.add_partition_offset(name, partition, Offset::End)
                     .ok()?;
