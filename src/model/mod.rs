@@ -11,6 +11,7 @@ mod gap;
 mod java_pattern;
 mod lsn;
 mod name;
+mod name_list;
 mod outbox;
 mod pattern_list;
 mod rate_limit;
@@ -44,6 +45,7 @@ pub use name::{
     InvalidName, MAX_IDENTIFIER_BYTES, MAX_TOPIC_BYTES, PublicationName, SlotName, TableName,
     TopicName,
 };
+pub(crate) use name_list::{MAX_LISTED_NAMES, list_names};
 pub use outbox::Outbox;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
 pub(crate) use rate_limit::{RateLimit, RepeatLimiter};

@@ -4,6 +4,7 @@
 //! run before and during streaming, and the commands that operate on the same slot and tables.
 
 mod adopt;
+mod backfill;
 mod connector;
 mod disconnect;
 mod events;
@@ -16,6 +17,7 @@ mod pipeline;
 mod prepare;
 mod publication_start;
 mod relations;
+pub(super) mod row_order;
 mod shutdown_summary;
 mod skip;
 mod skip_state;

@@ -41,4 +41,5 @@ mod slot_options;
 mod snapshot;
 mod standbys;
 mod takeover;
+mod tenants;
 mod timeouts;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::retention::{Changes, find_deletions, find_empty_table};
+use super::retention::{Changes, find_doubt};
 use crate::config::{AnyConfig, Config};
 use crate::model::{Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, Audit, MissingEvent, id_column};
 use crate::relay::error::RelayError;
 use crate::relay::event::ids::IdHash;
-use crate::relay::log::gaps::{AuditResult, Gap, Gaps, Scope};
+use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection};
 use crate::source::postgres::{Database, OutboxFacts, RowCondition, StoredRow, written_before};
@@ -53,6 +53,12 @@ impl GapAudit {
         stream: Option<&Gaps>,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Progress, RelayError> {
+        if let Some(problem) = &gap.ongoing {
+            return Ok(Progress::Waiting(format!("it has not ended. {problem}")));
+        }
+        if gap.has_backfill(BackfillState::Pending) {
+            return Ok(Progress::Waiting("its rows are being sent".to_owned()));
+        }
         if gap.scope.is_none()
             && let Some(reason) = wait_for_writers(config, gap, stream.is_some()).await?
         {
@@ -60,7 +66,10 @@ impl GapAudit {
         }
         let source = &config.source;
         let database = Database::connect(source).await?;
-        let outboxes = database.stream_facts(source).await?.tables;
+        let mut outboxes = database.stream_facts(source).await?.tables;
+        if gap.has_only_new_tables {
+            outboxes.retain(|outbox| gap.covers(&outbox.table.name));
+        }
         let now = database.observe(source, &ids(&outboxes)).await?;
         // Transaction ids mean nothing in another cluster.
         let mut gap = gap.clone();
@@ -75,27 +84,13 @@ impl GapAudit {
                 (scope.may_be_older, scope.doubt.clone(), Some(range))
             }
             None => {
-                let changes = Changes::between(gap.since.activity.as_ref(), &now.activity);
-                let tables: Vec<_> = outboxes
-                    .iter()
-                    .filter(|it| gap.covers(&it.table.name))
-                    .collect();
-                let doubt = if source.messages.is_some() && gap.moved_to.is_some() {
-                    Some("logical decoding messages have no rows to compare".to_owned())
-                } else if tables.len()
-                    < gap
-                        .tables
-                        .len()
-                        .max(usize::from(!source.has_messages_only()))
-                {
-                    Some("its outbox table no longer exists under that name".to_owned())
-                } else if config.cleanup_after.is_none()
-                    && let Some(reason) = find_empty_table(&database, &tables).await?
-                {
-                    Some(reason)
-                } else {
-                    find_deletions(&gap, &rows, &changes, now.next_xid).await?
+                let before = gap.since.activity.as_ref();
+                let changes = match gap.has_only_new_tables {
+                    true => Changes::since_creation(before, &now.activity),
+                    false => Changes::between(before, &now.activity),
                 };
+                let tables = (&database, outboxes.as_slice(), &rows);
+                let doubt = find_doubt(config, &gap, tables, &changes, now.next_xid).await?;
                 // An update moves a row of the gap beyond the gap's last transaction.
                 let end = (!changes.may_have_rewritten).then_some(gap.until_xid);
                 let range = gap.since.xid.map(|first| (first, end));
@@ -104,6 +99,10 @@ impl GapAudit {
         };
         drop(database);
         restrict(&mut rows, range, &gap);
+        if gap.has_backfill(BackfillState::Sent) {
+            // The broker has acknowledged every row that still existed.
+            rows.tables.clear();
+        }
         let assumptions = assume(config, &gap, may_be_older, stream);
         let mut missing = BTreeMap::<String, u64>::new();
         let mut count_missing = |event: MissingEvent| {

@@ -113,21 +113,23 @@ impl Resolver {
         let audit = GapAudit::run_with(&self.config, gap, Some(&self.gaps), &mut on_missing);
         let audited = match Box::pin(audit).await {
             Ok(Progress::Waiting(reason)) => {
-                if !gap.is_tentative && schedule.is_news(&reason) {
+                if !gap.is_tentative && gap.ongoing.is_none() && schedule.is_news(&reason) {
                     tracing::info!("Gap {id} cannot be audited yet: {reason}.");
                 }
                 return Ok(());
             }
             Ok(Progress::Done(result)) => {
                 let counts = &result.audit.counts;
-                let is_clear = gap.is_tentative && counts.missing == counts.unsendable;
+                let is_clear = gap.is_tentative
+                    && gap.backfill.is_none()
+                    && counts.missing == counts.unsendable;
                 if is_clear && !result.is_complete() {
                     report_unverified(&result.summary());
                 }
                 (!is_clear && !result.is_complete()).then(|| result.apply_to(gap))
             }
             Err(error) if error.class().is_transient() => return Err(error),
-            Err(error) if gap.is_tentative => {
+            Err(error) if gap.is_tentative && gap.backfill.is_none() => {
                 report_unverified(&ErrorChain(&error));
                 None
             }
@@ -138,6 +140,7 @@ impl Resolver {
                     missing: 0,
                     summary: format!("the audit failed: {}", ErrorChain(&error)),
                 }),
+                is_tentative: false,
                 ..gap.clone()
             }),
         };
@@ -163,8 +166,8 @@ impl Resolver {
 /// Logs that the audit of a tentative gap was inconclusive.
 fn report_unverified(reason: &dyn std::fmt::Display) {
     tracing::info!(
-        "No gap was opened after a crash or a change of the publication's owner, but the events of that period \
-         could not all be verified: {reason}."
+        "No gap was opened after a crash, a change of the publication's owner or the creation of an outbox, but \
+         the events of that period could not all be verified: {reason}."
     );
 }
 

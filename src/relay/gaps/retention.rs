@@ -3,9 +3,10 @@
 //! An audit sees only the rows that exist. The server's statistics show whether others have been
 //! deleted, and whether old rows look new because they were updated.
 
+use crate::config::Config;
 use crate::model::Xid;
 use crate::relay::error::RelayError;
-use crate::relay::log::gaps::Gap;
+use crate::relay::log::gaps::{BackfillState, Gap};
 use crate::relay::replay::Replay;
 use crate::source::postgres::{
     Database, OutboxFacts, RowCondition, RowSelection, TableActivity, written_before,
@@ -44,15 +45,66 @@ impl Changes {
             may_have_rewritten: has_new_files || has_grown(|activity| activity.updated),
         }
     }
+
+    /// Returns the changes to tables that did not exist as outboxes when the gap began. `others` are
+    /// the statistics of the other outboxes at that time.
+    pub(super) fn since_creation(others: Option<&TableActivity>, now: &TableActivity) -> Self {
+        // After a reset, the new tables are assumed to have been used like the others.
+        let has_lost_count = others.is_some_and(|it| it.since != now.since && it.deleted > 0);
+        Self {
+            written: (!has_lost_count).then_some(now.inserted),
+            may_have_deleted: now.is_rewritten || now.deleted > 0 || has_lost_count,
+            may_have_rewritten: now.is_rewritten || now.updated > 0,
+        }
+    }
+}
+
+/// Returns a reason if the gap may contain events that have no row. `rows` reads all outbox tables,
+/// and `changes` covers the transactions before `next_xid`.
+pub(super) async fn find_doubt(
+    config: &Config,
+    gap: &Gap,
+    (database, outboxes, rows): (&Database, &[OutboxFacts], &Replay),
+    changes: &Changes,
+    next_xid: Xid,
+) -> Result<Option<String>, RelayError> {
+    let source = &config.source;
+    let tables: Vec<_> = outboxes
+        .iter()
+        .filter(|it| gap.covers(&it.table.name))
+        .collect();
+    let needs_table = !source.has_messages_only() && gap.backfill.is_none();
+    if source.messages.is_some() && gap.moved_to.is_some() {
+        let reason = "logical decoding messages have no rows to compare";
+        return Ok(Some(reason.to_owned()));
+    }
+    if tables.len() < gap.tables.len().max(usize::from(needs_table)) {
+        let reason = "its outbox table no longer exists under that name";
+        return Ok(Some(reason.to_owned()));
+    }
+    // The statistics that showed a deletion may since have been reset.
+    if let Some(result) = &gap.result
+        && gap.has_backfill(BackfillState::Sent)
+    {
+        return Ok(Some(result.summary.clone()));
+    }
+    if config.cleanup_after.is_none()
+        && let Some(reason) = find_empty_table(database, &tables).await?
+    {
+        return Ok(Some(reason));
+    }
+    find_deletions(gap, rows, changes, next_xid).await
 }
 
 /// Returns a reason if one of these tables is empty although it has had rows.
-pub(super) async fn find_empty_table(
+async fn find_empty_table(
     database: &Database,
     tables: &[&OutboxFacts],
 ) -> Result<Option<String>, RelayError> {
+    let ids: Vec<_> = tables.iter().map(|outbox| outbox.table.id).collect();
+    let unused = database.unused_tables(&ids).await?;
     for OutboxFacts { table, .. } in tables {
-        if !database.has_rows(table).await? && !database.is_unused(table.id).await? {
+        if !unused.contains(&table.id) && !database.has_rows(table).await? {
             let name = &table.name;
             return Ok(Some(format!("{name} keeps no rows, so it proves nothing")));
         }
@@ -60,9 +112,8 @@ pub(super) async fn find_empty_table(
     Ok(None)
 }
 
-/// Returns a reason if rows that were written since the gap began may have been deleted. `rows`
-/// reads all outbox tables, and `changes` covers the transactions before `next_xid`.
-pub(super) async fn find_deletions(
+/// Returns a reason if rows that were written since the gap began may have been deleted.
+async fn find_deletions(
     gap: &Gap,
     rows: &Replay,
     changes: &Changes,
@@ -74,6 +125,7 @@ pub(super) async fn find_deletions(
     let since = gap
         .since
         .xid
+        .filter(|_| !gap.has_only_new_tables)
         .map(|oldest| gap.since.next_xid.unwrap_or(oldest));
     let since = since.map(Xid).map(RowCondition::SinceTransaction);
     let selection = RowSelection {
@@ -84,7 +136,8 @@ pub(super) async fn find_deletions(
         order_by: Vec::new(),
     };
     let mut remaining = 0;
-    for table in &rows.tables {
+    let tables = rows.tables.iter();
+    for table in tables.filter(|it| !gap.has_only_new_tables || gap.covers(it.table.name())) {
         remaining += rows.reader.count(&table.table, &selection).await?;
     }
     let is_accounted_for = changes.written.is_some_and(|written| remaining >= written);
@@ -103,6 +156,7 @@ mod tests {
             updated,
             deleted,
             files,
+            is_rewritten: false,
             since,
         };
         let before = activity([10, 0, 5], 1, 1);

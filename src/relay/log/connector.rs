@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::backfill::Backfiller;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::first_start::PendingSnapshot;
 use super::gaps::Gaps;
@@ -16,7 +17,7 @@ use super::skip_state::SkipState;
 use super::snapshot::InitialSnapshot;
 use super::upstream::{FeedbackTimeouts, Upstream};
 use crate::config::Config;
-use crate::model::{ErrorChain, ErrorClass, Lsn, RateLimit};
+use crate::model::{ErrorChain, ErrorClass, Lsn, RateLimit, list_names};
 use crate::ops;
 use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::heartbeat::Heartbeats;
@@ -203,6 +204,14 @@ impl<'c> WalConnector<'c> {
             health,
             poison: &self.config.poison,
             skip_state: self.skip_state.as_mut(),
+            backfiller: Backfiller {
+                config: self.config,
+                server: &prepared.server,
+                gaps: &self.gaps,
+                run_id: &self.run_id,
+                stop,
+                status: self.status,
+            },
         };
         if std::mem::replace(&mut self.has_streamed, true) {
             self.status.metrics().reconnects.increment(1);
@@ -456,7 +465,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
 fn log_stream_start(config: &Config, prepared: &PreparedStream) {
     let source = &config.source;
     let tables = prepared.tables.iter().map(|outbox| &outbox.table.name);
-    let mut outboxes: Vec<String> = tables.map(ToString::to_string).collect();
+    let mut outboxes = Vec::from_iter((!prepared.tables.is_empty()).then(|| list_names(tables)));
     if source.messages.is_some() {
         outboxes.push("logical decoding messages".to_owned());
     }

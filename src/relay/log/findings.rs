@@ -5,6 +5,8 @@
 
 mod alteration;
 mod first_start;
+mod isolation;
+mod new_outboxes;
 mod other_tables;
 mod publication;
 mod published;
@@ -17,6 +19,8 @@ mod slot_use;
 mod table;
 mod warning_log;
 
+pub(super) use isolation::{exclusions, isolate};
+pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
 pub(super) use schema_guard::SchemaGuard;
 pub use server::{check_standbys, check_synchronous_standby_names};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::model::Lsn;
+use crate::model::{Lsn, MAX_LISTED_NAMES};
 use crate::ops;
 use crate::relay::error::RelayError;
 use crate::relay::stop::Stop;
@@ -188,7 +188,10 @@ async fn count_existing_rows(
     tables: &[OutboxFacts],
 ) -> Result<Option<String>, RelayError> {
     let mut counts = Vec::new();
-    for OutboxFacts { table, .. } in tables {
+    let mut tables = database.outboxes_with_data(tables).await?.into_iter();
+    while counts.len() < MAX_LISTED_NAMES
+        && let Some(OutboxFacts { table, .. }) = tables.next()
+    {
         let count = match database.count_rows(table, COUNT_LIMIT).await {
             Ok(count) => count,
             // Without the SELECT privilege, the rows that will not be sent cannot be counted.
@@ -209,6 +212,9 @@ async fn count_existing_rows(
             count => format!("{count} rows"),
         };
         counts.push(format!("{rows} in {}", table.name));
+    }
+    if tables.len() > 0 {
+        counts.push(format!("and the rows of {} more tables", tables.len()));
     }
     Ok((!counts.is_empty()).then(|| counts.join(", ")))
 }

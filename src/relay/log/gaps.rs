@@ -4,17 +4,18 @@
 //! for a while, so both are inferred from the catalog. `relay::gaps` then audits each gap.
 //!
 //! - `tracker` compares successive observations, by the rules in `cause`.
-//! - `gap` and `store` define what is kept in the publication's comment.
+//! - `gap`, `known_tables` and `store` define what is kept in the publication's comment.
 //! - `streamed` remembers the latest events.
 
 mod cause;
 mod gap;
+mod known_tables;
 mod store;
 mod streamed;
 mod tracker;
 
 use std::hash::BuildHasher;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,12 +23,12 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 pub(crate) use gap::Gap;
-pub(in crate::relay) use gap::{AuditResult, Scope};
+pub(in crate::relay) use gap::{AuditResult, Backfill, BackfillState, Scope};
 pub(in crate::relay) use store::{Dismissal, Stored, decode};
-pub(super) use tracker::Occasion;
+pub(super) use tracker::{Exclusion, Occasion};
 
 use crate::config::Config;
-use crate::model::{ErrorChain, Lsn};
+use crate::model::{ErrorChain, Lsn, TableName};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::source::postgres::{
@@ -53,6 +54,8 @@ struct Shared {
     /// Whether the server retains WAL for the slot, or `None` before the first inspection.
     retains_wal: Mutex<Option<bool>>,
     has_work: Notify,
+    /// Whether an inspection has found an outbox to publish, or rows that must be sent first.
+    needs_backfill: AtomicBool,
 }
 
 impl Gaps {
@@ -73,6 +76,7 @@ impl Gaps {
             generation: AtomicU64::new(0),
             retains_wal: Mutex::default(),
             has_work: Notify::new(),
+            needs_backfill: AtomicBool::new(false),
         }))
     }
 
@@ -91,23 +95,65 @@ impl Gaps {
         tracker
     }
 
-    /// Records the result of an inspection: which tables are outboxes, and whether all are published.
-    pub(super) fn set_facts(&self, stream: &StreamFacts) {
+    /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
+    pub(super) fn set_facts(&self, stream: &StreamFacts, excluded: Vec<Exclusion>) {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
         *lock(&self.0.retains_wal) = Some(has_slot);
+        let stored = Stored::from_facts(stream, &self.source().slot).gaps.open;
+        let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
+        if stored.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
+            self.0.needs_backfill.store(true, Ordering::Relaxed);
+        }
         let mut tracker = self.tracker();
         let tables = stream.tables.iter().map(|outbox| &outbox.table);
         tracker.tables = tables.map(|table| (table.id, table.name.clone())).collect();
-        let has_source = !stream.tables.is_empty() || self.source().has_messages_only();
-        tracker.is_unpublished = !stream.publication.as_ref().is_some_and(|publication| {
-            has_source && publication.inserts && publication.lacks(&stream.tables).is_empty()
-        });
+        let has_source = match stream.tables.len() {
+            0 => self.source().has_messages_only(),
+            count => excluded.iter().filter(|it| !it.is_publishable).count() < count,
+        };
+        let publication = stream.publication.as_ref();
+        tracker.is_unpublished = !publication.is_some_and(|it| has_source && it.inserts);
+        tracker.outboxes.set_excluded(excluded);
+    }
+
+    /// Returns whether an inspection since the last call has found work for a backfill.
+    pub(super) fn take_backfill_request(&self) -> bool {
+        let request = &self.0.needs_backfill;
+        request.load(Ordering::Relaxed) && request.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether, at the last check, rows had to be sent before the stream is read.
+    pub(super) fn has_pending_backfill(&self) -> bool {
+        let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
+        self.tracker().gaps().any(is_pending)
+    }
+
+    /// Returns the outboxes that the last inspection found ready to be published.
+    pub(super) fn publishable(&self) -> Vec<TableName> {
+        self.tracker().outboxes.publishable().cloned().collect()
+    }
+
+    /// Records a failed attempt to publish a new outbox, and returns whether it was the first.
+    pub(super) fn on_publish_failure(&self, table: &TableName) -> bool {
+        self.tracker().outboxes.on_failure(table)
+    }
+
+    /// Returns an unused id for a gap that is detected at this time, in Unix milliseconds.
+    pub(super) fn allocate_id(&self, time: i64) -> u64 {
+        self.tracker().allocate_id(time)
+    }
+
+    /// Records that events written before this position were delivered without the stream.
+    pub(super) fn on_backfill(&self, position: Lsn) {
+        self.tracker().streamed.exclude_before(position);
     }
 
     /// Records that this process has created or completed the publication, and created the slot.
     pub(super) fn on_slot_created(&self) {
         *lock(&self.0.retains_wal) = Some(true);
-        self.tracker_for_change().is_unpublished = false;
+        let mut tracker = self.tracker_for_change();
+        tracker.is_unpublished = false;
+        tracker.outboxes.set_excluded(Vec::new());
     }
 
     /// Returns whether the server retains WAL for the slot, or `None` before the first inspection.
@@ -149,6 +195,14 @@ impl Gaps {
             }
         };
         for gap in opened.iter().filter(|gap| !gap.is_tentative) {
+            if let Some(problem) = &gap.ongoing {
+                tracing::warn!(
+                    "Gap {} opened: {}. The other outboxes are still delivered. {problem}",
+                    gap.id,
+                    gap.cause
+                );
+                continue;
+            }
             let can_store = self.tracker().can_store;
             tracing::warn!(
                 "Gap {} opened: {}. Delivery continues, and the outbox will be audited for that period.{}",
@@ -211,10 +265,7 @@ impl Gaps {
                 stored.gaps.checkpoint = Some(checkpoint.clone());
                 stored.record = Some(record.clone());
             }
-            for gap in &gaps {
-                stored.gaps.close(gap.id);
-                stored.gaps.open.push(gap.clone());
-            }
+            gaps.iter().for_each(|gap| stored.gaps.put(gap));
         };
         let stored = Stored::update(database, self.source(), change).await?;
         let mut tracker = self.tracker_for_change();

@@ -2,6 +2,7 @@
 
 mod catalog;
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
@@ -18,7 +19,7 @@ use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
 use crate::config::Config;
-use crate::model::{ErrorChain, Finding, scale_interval};
+use crate::model::{ErrorChain, ErrorClass, Finding, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::source::postgres::{
@@ -84,6 +85,7 @@ impl ServerMonitor {
             connected_at: Instant::now(),
             stream: 0,
             warning_log: WarningLog::default(),
+            table_problems: HashSet::new(),
             schema_guard,
             gaps,
             lagging_standbys: LaggingStandbys::default(),
@@ -147,6 +149,8 @@ struct MonitorTask {
     /// The stream number at the last check.
     stream: u64,
     warning_log: WarningLog,
+    /// The problems of single outboxes that are on the status page.
+    table_problems: HashSet<String>,
     schema_guard: SchemaGuard,
     gaps: Gaps,
     lagging_standbys: LaggingStandbys,
@@ -335,8 +339,18 @@ impl MonitorTask {
             return self.gaps.check(database, Occasion::Check).await;
         }
         let facts = database.stream_facts_with_slot(source, slot).await?;
-        self.gaps.set_facts(&facts);
-        let all_findings = findings::check_stream(&facts, &self.config, SlotUse::InThisProcess);
+        let config = &self.config;
+        self.gaps
+            .set_facts(&facts, findings::exclusions(&facts, config));
+        let mut all_findings = findings::check_stream(&facts, config, SlotUse::InThisProcess);
+        let problems = findings::isolate(&mut all_findings, &facts, config);
+        for problem in problems
+            .iter()
+            .filter(|it| !self.table_problems.contains(*it))
+        {
+            self.status.record_error(ErrorClass::Fatal, problem);
+        }
+        self.table_problems = problems.into_iter().collect();
         self.warning_log.log_warnings(&all_findings);
         let error = self
             .schema_guard

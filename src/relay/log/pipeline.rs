@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, sleep_until, timeout};
 
+use super::backfill::Backfiller;
 use super::disconnect::DisconnectSignal;
 use super::events;
 use super::gaps::Gaps;
@@ -59,6 +60,7 @@ pub(crate) struct Pipeline<'c> {
     pub(crate) poison: &'c PoisonPolicy,
     /// The event to skip, when the connector runs only for `outboxd skip`.
     pub(crate) skip_state: Option<&'c mut SkipState>,
+    pub(crate) backfiller: Backfiller<'c>,
 }
 
 /// The timeout for draining earlier events after an error that blocks the stream at a position.
@@ -91,7 +93,16 @@ impl Pipeline<'_> {
     async fn relay(&mut self, inbound: &mut Inbound) -> Result<(), RelayError> {
         loop {
             self.delivery.tick();
-            while let Some(data) = self.upstream.data(inbound)? {
+            loop {
+                if self.transaction.is_none() && self.gaps.take_backfill_request() {
+                    Box::pin(self.backfill()).await?;
+                    if self.stop.is_requested() {
+                        return Ok(());
+                    }
+                }
+                let Some(data) = self.upstream.data(inbound)? else {
+                    break;
+                };
                 self.handle(data).await?;
                 inbound
                     .consume_copy_data()
@@ -132,6 +143,26 @@ impl Pipeline<'_> {
                 result = self.upstream.receive(inbound) => result?,
                 () = sleep_until(report_due) => {}
             }
+        }
+    }
+
+    /// Publishes new outboxes and sends their rows. The stream is not read meanwhile, so their
+    /// streamed events follow, and no other instance can take the slot.
+    async fn backfill(&mut self) -> Result<(), RelayError> {
+        let backfill = self.backfiller.run(&mut self.health);
+        let backfill = self
+            .upstream
+            .report_while(self.delivery.confirmed(), backfill);
+        let outcome = tokio::select! {
+            outcome = self.status.alive_during(backfill) => outcome,
+            error = self.disconnect.wait(Some(Instant::now())) => Err(error),
+            () = self.stop.requested() => Ok(()),
+        };
+        self.upstream.reset_idle_timer();
+        match outcome {
+            // The stored gap makes the next stream start with the same rows.
+            Err(RelayError::Overdue) => Ok(()),
+            outcome => outcome,
         }
     }
 

@@ -78,7 +78,8 @@ pub(crate) async fn prepare(
         }
         let stream = &facts.stream;
         let mut all_findings = findings::check_database(&facts, config, slot_use);
-        gaps.set_facts(stream);
+        findings::isolate(&mut all_findings, stream, config);
+        gaps.set_facts(stream, findings::exclusions(stream, config));
         gaps.check(&database, Occasion::Check).await?;
         // Without a stored position, only the slot's age can show that it was recreated.
         if !gaps.knows_slot()

@@ -1,15 +1,13 @@
 //! Finds events to replay in PostgreSQL tables that are streamed from the WAL.
 
-mod order;
-
 use super::selection::{SelectionColumns, sole_timestamp_column};
 use super::{Replay, SelectedRows, Selection};
 use crate::config::Config;
 use crate::relay::error::RelayError;
+use crate::relay::log::row_order::{RowOrder, describe_guesses};
 use crate::source::poll::PollSource;
-use crate::source::postgres::{Database, OrderFacts, PublicationFacts, RowReader};
+use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
-use order::{RowOrder, describe_guesses};
 
 /// Finds the selected events in the tables that the slot streams.
 pub(super) async fn find(config: &Config, filter: &Selection) -> Result<Replay, RelayError> {
@@ -25,28 +23,20 @@ pub(super) async fn find(config: &Config, filter: &Selection) -> Result<Replay, 
     let mut guesses = Vec::new();
     for rows in &mut tables {
         let facts = order_facts.remove(&rows.table.relation.id);
-        let order = choose_order(config, &reader, rows, facts.unwrap_or_default()).await?;
+        let order = RowOrder::for_rows(
+            &reader,
+            (&rows.table, &rows.selection),
+            &config.source.snapshot_order,
+            facts.unwrap_or_default(),
+            rows.time_column.as_deref(),
+        )
+        .await?;
         rows.selection.order_by = order.order_by;
         guesses.extend(order.guess);
     }
     let mut replay = Replay::from_tables(config, config.source.origin(), reader, tables).await?;
     replay.order_note = describe_guesses(guesses);
     Ok(replay)
-}
-
-/// Returns the best order for the selected rows of one table.
-async fn choose_order(
-    config: &Config,
-    reader: &RowReader,
-    rows: &SelectedRows,
-    mut facts: OrderFacts,
-) -> Result<RowOrder, RelayError> {
-    let (configured, time_column) = (&config.source.snapshot_order, rows.time_column.as_deref());
-    if RowOrder::choose(configured, &facts, time_column).needs_commit_times() {
-        let has_all = reader.has_all_commit_times(&rows.table, &rows.selection);
-        facts.has_commit_times = has_all.await?;
-    }
-    Ok(RowOrder::choose(configured, &facts, time_column))
 }
 
 /// Selects the rows of one table, in no particular order.

@@ -1,5 +1,6 @@
 //! Inspection, setup and read operations on ordinary SQL sessions.
 
+mod addition;
 pub(super) mod admin;
 pub(super) mod blockers;
 pub(super) mod catalog;

@@ -2,6 +2,7 @@
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{Services, postgres_version};
 use crate::support::topic;
@@ -136,7 +137,12 @@ async fn missing_and_unlogged_tables_are_reported() {
     database
         .execute("CREATE UNLOGGED TABLE outbox_2 (LIKE outbox INCLUDING ALL)")
         .await;
-    wait_for_failure(&outboxd, "Table public.outbox_2 is UNLOGGED").await;
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    let problem = "Table public.outbox_2 is UNLOGGED";
+    assert!(gap.description.contains(problem), "{gap:?}");
+    // Without another outbox, there is nothing left to deliver.
+    database.execute("DROP TABLE outbox").await;
+    wait_for_failure(&outboxd, problem).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 

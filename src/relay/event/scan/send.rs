@@ -21,6 +21,8 @@ pub(crate) struct ScanSender<'s, 'c> {
     /// Rows that were in flight when a producer failed. They are resent first.
     retry_queue: VecDeque<ScannedRow>,
     backoff: Backoff,
+    /// Whether an event is retried, and not reported as rejected, if its destination is at fault.
+    waits_for_destination: bool,
 }
 
 /// The progress of a scan.
@@ -47,7 +49,14 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             in_flight: VecDeque::new(),
             retry_queue: VecDeque::new(),
             backoff: Backoff::new(),
+            waits_for_destination: false,
         }
+    }
+
+    /// Waits for a missing or forbidden destination even if rejected events are skipped.
+    pub(crate) fn wait_for_destination(mut self) -> Self {
+        self.waits_for_destination = true;
+        self
     }
 
     /// Sends all rows and waits until they are acknowledged. An event that cannot be sent aborts
@@ -73,7 +82,9 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             };
             match (outcome, &mut on_rejected) {
                 (Ok(()), _) => {}
-                (Err(RelayError::Event(error)), Some(on_rejected)) => {
+                (Err(RelayError::Event(error)), Some(on_rejected))
+                    if error.is_caused_by_event() || !self.waits_for_destination =>
+                {
                     // The rejected row was pushed last and is not in flight.
                     self.in_flight.pop_back();
                     skipped += 1;

@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 
 use super::table::describe_event_columns;
 use crate::config::Config;
-use crate::model::{Finding, TableName, advice};
-use crate::source::postgres::{IgnoreReason, OtherTable, StreamFacts, TableKind};
-
-/// The maximum number of names listed in one message.
-const MAX_LISTED_NAMES: usize = 5;
+use crate::model::{Finding, MAX_LISTED_NAMES, TableName, advice, list_names};
+use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
 pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
@@ -30,6 +27,22 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Returns the finding for the tables that lack outbox columns, if each has the name of one of these
+/// outboxes in another schema, as while a tenant is being migrated.
+pub(super) fn incomplete_outboxes_finding(
+    stream: &StreamFacts,
+    outboxes: &[&OutboxFacts],
+    config: &Config,
+) -> Option<Finding> {
+    let others = group_by_kind(stream).remove(&TableKind::Unreadable)?;
+    let has_sibling = |other: &&OtherTable| {
+        let mut names = outboxes.iter().map(|outbox| &outbox.table.name.name);
+        names.any(|name| *name == other.name.name)
+    };
+    let is_incomplete = others.iter().all(has_sibling);
+    is_incomplete.then(|| unreadable_tables_finding(&others, config))
 }
 
 /// Describes the ignored tables, with one line per reason.
@@ -103,9 +116,8 @@ fn resembles_outbox(other: &OtherTable, config: &Config) -> bool {
 
 /// Returns the topic names before routing.
 fn topics(others: &[&OtherTable], config: &Config) -> String {
-    join_truncated(others, |other| {
-        format!("{}.{}", config.topic_prefix, other.name)
-    })
+    let topic = |other: &&OtherTable| format!("{}.{}", config.topic_prefix, other.name);
+    list_names(others.iter().map(topic))
 }
 
 /// Reports tables that the router cannot read. Debezium's task fails on their first row.
@@ -159,20 +171,8 @@ fn names(others: &[&OtherTable]) -> String {
         1 => "table",
         _ => "tables",
     };
-    let names = join_truncated(others, |other| other.name.to_string());
+    let names = list_names(others.iter().map(|other| &other.name));
     format!("{noun} {names}")
-}
-
-fn join_truncated(others: &[&OtherTable], format_table: impl Fn(&OtherTable) -> String) -> String {
-    let items: Vec<String> = others
-        .iter()
-        .take(MAX_LISTED_NAMES)
-        .map(|table| format_table(table))
-        .collect();
-    match others.len().saturating_sub(MAX_LISTED_NAMES) {
-        0 => items.join(", "),
-        remaining => format!("{} and {remaining} more", items.join(", ")),
-    }
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
 //! Findings about the publication.
 
 use super::alteration::{is_created_on_startup, publish_inserts};
+use super::new_outboxes::NewOutboxes;
 use super::published;
 use crate::config::Config;
 use crate::model::{Finding, advice, sql};
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, PublicationFacts, SourceOptions, StreamFacts,
-    publication_addition, publication_creation,
+    OutboxFacts, PublicationAutocreate, SourceOptions, StreamFacts, publication_addition,
+    publication_creation,
 };
 
 fn missed_events_advice(config: &Config) -> String {
@@ -41,9 +42,11 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
             ),
         ));
     }
+    let new_outboxes = NewOutboxes::find(stream, config);
     for outbox in &stream.tables {
-        if publication.published_as(outbox).is_none() {
-            findings.extend(check_unpublished_table(outbox, publication, stream, config));
+        match new_outboxes.contains(outbox) {
+            true => findings.push(new_table_finding(outbox, source)),
+            false => findings.extend(check_membership(outbox, stream, config)),
         }
         findings.extend(check_published(outbox));
     }
@@ -94,12 +97,27 @@ fn missing_publication_finding(stream: &StreamFacts, config: &Config) -> Finding
     )
 }
 
-fn check_unpublished_table(
+fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
+    Finding::warning(
+        format!(
+            "Publication {} does not include the new table {}; `run` will add the table and send its rows. \
+             Rows that are deleted before then cannot be sent.",
+            source.publication, outbox.table.name
+        ),
+        advice(
+            "if the application deletes its events, publish each outbox in the transaction that creates it",
+        ),
+    )
+}
+
+/// Reports an outbox that the existing publication does not include.
+pub(super) fn check_membership(
     outbox: &OutboxFacts,
-    publication: &PublicationFacts,
     stream: &StreamFacts,
     config: &Config,
 ) -> Option<Finding> {
+    let publication = stream.publication.as_ref();
+    let publication = publication.filter(|it| it.published_as(outbox).is_none())?;
     let source = &config.source;
     let (name, table) = (&source.publication, &outbox.table.name);
     if publication.all_tables {
@@ -162,6 +180,7 @@ mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
     use crate::model::Severity;
+    use crate::source::postgres::PublicationFacts;
 
     fn findings_with(change: impl FnOnce(&mut StreamFacts, &mut SourceOptions)) -> Vec<Finding> {
         let mut facts = samples::facts();

@@ -159,7 +159,7 @@ fn check_publication_privileges(
         },
         Some(publication) => {
             let missing_tables = publication.lacks(&stream.tables);
-            // The publication is never altered once the slot exists.
+            // Once the slot exists, the publication check reports what the role cannot add.
             if source.autocreate != PublicationAutocreate::Filtered
                 || stream.slot.is_some()
                 || publication.all_tables

@@ -35,10 +35,7 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
     let mut findings: Vec<Finding> = stream.unmatched.iter().map(entry).collect();
     for outbox in &stream.tables {
         let initial_len = findings.len();
-        findings.extend(check_wal_logging(outbox, stream, config));
-        findings.extend(check_child_tables(outbox, config));
-        findings.extend(check_columns(outbox, config));
-        findings.extend(check_primary_key(outbox, config));
+        findings.extend(check_outbox(outbox, stream, config));
         if findings.len() == initial_len {
             findings.push(Finding::ok(format!(
                 "Table {} has every column that the router and the converters need.",
@@ -46,6 +43,19 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
             )));
         }
     }
+    findings
+}
+
+/// Checks one outbox, regardless of the publication.
+pub(super) fn check_outbox(
+    outbox: &OutboxFacts,
+    stream: &StreamFacts,
+    config: &Config,
+) -> Vec<Finding> {
+    let mut findings = check_wal_logging(outbox, stream, config);
+    findings.extend(check_child_tables(outbox, config));
+    findings.extend(check_columns(outbox, config));
+    findings.extend(check_primary_key(outbox, config));
     findings
 }
 
@@ -114,7 +124,11 @@ fn unmatched_entry_finding(
 }
 
 /// Reports a table or partition whose rows never reach the stream.
-fn check_wal_logging(outbox: &OutboxFacts, stream: &StreamFacts, config: &Config) -> Vec<Finding> {
+pub(super) fn check_wal_logging(
+    outbox: &OutboxFacts,
+    stream: &StreamFacts,
+    config: &Config,
+) -> Vec<Finding> {
     let name = &outbox.table.name;
     let recovery_hint = format!(
         "then check which earlier events were missed: {}",

@@ -7,6 +7,9 @@ use crate::model::{GapState, GapView, TableName, Xid};
 use crate::relay::recovery_command;
 use crate::source::postgres::{Observation, TableActivity};
 
+/// The number of tables beyond which a gap covers all of them.
+const MAX_LISTED_TABLES: usize = 20;
+
 /// A point in time before which every event is accounted for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -68,8 +71,33 @@ pub(crate) struct Gap {
     pub(crate) is_tentative: bool,
     /// An event that was skipped deliberately.
     pub(crate) skipped: Option<String>,
+    /// Whether none of the tables had been streamed before, so that their whole statistics apply.
+    pub(crate) has_only_new_tables: bool,
+    /// The problem and its fix, as long as the tables' events still bypass the stream.
+    pub(crate) ongoing: Option<String>,
+    /// Set if outboxd published the tables. Only those that had ever had a row are then listed.
+    pub(crate) backfill: Option<Backfill>,
     pub(crate) scope: Option<Scope>,
     pub(crate) result: Option<AuditResult>,
+}
+
+/// The sending of the rows that were written before their tables were published.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Backfill {
+    /// The transaction that published the tables.
+    pub(crate) xid: u32,
+    pub(crate) state: BackfillState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BackfillState {
+    /// The rows must be sent before the stream is read any further.
+    Pending,
+    /// All rows were acknowledged. Rows that had been deleted may still be missing.
+    Sent,
+    /// Some rows could not be read or sent.
+    Failed,
 }
 
 /// The rows that an audit left unresolved. Later audits of the gap read only these.
@@ -99,7 +127,28 @@ pub(crate) struct AuditResult {
 
 impl Gap {
     pub(crate) fn covers(&self, table: &TableName) -> bool {
-        self.tables.is_empty() || self.tables.contains(&table.to_string())
+        self.tables.is_empty() && self.backfill.is_none()
+            || self.tables.contains(&table.to_string())
+    }
+
+    pub(crate) fn has_backfill(&self, state: BackfillState) -> bool {
+        self.backfill
+            .is_some_and(|backfill| backfill.state == state)
+    }
+
+    /// Returns whether the gap is only a period, so that another can be merged into it.
+    pub(super) fn is_plain(&self) -> bool {
+        self.ongoing.is_none() && self.backfill.is_none()
+    }
+
+    /// Lists the affected tables, unless there are too many.
+    pub(super) fn set_tables(&mut self, mut tables: Vec<String>) {
+        tables.sort();
+        tables.dedup();
+        if tables.len() > MAX_LISTED_TABLES {
+            tables.clear();
+        }
+        self.tables = tables;
     }
 
     /// Adds a definite gap that was found at the same time.
@@ -122,7 +171,14 @@ impl Gap {
             self.cause = format!("{first_cause}, and {}", later.cause);
         }
         self.until_xid = later.until_xid;
-        self.tables.clear();
+        if later.since.lsn < self.since.lsn {
+            self.since = later.since;
+        }
+        match self.tables.is_empty() || later.tables.is_empty() {
+            true => self.tables.clear(),
+            false => self.set_tables([self.tables.clone(), later.tables].concat()),
+        }
+        self.has_only_new_tables &= later.has_only_new_tables;
         self.moved_to = self.moved_to.max(later.moved_to);
         (self.was_read, self.scope, self.result) = (false, None, None);
     }
@@ -139,6 +195,16 @@ impl Gap {
 
     pub(crate) fn view(&self, config: &Common, is_stored: bool) -> GapView {
         let (id, cause) = (self.id, &self.cause);
+        if let Some(problem) = &self.ongoing {
+            return GapView {
+                id,
+                state: GapState::Unknown,
+                missing: 0,
+                description: format!(
+                    "Events may be missing in gap {id}, which has not ended. See `outboxd runbook gap`. {problem}"
+                ),
+            };
+        }
         let (state, statement) = match &self.result {
             None => (
                 GapState::Checking,

@@ -13,9 +13,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
 use super::gap::{Gap, Mark};
+use super::known_tables::KnownTables;
 use crate::model::SlotName;
 use crate::source::postgres::{
-    Database, Fingerprint, PublicationFacts, SlotRecord, SourceError, SourceOptions, slot_mark,
+    Database, Fingerprint, PublicationFacts, SlotRecord, SourceError, SourceOptions, StreamFacts,
+    slot_mark,
 };
 
 /// The number of gaps closed by an operator whose reasons are kept.
@@ -48,6 +50,8 @@ pub(super) struct Checkpoint {
     pub(super) destination: u32,
     pub(super) fingerprint: Option<Fingerprint>,
     pub(super) mark: Mark,
+    #[serde(default)]
+    pub(super) tables: Option<KnownTables>,
 }
 
 /// A gap that an operator closed without proof.
@@ -60,6 +64,17 @@ pub(crate) struct Dismissal {
 }
 
 impl StoredGaps {
+    /// Returns the outboxes that have been streamed, if a checkpoint lists them.
+    pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
+        self.checkpoint.as_ref()?.tables.as_ref()
+    }
+
+    /// Adds a gap, or replaces the one with the same id.
+    pub(crate) fn put(&mut self, gap: &Gap) {
+        self.close(gap.id);
+        self.open.push(gap.clone());
+    }
+
     /// Removes a gap, and returns whether it was open.
     pub(crate) fn close(&mut self, id: u64) -> bool {
         let count = self.open.len();
@@ -105,6 +120,12 @@ impl Stored {
                 .map(|json| serde_json::from_str(json).unwrap_or_else(damaged))
                 .unwrap_or_default(),
         }
+    }
+
+    /// Parses the publication's comment, if there is one.
+    pub(crate) fn from_facts(stream: &StreamFacts, slot: &SlotName) -> Self {
+        let publication = stream.publication.as_ref();
+        Self::parse(publication.and_then(|it| it.comment.as_deref()), slot)
     }
 
     /// Returns the comment with this slot's parts replaced.

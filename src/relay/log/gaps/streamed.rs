@@ -44,6 +44,11 @@ impl Streamed {
         self.complete_from.get_or_insert(position);
     }
 
+    /// Records that events before this position may have been delivered without being listed.
+    pub(super) fn exclude_before(&mut self, position: Lsn) {
+        self.complete_from = self.complete_from.map(|from| from.max(position));
+    }
+
     pub(super) fn is_complete_from(&self, position: Lsn) -> bool {
         self.complete_from.is_some_and(|from| from <= position)
     }

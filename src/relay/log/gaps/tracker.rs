@@ -1,21 +1,22 @@
 //! Turns successive observations of the server into gaps. It performs no I/O.
 
+mod checkpoint;
+mod outboxes;
+
+pub(in crate::relay::log) use outboxes::Exclusion;
+use outboxes::Outboxes;
+
 use super::cause::{Suspicion, publication_change, slot_change};
 use super::gap::{Gap, Mark};
-use super::store::{Checkpoint, Stored};
+use super::store::Stored;
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
 use crate::source::postgres::{
     Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
 };
 
-/// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
-/// a crash has to cover the time since the last one.
-const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60 * 1000;
 /// The number of open gaps beyond which the last one is extended, to keep the comment small.
 const MAX_GAPS: usize = 8;
-/// The number of tables beyond which a gap covers all of them.
-const MAX_LISTED_TABLES: usize = 20;
 
 /// The reason for an observation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,9 +35,9 @@ pub(in crate::relay::log) enum Occasion {
 pub(super) struct Settings {
     pub(super) slot: String,
     pub(super) publication: String,
-    /// See [`Checkpoint::writer`].
+    /// A random number that identifies this process.
     pub(super) writer: u32,
-    /// See [`Checkpoint::destination`].
+    /// A hash of the brokers and topics that this process sends to.
     pub(super) destination: u32,
     /// Whether the slot is dropped at every shutdown, so that a new one is expected.
     pub(super) drops_slot: bool,
@@ -46,8 +47,11 @@ pub(super) struct Settings {
 pub(super) struct Tracker {
     pub(super) settings: Settings,
     pub(super) tables: Vec<(RelationId, TableName)>,
-    /// Whether the last inspection found the inserts of an outbox unpublished.
+    /// Whether the last inspection found that no outbox's inserts are published.
     pub(super) is_unpublished: bool,
+    pub(super) outboxes: Outboxes,
+    /// The highest id that this process has given to a gap.
+    last_id: u64,
     /// Whether the role can write the publication's comment.
     pub(super) can_store: bool,
     /// The comment as last read or written.
@@ -136,6 +140,7 @@ impl Tracker {
         });
         if let Some(checkpoint) = checkpoint {
             self.fingerprint = checkpoint.fingerprint.clone().or(self.fingerprint.take());
+            self.outboxes.known = checkpoint.tables.clone().or(self.outboxes.known.take());
             if self
                 .passed
                 .as_ref()
@@ -173,6 +178,9 @@ impl Tracker {
                 let current = publication.map(|publication| publication.fingerprint.clone());
                 self.fingerprint = self.fingerprint.take().or(current);
                 self.streamed.resume(Lsn::ZERO);
+                if self.outboxes.known.is_none() {
+                    self.update_known_tables();
+                }
             }
             return Vec::new();
         };
@@ -183,7 +191,7 @@ impl Tracker {
         let is_own = slot.holder.is_some() && slot.holder == self.backend_pid;
         let is_other_relay = slot.is_held_by_relay && !is_own && self.phase != Phase::Connecting;
         let is_reader = occasion != Occasion::Check || is_own && self.is_streaming();
-        let (mut slot_gap, mut publication_gap) = (None, None);
+        let (mut slot_gap, mut publication_gap, mut table_gaps) = (None, None, Vec::new());
         if let Occasion::Start { is_takeover } = occasion {
             slot_gap = self.check_slot(slot, now, is_takeover);
             self.phase = Phase::Connecting;
@@ -193,7 +201,9 @@ impl Tracker {
         }
         let is_vouched = publication.is_some_and(|publication| {
             if is_reader || self.fingerprint.is_none() && predates_slot {
-                publication_gap = self.check_publication(publication, now, predates_slot);
+                let others;
+                (others, table_gaps) = self.check_entries(publication, now);
+                publication_gap = self.check_publication(&others, now, predates_slot);
             }
             self.fingerprint.as_ref() == Some(&publication.fingerprint)
         });
@@ -205,8 +215,15 @@ impl Tracker {
         {
             gap.combine(other);
         }
-        let gaps = slot_gap.into_iter().chain(publication_gap);
-        let opened: Vec<Gap> = gaps.map(|gap| self.open(gap, now)).collect();
+        let gaps = slot_gap
+            .into_iter()
+            .chain(publication_gap)
+            .chain(table_gaps);
+        let mut opened: Vec<Gap> = gaps.map(|gap| self.open(gap, now)).collect();
+        let has_checked_tables = is_reader && publication.is_some();
+        if has_checked_tables {
+            opened.extend(self.check_exclusions(now));
+        }
         if occasion != Occasion::Check || !opened.is_empty() {
             self.checkpoint_target = Some(now.log_end.offset());
         }
@@ -216,6 +233,9 @@ impl Tracker {
                 self.passed = self.ahead.take_if(has_passed).or(self.passed.take());
                 self.ahead
                     .get_or_insert_with(|| Mark::at(now, self.passed.as_ref()));
+            }
+            if has_checked_tables {
+                self.update_known_tables();
             }
             self.is_anchor_own = is_reader;
             self.anchor = Some(SlotRecord {
@@ -311,34 +331,53 @@ impl Tracker {
             |mark: &Mark| mark.lsn > passed.lsn && change_since(mark).as_ref() == Some(&change);
         let since = self.ahead.clone().filter(is_better).unwrap_or(passed);
         let (suspicion, changed) = change;
-        let tables = self.tables.iter().filter(|(id, _)| changed.contains(&id.0));
-        let tables: Vec<String> = tables.map(|(_, name)| name.to_string()).collect();
+        let mut gap = self.publication_gap(&changed, since, now);
+        gap.is_tentative = suspicion == Suspicion::Tentative;
+        Some(gap)
+    }
+
+    /// Describes a change to the publication that affects these tables, or all if none is given.
+    fn publication_gap(&self, changed: &[u32], since: Mark, now: &Observation) -> Gap {
         let period = match since.lsn {
             0 => format!("before {}", now.log_end),
             lsn => format!("between {} and {}", Lsn::new(lsn), now.log_end),
         };
-        Some(Gap {
+        let mut gap = Gap {
             cause: format!(
                 "publication {} was changed {period}",
                 self.settings.publication
             ),
-            tables: Some(tables)
-                .filter(|tables| tables.len() <= MAX_LISTED_TABLES)
-                .unwrap_or_default(),
             since,
-            is_tentative: suspicion == Suspicion::Tentative,
             ..Gap::default()
-        })
+        };
+        let tables = self.tables.iter().filter(|(id, _)| changed.contains(&id.0));
+        gap.set_tables(tables.map(|(_, name)| name.to_string()).collect());
+        gap
+    }
+
+    /// Returns an unused id for a gap that is detected at this time, in Unix milliseconds.
+    pub(super) fn allocate_id(&mut self, time: i64) -> u64 {
+        let highest = self.gaps().map(|gap| gap.id).fold(self.last_id, u64::max);
+        self.last_id = (highest + 1).max(time.unsigned_abs() / 1000);
+        self.last_id
+    }
+
+    /// Adds a gap, or replaces the one with the same id.
+    fn put(&mut self, gap: Gap) {
+        self.unstored.retain(|open| open.id != gap.id);
+        self.unstored.push(gap);
     }
 
     /// Adds a gap that ends now, and returns it.
     fn open(&mut self, mut gap: Gap, now: &Observation) -> Gap {
-        let next_id = self.gaps().map(|gap| gap.id + 1).max().unwrap_or_default();
-        gap.id = next_id.max(now.time.unsigned_abs() / 1000);
+        gap.id = self.allocate_id(now.time);
         gap.system.clone_from(&now.reads.system);
         gap.until_xid = now.next_xid.0;
         // Rows that an open gap covers are not reported twice.
-        for open in self.gaps().filter(|open| !open.is_tentative) {
+        for open in self
+            .gaps()
+            .filter(|open| open.is_plain() && !open.is_tentative)
+        {
             let covers = |table| open.covers(table) || !gap.covers(table);
             if open.system == gap.system
                 && self.tables.iter().all(|(_, table)| covers(table))
@@ -352,14 +391,13 @@ impl Tracker {
         }
         let similar = self
             .gaps()
-            .filter(|open| open.is_tentative == gap.is_tentative);
+            .filter(|open| open.is_plain() && open.is_tentative == gap.is_tentative);
         let limit = if gap.is_tentative { 1 } else { MAX_GAPS };
         if let Some(mut last) = similar.skip(limit - 1).last().cloned() {
             last.absorb(gap);
             gap = last;
         }
-        self.unstored.retain(|open| open.id != gap.id);
-        self.unstored.push(gap.clone());
+        self.put(gap.clone());
         gap
     }
 
@@ -368,75 +406,6 @@ impl Tracker {
         let ahead = self.ahead.as_ref();
         let mark = ahead.filter(|mark| mark.lsn <= position.offset());
         mark.or(self.passed.as_ref()).cloned().unwrap_or_default()
-    }
-
-    /// Returns the checkpoint to store while this process reads the slot, if one is due.
-    pub(super) fn due_checkpoint(&self, occasion: Occasion) -> Option<(Checkpoint, SlotRecord)> {
-        let is_reader = occasion != Occasion::Check || self.is_streaming() && self.is_anchor_own;
-        let mark = self
-            .passed
-            .clone()
-            .filter(|_| is_reader && self.can_store)?;
-        let (Some(stored), Some(record)) = (&self.stored.gaps.checkpoint, &self.stored.record)
-        else {
-            return self.checkpoint(mark);
-        };
-        let is_old = mark.time.zip(stored.mark.time);
-        let is_old = is_old.is_some_and(|(new, old)| new - old >= CHECKPOINT_INTERVAL_MS);
-        let has_reached_target = self
-            .checkpoint_target
-            .is_some_and(|target| stored.mark.lsn <= target && target < mark.lsn);
-        let is_due = stored.writer != self.settings.writer
-            || record.is_last
-            || self
-                .anchor
-                .as_ref()
-                .is_some_and(|now| now.reads.since != record.reads.since)
-            || stored.fingerprint != self.fingerprint
-            || !self.unstored.is_empty()
-            || has_reached_target
-            || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
-        self.checkpoint(mark).filter(|_| is_due)
-    }
-
-    /// Returns the checkpoint to store at a shutdown or pause, unless another process has taken over.
-    pub(super) fn final_checkpoint(&self, now: &Observation) -> Option<(Checkpoint, SlotRecord)> {
-        let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
-        let anchor = self.anchor.as_ref().filter(|_| self.is_anchor_own)?;
-        // The server may not have noticed yet that the stream is closed.
-        let is_free = slot.holder.is_none() || slot.holder == self.backend_pid;
-        let mut stored = self.stored.record.iter();
-        let is_stored = stored.any(|it| it.is_last && it.confirmed == anchor.confirmed);
-        if !is_free || !self.can_store || is_stored || slot.confirmed > anchor.confirmed {
-            return None;
-        }
-        let is_vouched =
-            !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
-        let mut mark = self.mark_before(anchor.confirmed);
-        if is_vouched && now.log_end <= anchor.confirmed {
-            mark = Mark::at(now, Some(&mark));
-        }
-        let position = Lsn::new(mark.xid_lsn);
-        if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
-            mark.xid_lsn = anchor.confirmed.offset();
-        }
-        let (checkpoint, mut record) = self.checkpoint(mark)?;
-        record.reads = now.reads.clone();
-        Some((checkpoint, record))
-    }
-
-    fn checkpoint(&self, mark: Mark) -> Option<(Checkpoint, SlotRecord)> {
-        let record = SlotRecord {
-            oldest_running: mark.xid.map_or(Xid::NONE, Xid),
-            ..self.anchor.clone()?
-        };
-        let checkpoint = Checkpoint {
-            writer: self.settings.writer,
-            destination: self.settings.destination,
-            fingerprint: self.fingerprint.clone(),
-            mark,
-        };
-        Some((checkpoint, record))
     }
 }
 

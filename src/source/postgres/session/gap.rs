@@ -1,5 +1,7 @@
 //! Statements that store a gap and examine its tables.
 
+use std::collections::HashSet;
+
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::publication::{execute_publication_change, wrap_in_do_block};
@@ -8,10 +10,10 @@ use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError
 
 /// Expands `$1` to the tables and their partitions.
 const PARTITIONS: &str = "
-WITH RECURSIVE partitions (rel) AS (
-    SELECT unnest($1::oid[])
+WITH RECURSIVE partitions (outbox, rel) AS (
+    SELECT t, t FROM unnest($1::oid[]) t
   UNION ALL
-    SELECT inhrelid FROM partitions JOIN pg_catalog.pg_inherits ON inhparent = rel)";
+    SELECT outbox, inhrelid FROM partitions JOIN pg_catalog.pg_inherits ON inhparent = rel)";
 
 impl Database {
     /// Returns the publication's comment, or `None` if it has none or does not exist.
@@ -81,17 +83,20 @@ END",
         Ok(rows.first().map(|row| row.get(0)))
     }
 
-    /// Returns whether a table has never had a row, as far as its files and statistics show.
-    pub(crate) async fn is_unused(&self, table: RelationId) -> Result<bool, SourceError> {
+    /// Returns the tables that have never had a row, as far as their files and statistics show.
+    pub(crate) async fn unused_tables(
+        &self,
+        tables: &[RelationId],
+    ) -> Result<HashSet<RelationId>, SourceError> {
         let sql = format!(
-            "{PARTITIONS} SELECT coalesce(bool_and(pg_catalog.pg_relation_size(rel) = 0
-                 AND pg_catalog.pg_stat_get_tuples_inserted(rel) = 0), false) FROM partitions"
+            "{PARTITIONS} SELECT outbox FROM partitions GROUP BY outbox
+             HAVING bool_and(pg_catalog.pg_relation_size(rel) = 0
+                             AND pg_catalog.pg_stat_get_tuples_inserted(rel) = 0)"
         );
-        let tables = oids(&[table]);
-        let row = self
-            .query_one("inspecting the outbox table", &sql, &[&tables])
+        let rows = self
+            .query("inspecting the outbox tables", &sql, &[&oids(tables)])
             .await?;
-        Ok(row.get(0))
+        Ok(rows.iter().map(|row| RelationId(row.get(0))).collect())
     }
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct ObservedPublication {
     pub(crate) changed_by: u32,
     /// For each catalog row that publishes an outbox: the outbox and the transaction that wrote it.
     pub(crate) entries: Vec<(u32, u32)>,
+    /// The outboxes that were published by the transaction that created them.
+    pub(crate) published_at_creation: Vec<u32>,
 }
 
 /// The catalog rows that publish the outboxes. A change shows even after it has been reverted.
@@ -67,6 +69,9 @@ pub(crate) struct TableActivity {
     pub(crate) deleted: u64,
     /// A hash of the tables' files, which changes if one is truncated, rewritten or replaced.
     pub(crate) files: i64,
+    /// Whether any of the tables has been truncated or rewritten since it was created.
+    #[serde(skip_serializing, default)]
+    pub(crate) is_rewritten: bool,
     /// The time at which the statistics were reset, as in [`SlotReads::since`].
     pub(crate) since: i64,
 }
@@ -117,6 +122,10 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
             'may_alter', pg_catalog.pg_has_role(pubowner, 'USAGE'),
             'changed_by', xmin::text::bigint,
             'entries', (SELECT coalesce(jsonb_agg(ARRAY[outbox::bigint, xid::bigint]), '[]') FROM entries),
+            'published_at_creation', ARRAY(
+                SELECT outbox::bigint FROM entries JOIN pg_catalog.pg_class c ON c.oid = outbox
+                JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_type'::regclass AND d.objid = c.reltype
+                GROUP BY outbox HAVING bool_and(d.xmin::text = xid)),
             'fingerprint', jsonb_build_object(
                 'publication', ARRAY[oid::bigint, xmin::text::bigint], 'owner', pubowner::bigint,
                 'entries', (SELECT pg_catalog.hashtextextended(
@@ -127,6 +136,7 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
             'updated', coalesce(sum(pg_catalog.pg_stat_get_tuples_updated(rel)), 0),
             'deleted', coalesce(sum(pg_catalog.pg_stat_get_tuples_deleted(rel)), 0),
             'files', pg_catalog.hashtextextended(coalesce(string_agg(relfilenode::text, ' ' ORDER BY rel), ''), 0),
+            'is_rewritten', coalesce(bool_or(relfilenode NOT IN (0, rel)), false),
             'since', reads.since)::text
         FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel)
 FROM pg_catalog.pg_current_snapshot() AS snapshot CROSS JOIN (SELECT {reads}) AS reads

@@ -1,6 +1,9 @@
 //! Tests of gap detection, with observations from a simulated server.
 
+mod outboxes;
+
 use super::*;
+use crate::relay::log::gaps::store::Checkpoint;
 use crate::source::postgres::{SlotReads, TableActivity};
 
 const OUTBOX: u32 = 100;
@@ -44,6 +47,7 @@ impl Server {
                 },
                 changed_by: 5,
                 entries: vec![(OUTBOX, 5)],
+                published_at_creation: Vec::new(),
             }),
             activity: TableActivity::default(),
         };

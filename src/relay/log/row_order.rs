@@ -1,22 +1,33 @@
-//! Chooses the order in which stored rows are resent, as close to commit order as possible.
+//! Chooses the order in which stored rows are sent, as close to commit order as possible.
 
-use crate::source::postgres::OrderFacts;
+use crate::source::postgres::{OrderFacts, RowReader, SourceError};
+use crate::source::table::{RowSelection, Table};
 
 /// The order of one table's rows.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct RowOrder {
-    pub(super) order_by: Vec<String>,
+pub(in crate::relay) struct RowOrder {
+    pub(in crate::relay) order_by: Vec<String>,
     /// What the order is based on, if it is a guess.
-    pub(super) guess: Option<String>,
+    pub(in crate::relay) guess: Option<String>,
 }
 
 impl RowOrder {
-    /// Returns the best order that the table supports. `configured` takes precedence.
-    pub(super) fn choose(
+    /// Returns the best order for the selected rows of one table.
+    pub(in crate::relay) async fn for_rows(
+        reader: &RowReader,
+        (table, selection): (&Table, &RowSelection),
         configured: &[String],
-        facts: &OrderFacts,
+        mut facts: OrderFacts,
         time_column: Option<&str>,
-    ) -> Self {
+    ) -> Result<Self, SourceError> {
+        if Self::choose(configured, &facts, time_column).needs_commit_times() {
+            facts.has_commit_times = reader.has_all_commit_times(table, selection).await?;
+        }
+        Ok(Self::choose(configured, &facts, time_column))
+    }
+
+    /// Returns the best order that the table supports. `configured` takes precedence.
+    fn choose(configured: &[String], facts: &OrderFacts, time_column: Option<&str>) -> Self {
         let sequence = facts.sequence_column.as_deref();
         let (transaction, statement) = (OrderFacts::TRANSACTION, OrderFacts::STATEMENT);
         let (keys, guess) = match (sequence, time_column) {
@@ -40,13 +51,13 @@ impl RowOrder {
     }
 
     /// Returns whether the order requires every row to have a commit time.
-    pub(super) fn needs_commit_times(&self) -> bool {
+    fn needs_commit_times(&self) -> bool {
         self.order_by.iter().any(|key| key == OrderFacts::COMMIT)
     }
 }
 
 /// Returns the note for the user if the order of any table is a guess.
-pub(super) fn describe_guesses(mut guesses: Vec<String>) -> Option<String> {
+pub(in crate::relay) fn describe_guesses(mut guesses: Vec<String>) -> Option<String> {
     guesses.sort();
     guesses.dedup();
     (!guesses.is_empty()).then(|| {

@@ -1,0 +1,238 @@
+//! Publishes new outboxes, and sends the rows that they already contain.
+//!
+//! The transaction that publishes the tables also stores a gap. Until that gap says that the rows were
+//! acknowledged, every stream starts by sending them. `relay::gaps` then checks whether any row had
+//! been deleted.
+
+mod rows;
+
+use std::collections::HashSet;
+
+use super::findings::NewOutboxes;
+use super::gaps::{Backfill, BackfillState, Gap, Gaps, Stored};
+use crate::config::Config;
+use crate::model::{ErrorChain, RelationId, TableName, list_names};
+use crate::ops::ConnectorStatus;
+use crate::relay::delivery::DeliveryHealth;
+use crate::relay::error::RelayError;
+use crate::relay::stop::Stop;
+use crate::source::postgres::{Database, OutboxFacts, RowReader, Server, SourceError, StreamFacts};
+
+/// The maximum number of tables that one transaction locks.
+const MAX_BATCH: usize = 200;
+
+/// The backfill of one connector, which runs while this process holds the slot.
+pub(crate) struct Backfiller<'c> {
+    pub(super) config: &'c Config,
+    pub(super) server: &'c Server,
+    pub(super) gaps: &'c Gaps,
+    pub(super) run_id: &'c str,
+    pub(super) stop: &'c Stop,
+    pub(super) status: &'c ConnectorStatus,
+}
+
+/// An open transaction that publishes tables.
+struct Uncommitted<'o> {
+    session: Database,
+    outboxes: Vec<&'o OutboxFacts>,
+    gap: Gap,
+    /// A reader that sees exactly the rows that the stream will not contain.
+    reader: RowReader,
+}
+
+impl Backfiller<'_> {
+    /// Finishes any interrupted backfill, then publishes the new outboxes.
+    ///
+    /// # Errors
+    /// Fails only if a published table may have unsent rows, so that the stream must not continue.
+    pub(super) async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), RelayError> {
+        let stream = match self.inspect().await {
+            Ok(stream) => stream,
+            Err(error) if self.gaps.has_pending_backfill() => return Err(error.into()),
+            Err(error) => {
+                self.report_failure(&self.gaps.publishable(), &ErrorChain(&error).to_string());
+                return Ok(());
+            }
+        };
+        let stored = Stored::from_facts(&stream, &self.config.source.slot).gaps;
+        let gaps = stored.open.iter();
+        for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
+            // The original snapshot is gone, so rows that are also in the stream become duplicates.
+            let reader = RowReader::begin_current(self.connect().await?).await?;
+            self.complete(gap, &stream, reader, health).await?;
+        }
+        let new_outboxes = NewOutboxes::find(&stream, self.config);
+        let tables = stream.tables.iter();
+        let new_outboxes: Vec<_> = tables.filter(|it| new_outboxes.contains(it)).collect();
+        for batch in new_outboxes.chunks(MAX_BATCH) {
+            let since = stored.known_tables().map(|known| known.since.clone());
+            let gap = Gap {
+                since: since.unwrap_or_default(),
+                ..Gap::default()
+            };
+            self.publish(batch, gap, &stream, health).await?;
+        }
+        Ok(())
+    }
+
+    async fn connect(&self) -> Result<Database, SourceError> {
+        Database::connect_to(&self.config.source, self.server).await
+    }
+
+    async fn inspect(&self) -> Result<StreamFacts, SourceError> {
+        let database = self.connect().await?;
+        database.stream_facts(&self.config.source).await
+    }
+
+    async fn publish(
+        &self,
+        batch: &[&OutboxFacts],
+        gap: Gap,
+        stream: &StreamFacts,
+        health: &mut DeliveryHealth<'_>,
+    ) -> Result<(), RelayError> {
+        let (uncommitted, reason) = match self.begin(batch, gap).await {
+            Ok(uncommitted) => (uncommitted, "it is locked by a long transaction".to_owned()),
+            Err(error) => (None, ErrorChain(&error).to_string()),
+        };
+        let added = uncommitted.iter().flat_map(|it| &it.outboxes);
+        let added: HashSet<RelationId> = added.map(|outbox| outbox.table.id).collect();
+        let (added, failed): (Vec<_>, Vec<_>) = batch
+            .iter()
+            .map(|outbox| &outbox.table)
+            .partition(|table| added.contains(&table.id));
+        if let Some(uncommitted) = &uncommitted {
+            uncommitted.session.commit_addition().await?;
+        }
+        let failed: Vec<TableName> = failed.iter().map(|table| table.name.clone()).collect();
+        self.report_failure(&failed, &reason);
+        let Some(Uncommitted {
+            session,
+            gap,
+            reader,
+            ..
+        }) = uncommitted
+        else {
+            return Ok(());
+        };
+        drop(session);
+        tracing::info!(
+            "Added {} to publication {}.",
+            list_names(added.iter().map(|table| &table.name)),
+            self.config.source.publication
+        );
+        match gap.has_backfill(BackfillState::Pending) {
+            true => self.complete(&gap, stream, reader, health).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Publishes the tables that can be locked and stores their gap, without committing.
+    async fn begin<'o>(
+        &self,
+        batch: &[&'o OutboxFacts],
+        gap: Gap,
+    ) -> Result<Option<Uncommitted<'o>>, SourceError> {
+        let source = &self.config.source;
+        // Everything that does not need the locks comes first.
+        let (session, reader) = (self.connect().await?, self.connect().await?);
+        let version = reader.server_facts().await?.major_version();
+        let now = reader.observe(source, &[]).await?;
+        let Some(addition) = session.begin_addition(source, batch).await? else {
+            return Ok(None);
+        };
+        let reader = RowReader::begin(reader, version, Some(&addition.snapshot)).await?;
+        let tables = addition.outboxes.iter().map(|outbox| &outbox.table);
+        let ids: Vec<RelationId> = tables.clone().map(|table| table.id).collect();
+        let unused = session.unused_tables(&ids).await?;
+        let used = tables.filter(|table| !unused.contains(&table.id));
+        let tables: Vec<String> = used.map(|table| table.name.to_string()).collect();
+        let gap = Gap {
+            id: self.gaps.allocate_id(now.time),
+            cause: format!(
+                "rows were written to {} before it was published",
+                list_names(&tables)
+            ),
+            system: now.reads.system,
+            until_xid: addition.xid.0,
+            is_tentative: true,
+            has_only_new_tables: true,
+            backfill: Some(Backfill {
+                xid: addition.xid.0,
+                state: match tables.is_empty() {
+                    true => BackfillState::Sent,
+                    false => BackfillState::Pending,
+                },
+            }),
+            tables,
+            ..gap
+        };
+        Stored::update(&session, source, |stored| stored.gaps.put(&gap)).await?;
+        Ok(Some(Uncommitted {
+            session,
+            outboxes: addition.outboxes,
+            gap,
+            reader,
+        }))
+    }
+
+    /// Sends the rows of a gap's tables, and stores the result.
+    async fn complete(
+        &self,
+        gap: &Gap,
+        stream: &StreamFacts,
+        reader: RowReader,
+        health: &mut DeliveryHealth<'_>,
+    ) -> Result<(), RelayError> {
+        let (source, names) = (&self.config.source, list_names(&gap.tables));
+        let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
+        self.gaps.on_backfill(position.unwrap_or_default());
+        let state = match self.send_rows(gap, stream, &reader, health).await {
+            Ok(rows::Sent { rows, is_complete }) => {
+                tracing::info!(
+                    "Rows sent that were written to {names} before it was published: {rows}."
+                );
+                match is_complete {
+                    true => BackfillState::Sent,
+                    false => BackfillState::Failed,
+                }
+            }
+            Err(error) if error.class().is_transient() || matches!(error, RelayError::Sink(_)) => {
+                return Err(error);
+            }
+            Err(error) => {
+                tracing::error!(
+                    "Could not send the rows that were written to {names} before it was published: {}. \
+                     Delivery continues, and gap {} will list the missing events.",
+                    ErrorChain(&error),
+                    gap.id
+                );
+                BackfillState::Failed
+            }
+        };
+        drop(reader);
+        let finish = |stored: &mut Stored| {
+            for open in stored.gaps.open.iter_mut().filter(|open| open.id == gap.id) {
+                open.backfill = open.backfill.map(|backfill| Backfill { state, ..backfill });
+                open.is_tentative = state == BackfillState::Sent;
+            }
+        };
+        Stored::update(&self.connect().await?, source, finish).await?;
+        Ok(())
+    }
+
+    /// Records that these tables are still unpublished. The next check tries again.
+    fn report_failure(&self, tables: &[TableName], reason: &str) {
+        let tables = tables.iter();
+        let tables: Vec<_> = tables
+            .filter(|it| self.gaps.on_publish_failure(it))
+            .collect();
+        if !tables.is_empty() {
+            tracing::warn!(
+                "Could not add {} to publication {}: {reason}. Retrying at every check.",
+                list_names(tables),
+                self.config.source.publication
+            );
+        }
+    }
+}

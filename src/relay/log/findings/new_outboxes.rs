@@ -1,0 +1,71 @@
+//! Selects the outboxes that a running connector adds to its publication.
+
+use std::collections::HashSet;
+
+use super::{published, table};
+use crate::config::Config;
+use crate::model::{RelationId, Severity};
+use crate::relay::log::gaps::Stored;
+use crate::source::postgres::{
+    OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,
+};
+
+/// The unpublished outboxes that have never been streamed, and that the role can publish and read.
+///
+/// An outbox that was streamed before, or a replacement with the same name, is not new: its rows may
+/// have been delivered, and somebody may have removed it on purpose.
+#[derive(Debug, Default)]
+pub(in crate::relay::log) struct NewOutboxes(HashSet<RelationId>);
+
+impl NewOutboxes {
+    pub(in crate::relay::log) fn find(stream: &StreamFacts, config: &Config) -> Self {
+        let source = &config.source;
+        let publication = stream.publication.as_ref().filter(|publication| {
+            source.autocreate == PublicationAutocreate::Filtered
+                && stream.slot.is_some()
+                && accepts_tables(publication)
+        });
+        let stored = Stored::from_facts(stream, &source.slot);
+        let (Some(publication), Some(known)) = (publication, stored.gaps.known_tables()) else {
+            return Self::default();
+        };
+        let is_new = |outbox: &&OutboxFacts| {
+            let findings = || {
+                let findings = table::check_outbox(outbox, stream, config).into_iter();
+                findings.chain(published::findings(outbox, stream, config))
+            };
+            !known.contains(&outbox.table.name)
+                && can_add(outbox, publication)
+                && findings().all(|finding| finding.severity < Severity::Wait)
+        };
+        let outboxes = publication.lacks(&stream.tables).into_iter();
+        Self(outboxes.filter(is_new).map(|it| it.table.id).collect())
+    }
+
+    pub(in crate::relay::log) fn contains(&self, outbox: &OutboxFacts) -> bool {
+        self.0.contains(&outbox.table.id)
+    }
+}
+
+/// A publication with row filters may be one of several shards, and the filter of a new table is
+/// unknown.
+fn accepts_tables(publication: &PublicationFacts) -> bool {
+    let mut tables = publication.tables.iter();
+    publication.may_alter
+        && publication.inserts
+        && !publication.all_tables
+        && tables.all(|table| table.row_filter.is_none())
+}
+
+fn can_add(outbox: &OutboxFacts, publication: &PublicationFacts) -> bool {
+    let breaks_application =
+        (publication.updates || publication.deletes) && !outbox.table.usable_identity;
+    let partitions = outbox.partitions.iter().map(|partition| &partition.name);
+    let is_partly_published = partitions
+        .chain(&outbox.roots)
+        .any(|it| publication.has(it));
+    let is_readable = outbox.may_use_schema
+        && outbox.may_select
+        && !matches!(outbox.row_security, RowSecurity::Hides(_));
+    outbox.owned && is_readable && !breaks_application && !is_partly_published
+}

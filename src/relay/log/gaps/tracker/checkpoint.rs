@@ -1,0 +1,96 @@
+//! Decides when the tracker's state is stored.
+
+use super::{Occasion, Tracker};
+use crate::model::{Lsn, Xid};
+use crate::relay::log::gaps::gap::Mark;
+use crate::relay::log::gaps::store::Checkpoint;
+use crate::source::postgres::{Observation, SlotRecord};
+
+/// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
+/// a crash has to cover the time since the last one.
+const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60 * 1000;
+
+impl Tracker {
+    /// Returns the checkpoint to store while this process reads the slot, if one is due.
+    pub(in crate::relay::log::gaps) fn due_checkpoint(
+        &self,
+        occasion: Occasion,
+    ) -> Option<(Checkpoint, SlotRecord)> {
+        let is_reader = occasion != Occasion::Check || self.is_streaming() && self.is_anchor_own;
+        let mark = self
+            .passed
+            .clone()
+            .filter(|_| is_reader && self.can_store)?;
+        let (Some(stored), Some(record)) = (&self.stored.gaps.checkpoint, &self.stored.record)
+        else {
+            return self.checkpoint(mark);
+        };
+        let is_old = mark.time.zip(stored.mark.time);
+        let is_old = is_old.is_some_and(|(new, old)| new - old >= CHECKPOINT_INTERVAL_MS);
+        let has_reached_target = self
+            .checkpoint_target
+            .is_some_and(|target| stored.mark.lsn <= target && target < mark.lsn);
+        let has_other_tables = self.outboxes.known.as_ref().is_some_and(|known| {
+            !stored
+                .tables
+                .as_ref()
+                .is_some_and(|stored| stored.has_same_names(known))
+        });
+        let is_due = stored.writer != self.settings.writer
+            || record.is_last
+            || self
+                .anchor
+                .as_ref()
+                .is_some_and(|now| now.reads.since != record.reads.since)
+            || stored.fingerprint != self.fingerprint
+            || has_other_tables
+            || !self.unstored.is_empty()
+            || has_reached_target
+            || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
+        self.checkpoint(mark).filter(|_| is_due)
+    }
+
+    /// Returns the checkpoint to store at a shutdown or pause, unless another process has taken over.
+    pub(in crate::relay::log::gaps) fn final_checkpoint(
+        &self,
+        now: &Observation,
+    ) -> Option<(Checkpoint, SlotRecord)> {
+        let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
+        let anchor = self.anchor.as_ref().filter(|_| self.is_anchor_own)?;
+        // The server may not have noticed yet that the stream is closed.
+        let is_free = slot.holder.is_none() || slot.holder == self.backend_pid;
+        let mut stored = self.stored.record.iter();
+        let is_stored = stored.any(|it| it.is_last && it.confirmed == anchor.confirmed);
+        if !is_free || !self.can_store || is_stored || slot.confirmed > anchor.confirmed {
+            return None;
+        }
+        let is_vouched =
+            !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
+        let mut mark = self.mark_before(anchor.confirmed);
+        if is_vouched && now.log_end <= anchor.confirmed {
+            mark = Mark::at(now, Some(&mark));
+        }
+        let position = Lsn::new(mark.xid_lsn);
+        if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
+            mark.xid_lsn = anchor.confirmed.offset();
+        }
+        let (checkpoint, mut record) = self.checkpoint(mark)?;
+        record.reads = now.reads.clone();
+        Some((checkpoint, record))
+    }
+
+    fn checkpoint(&self, mark: Mark) -> Option<(Checkpoint, SlotRecord)> {
+        let record = SlotRecord {
+            oldest_running: mark.xid.map_or(Xid::NONE, Xid),
+            ..self.anchor.clone()?
+        };
+        let checkpoint = Checkpoint {
+            writer: self.settings.writer,
+            destination: self.settings.destination,
+            fingerprint: self.fingerprint.clone(),
+            mark,
+            tables: self.outboxes.known.clone(),
+        };
+        Some((checkpoint, record))
+    }
+}

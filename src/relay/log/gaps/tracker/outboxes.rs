@@ -1,0 +1,206 @@
+//! Detects the gaps of single outboxes: those that are new, and those that bypass the stream.
+
+use std::collections::{HashMap, HashSet};
+
+use super::Tracker;
+use crate::model::{TableName, Xid, list_names};
+use crate::relay::log::gaps::gap::{Gap, Mark};
+use crate::relay::log::gaps::known_tables::KnownTables;
+use crate::source::postgres::{Observation, ObservedPublication};
+
+/// The number of failed attempts to publish a new outbox after which a gap opens.
+const MAX_FAILURES: u32 = 3;
+/// The number of problems that an ongoing gap quotes.
+const MAX_QUOTED_PROBLEMS: usize = 3;
+
+/// An outbox whose events do not reach the stream.
+#[derive(Debug, Clone)]
+pub(in crate::relay::log) struct Exclusion {
+    pub(in crate::relay::log) table: TableName,
+    /// The cause and its fix.
+    pub(in crate::relay::log) problem: String,
+    /// Whether outboxd will publish the table itself.
+    pub(in crate::relay::log) is_publishable: bool,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::relay::log::gaps) struct Outboxes {
+    pub(super) known: Option<KnownTables>,
+    excluded: Vec<Exclusion>,
+    /// The number of failed attempts to publish each table.
+    failures: HashMap<TableName, u32>,
+    /// The publication's entries at the last check.
+    entries: HashSet<(u32, u32)>,
+}
+
+impl Outboxes {
+    /// Records the result of an inspection.
+    pub(in crate::relay::log::gaps) fn set_excluded(&mut self, excluded: Vec<Exclusion>) {
+        let tables: HashSet<&TableName> = excluded.iter().map(|it| &it.table).collect();
+        self.failures.retain(|table, _| tables.contains(table));
+        self.excluded = excluded;
+    }
+
+    /// Records a failed attempt to publish a table, and returns whether it was the first.
+    pub(in crate::relay::log::gaps) fn on_failure(&mut self, table: &TableName) -> bool {
+        let failures = self.failures.entry(table.clone()).or_default();
+        *failures = failures.saturating_add(1);
+        *failures == 1
+    }
+
+    pub(in crate::relay::log::gaps) fn publishable(&self) -> impl Iterator<Item = &TableName> {
+        let excluded = self.excluded.iter();
+        excluded.filter(|it| it.is_publishable).map(|it| &it.table)
+    }
+
+    fn is_new(&self, table: &TableName) -> bool {
+        let known = self.known.as_ref();
+        known.is_some_and(|known| !known.contains(table))
+    }
+}
+
+impl Tracker {
+    /// Returns the gaps of the new outboxes that somebody else has published, and the publication
+    /// with only the entries that remain unexplained.
+    pub(super) fn check_entries(
+        &mut self,
+        publication: &ObservedPublication,
+        now: &Observation,
+    ) -> (ObservedPublication, Vec<Gap>) {
+        let current = publication.entries.iter().copied().collect();
+        let previous = std::mem::replace(&mut self.outboxes.entries, current);
+        let names: HashMap<u32, &TableName> =
+            self.tables.iter().map(|(id, name)| (id.0, name)).collect();
+        let has_gap = |table: &TableName, xid: u32| {
+            self.gaps().any(|gap| {
+                gap.backfill.is_some_and(|backfill| backfill.xid == xid)
+                    || gap.ongoing.is_some() && gap.covers(table)
+            })
+        };
+        let known = self.outboxes.known.as_ref();
+        let since = known.map(|known| known.since.clone()).unwrap_or_default();
+        let mut others = publication.clone();
+        let mut added = Vec::new();
+        others
+            .entries
+            .retain(|entry @ &(id, xid)| match names.get(&id) {
+                _ if previous.contains(entry) => false,
+                Some(table) if has_gap(table, xid) => false,
+                Some(table) if self.outboxes.is_new(table) => {
+                    if since.xid.is_none_or(|first| Xid(xid).follows(Xid(first))) {
+                        added.push(id);
+                    }
+                    false
+                }
+                _ => true,
+            });
+        // Only the creating transaction itself can have written to these before they were published.
+        let (at_creation, later): (Vec<u32>, Vec<u32>) = added
+            .iter()
+            .partition(|id| publication.published_at_creation.contains(id));
+        let groups = [(later, false), (at_creation, true)].into_iter();
+        let gaps = groups
+            .filter(|(tables, _)| !tables.is_empty())
+            .map(|(tables, is_tentative)| Gap {
+                is_tentative,
+                has_only_new_tables: true,
+                ..self.publication_gap(&tables, since.clone(), now)
+            });
+        (others, gaps.collect())
+    }
+
+    /// Maintains the one ongoing gap, which lists the outboxes that bypass the stream. A table that
+    /// no longer does moves to a gap that can be audited. Returns the ongoing gap if it has grown.
+    pub(super) fn check_exclusions(&mut self, now: &Observation) -> Option<Gap> {
+        let ongoing = self.gaps().find(|gap| gap.ongoing.is_some()).cloned();
+        let ongoing = ongoing.and_then(|gap| self.split_off_ended(gap, now));
+        let listed: HashSet<&String> = ongoing.iter().flat_map(|gap| &gap.tables).collect();
+        let outboxes = &self.outboxes;
+        let is_listed = |it: &Exclusion| listed.contains(&it.table.to_string());
+        let is_lasting = |it: &&Exclusion| {
+            let failures = outboxes.failures.get(&it.table);
+            !it.is_publishable || failures >= Some(&MAX_FAILURES) || is_listed(it)
+        };
+        let excluded: Vec<&Exclusion> = outboxes.excluded.iter().filter(is_lasting).collect();
+        let added = excluded.iter().filter(|it| !is_listed(it));
+        let added: Vec<&TableName> = added.map(|it| &it.table).collect();
+        let marks = added.iter().map(|table| self.start_of_exclusion(table));
+        let marks = ongoing.iter().map(|gap| gap.since.clone()).chain(marks);
+        let tables: Vec<String> = excluded.iter().map(|it| it.table.to_string()).collect();
+        let problems = excluded.iter().take(MAX_QUOTED_PROBLEMS);
+        let problems: Vec<&str> = problems.map(|it| it.problem.as_str()).collect();
+        let mut gap = Gap {
+            since: marks.min_by_key(|mark| mark.lsn)?,
+            cause: describe_exclusion(&tables),
+            tables,
+            ongoing: Some(problems.join(". Also: ")),
+            has_only_new_tables: ongoing.iter().all(|gap| gap.has_only_new_tables)
+                && added.iter().all(|table| outboxes.is_new(table)),
+            system: now.reads.system.clone(),
+            ..ongoing.clone().unwrap_or_default()
+        };
+        let has_grown = !added.is_empty();
+        if ongoing.is_none() {
+            gap.id = self.allocate_id(now.time);
+        }
+        if self.gaps().all(|open| *open != gap) {
+            self.put(gap.clone());
+        }
+        has_grown.then_some(gap)
+    }
+
+    /// Ends the gap for the tables that are no longer excluded, and returns what remains of it.
+    fn split_off_ended(&mut self, ongoing: Gap, now: &Observation) -> Option<Gap> {
+        let excluded = self.outboxes.excluded.iter();
+        let excluded: HashSet<String> = excluded.map(|it| it.table.to_string()).collect();
+        let tables = ongoing.tables.iter().cloned();
+        let (remaining, ended): (Vec<_>, Vec<_>) = tables.partition(|it| excluded.contains(it));
+        if ended.is_empty() {
+            return Some(ongoing);
+        }
+        let gap = Gap {
+            cause: describe_exclusion(&ended),
+            tables: ended,
+            ongoing: None,
+            until_xid: now.next_xid.0,
+            ..ongoing.clone()
+        };
+        if remaining.is_empty() {
+            self.put(gap);
+            return None;
+        }
+        self.open(gap, now);
+        Some(Gap {
+            tables: remaining,
+            ..ongoing
+        })
+    }
+
+    /// Returns a time before which none of an excluded table's events can have been missed.
+    fn start_of_exclusion(&self, table: &TableName) -> Mark {
+        match &self.outboxes.known {
+            Some(known) if known.contains(table) => self.passed.clone().unwrap_or_default(),
+            Some(known) => known.since.clone(),
+            None => Mark::default(),
+        }
+    }
+
+    /// Adds the streamed outboxes to the known ones. Without an earlier list, an excluded outbox may
+    /// have been streamed too.
+    pub(super) fn update_known_tables(&mut self) {
+        let outboxes = &self.outboxes;
+        let excluded = outboxes.excluded.iter().map(|it| &it.table);
+        let unstreamed: HashSet<&TableName> = excluded.filter(|it| outboxes.is_new(it)).collect();
+        let since = match &outboxes.known {
+            Some(known) if !unstreamed.is_empty() => known.since.clone(),
+            _ => self.passed.clone().unwrap_or_default(),
+        };
+        let names = self.tables.iter().map(|(_, name)| name);
+        let known = KnownTables::new(names.filter(|name| !unstreamed.contains(name)), since);
+        self.outboxes.known = Some(known);
+    }
+}
+
+fn describe_exclusion(tables: &[String]) -> String {
+    format!("the events of {} bypassed the stream", list_names(tables))
+}
