@@ -61,8 +61,8 @@ struct DeferredRecord {
 }
 
 /// A producer and the state of its records: the sink, its delivery reports, the ack window, and the
-/// history of sent transactions. These are created and discarded together (rule R3), and they
-/// survive the loss of a database connection (rule R4).
+/// history of sent transactions. They survive the loss of a database connection (rule R4). Only the
+/// acknowledged part of the history survives the producer (rule R3).
 pub(super) struct Delivery {
     /// The options for opening a replacement producer.
     options: SinkOptions,
@@ -89,10 +89,7 @@ pub(super) struct Delivery {
     stuck: Option<StuckEvent>,
     /// Records to send one at a time, so that a failure identifies the rejected record.
     suspects: Option<Suspects>,
-    /// The position of the most recently enqueued record.
-    last_enqueued: Option<RowPosition>,
-    /// Whether that record belongs to the current row message. Comparing positions is not enough,
-    /// because polled rows can share a position.
+    /// Whether a record has been enqueued for the current row message.
     is_sent: bool,
     /// The task that monitors the brokers. It stops when the producer is dropped.
     _broker_watch: JoinSet<()>,
@@ -138,7 +135,6 @@ impl Delivery {
             rejected: None,
             stuck: None,
             suspects,
-            last_enqueued: None,
             is_sent: false,
             _broker_watch: broker_watch,
             last_reported: ConfirmedLsn::NONE,
@@ -218,6 +214,12 @@ impl Delivery {
         self.resume.is_handled()
     }
 
+    /// Returns whether an earlier producer handled the current row message, and this one has not
+    /// read it before.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.resume.is_handled() && self.resume.is_first_read()
+    }
+
     /// Marks the current row message as handled, whether or not a record was sent for it.
     pub(super) fn mark_handled(&mut self) {
         self.resume.mark_handled();
@@ -244,11 +246,8 @@ impl Delivery {
 
     /// Returns the range of records that contains the rejected one.
     pub(super) fn suspects(&self) -> Option<Suspects> {
-        let before = self.window.acknowledged_unconfirmed();
-        self.last_enqueued.map(|last| Suspects {
-            preceding_count: before,
-            last,
-        })
+        let (first, last) = self.resume.in_flight_range()?;
+        Some(Suspects { first, last })
     }
 
     /// Returns whether a record has been enqueued for the current row message.
@@ -331,6 +330,13 @@ impl Delivery {
             self.collect()?;
         }
         Ok(())
+    }
+
+    /// Removes the history of what the broker has acknowledged, for the next producer.
+    fn take_acknowledged_history(&mut self) -> Option<ResumeHistory> {
+        let mut history = std::mem::replace(&mut self.resume, ResumeHistory::new(0));
+        history.rewind();
+        (!self.window.has_doubtful_acknowledgements()).then_some(history)
     }
 
     /// Closes the producer. Undelivered records are discarded and will be read again.

@@ -81,7 +81,7 @@ impl<'c> ChangeReader<'c> {
         register_tables(&log, config, tables, positions, position).await?;
         if self.progress.stored() != position {
             // This is the first attempt, or another instance has advanced the position since.
-            self.producer.close().await;
+            self.producer.reset().await;
             self.suspects = None;
             self.progress.start_at(position);
         }

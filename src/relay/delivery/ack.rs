@@ -215,7 +215,7 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
     }
 
     /// Returns the number of acknowledged events that precede the oldest event in flight and belong
-    /// to unconfirmed transactions. After a reconnect, these are resent first.
+    /// to unconfirmed transactions.
     pub const fn acknowledged_unconfirmed(&self) -> u64 {
         self.first - self.unconfirmed_from
     }
@@ -228,6 +228,11 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
     /// Returns the oldest unacknowledged event, which holds back the confirmed position.
     pub fn oldest_unacknowledged(&self) -> Option<Sequence> {
         (!self.events.is_empty()).then_some(Sequence(self.first))
+    }
+
+    /// Returns whether a failure has put events in doubt that were already acknowledged.
+    pub(crate) fn has_doubtful_acknowledgements(&self) -> bool {
+        self.failed_from.is_some_and(|from| from < self.first)
     }
 
     /// Returns whether a transaction is open.

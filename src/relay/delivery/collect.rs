@@ -78,6 +78,8 @@ impl Delivery {
                 Err(_) => self.window.fail(report.sequence),
             }
         }
+        self.resume
+            .set_oldest_in_flight(self.window.oldest_unacknowledged());
         let confirmed = self.confirmed().lsn();
         self.stuck.take_if(|stuck| stuck.is_resolved(confirmed));
         self.publish_status();

@@ -1,6 +1,6 @@
 //! Isolation of a poison event among the records that were in flight.
 
-use crate::model::Begin;
+use crate::model::{Begin, Lsn};
 
 /// The position of a row message in the WAL, its only identity that is stable across connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -12,8 +12,13 @@ pub(crate) struct RowPosition {
 }
 
 impl RowPosition {
-    fn is_after(self, other: Self) -> bool {
-        (self.begin.final_lsn, self.row) > (other.begin.final_lsn, other.row)
+    /// Returns a key that sorts positions in stream order.
+    pub(super) fn order(&self) -> (Lsn, u64) {
+        (self.begin.final_lsn, self.row)
+    }
+
+    pub(super) fn is_after(self, other: Self) -> bool {
+        self.order() > other.order()
     }
 }
 
@@ -21,8 +26,8 @@ impl RowPosition {
 /// records are in flight, so the next producer sends them one at a time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspects {
-    /// The number of acknowledged records that are resent before the range starts.
-    pub(crate) preceding_count: u64,
+    /// The position of the first record in the range.
+    pub(crate) first: RowPosition,
     /// The position of the last record in the range.
     pub(crate) last: RowPosition,
 }
@@ -30,7 +35,7 @@ pub(crate) struct Suspects {
 impl Suspects {
     /// Returns whether the range contains the record for the row message at the given position.
     pub(crate) fn contains(&self, position: RowPosition) -> bool {
-        self.preceding_count == 0 && !position.is_after(self.last)
+        !self.first.is_after(position) && !position.is_after(self.last)
     }
 
     /// Returns whether the range ends at or before the given position. The position may be past the

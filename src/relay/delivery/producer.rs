@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Delivery, StuckEvent, Suspects, limit_batch_size};
+use super::{Delivery, ResumeHistory, StuckEvent, Suspects, limit_batch_size};
 use crate::config::DeliveryOptions;
 use crate::model::ConfirmedLsn;
 use crate::ops::ConnectorStatus;
@@ -19,6 +19,8 @@ pub(crate) struct Producer {
     /// The reason the last delivery was discarded. Its replacement reports this reason until the
     /// broker acknowledges a record.
     rewind_reason: Option<String>,
+    /// The rows that closed deliveries have completed. The next one does not send them again.
+    history: Option<ResumeHistory>,
 }
 
 /// The final state of a delivery.
@@ -50,6 +52,7 @@ impl Producer {
             delivery: None,
             options: options.clone(),
             rewind_reason: None,
+            history: None,
         }
     }
 
@@ -79,6 +82,9 @@ impl Producer {
                     suspects,
                 );
                 let mut delivery = status.alive_during(open_future).await?;
+                if let Some(history) = self.history.take() {
+                    delivery.resume = history;
+                }
                 // Acknowledgements for the other suspects say nothing about the rejected one.
                 let commit = suspects.map(|suspects| suspects.last.begin.final_lsn);
                 let stuck = self.rewind_reason.take().zip(commit);
@@ -117,7 +123,7 @@ impl Producer {
                 outcome.in_flight,
             );
         }
-        delivery.close().await;
+        self.retire(delivery).await;
         if let RelayError::Sink(SinkError::Refused(failure)) = error {
             limit_batch_size(&mut self.options, failure).await;
         }
@@ -150,8 +156,19 @@ impl Producer {
     pub(crate) async fn close(&mut self) -> Option<DeliveryOutcome> {
         let delivery = self.delivery.take()?;
         let outcome = DeliveryOutcome::new(&delivery);
-        delivery.close().await;
+        self.retire(delivery).await;
         Some(outcome)
+    }
+
+    /// Closes the delivery and forgets what was sent, because the source's positions have changed.
+    pub(crate) async fn reset(&mut self) {
+        self.close().await;
+        self.history = None;
+    }
+
+    async fn retire(&mut self, mut delivery: Delivery) {
+        self.history = delivery.take_acknowledged_history();
+        delivery.close().await;
     }
 
     /// Closes the delivery at shutdown. The argument describes what happens to unacknowledged

@@ -1,9 +1,9 @@
-//! Deduplication of transactions that are resent after a reconnect (rule R4).
+//! Deduplication of transactions that the source sends again (rules R3 and R4).
 
 use std::collections::VecDeque;
 
 use super::poison::RowPosition;
-use crate::model::{Begin, Lsn};
+use crate::model::{Begin, Lsn, Sequence};
 use crate::source::postgres::SystemIdentity;
 
 /// A history of the transactions already passed to the producer, used to avoid duplicates after a
@@ -12,9 +12,13 @@ use crate::source::postgres::SystemIdentity;
 ///
 /// Only an exact match counts: a transaction is identified by its commit LSN, ID and commit time.
 /// Anything else is treated as new, which at worst causes duplicates.
+///
+/// The history outlives a producer, but only up to its first unacknowledged record. The next
+/// producer thus continues where the broker stopped, even inside a transaction (rule R3).
 #[derive(Debug)]
 pub(crate) struct ResumeHistory {
-    /// The maximum number of transactions to remember. With 0, not even an interrupted one is kept.
+    /// The maximum number of transactions to remember. With 0, a lost connection also forgets the
+    /// interrupted one.
     capacity: usize,
     /// Completed transactions that had rows, in commit order.
     completed: VecDeque<Begin>,
@@ -24,6 +28,10 @@ pub(crate) struct ResumeHistory {
     current: Option<TransactionProgress>,
     /// The number of row messages of the current transaction handled on an earlier connection.
     handled_before: u64,
+    /// The rows whose records are in flight, oldest first.
+    in_flight: VecDeque<(Sequence, RowPosition)>,
+    /// The furthest row handled since the last [rewind](Self::rewind).
+    furthest: Option<RowPosition>,
     system: Option<SystemIdentity>,
     /// The highest position received so far.
     received: Lsn,
@@ -67,6 +75,8 @@ impl ResumeHistory {
             interrupted: None,
             current: None,
             handled_before: 0,
+            in_flight: VecDeque::new(),
+            furthest: None,
             system: None,
             received: Lsn::ZERO,
         }
@@ -130,9 +140,64 @@ impl ResumeHistory {
             .is_some_and(|current| current.rows < self.handled_before)
     }
 
+    /// Returns whether the current row message is read for the first time since the last rewind.
+    pub(crate) fn is_first_read(&self) -> bool {
+        let positions = self.row_position().zip(self.furthest);
+        positions.is_none_or(|(current, furthest)| current.is_after(furthest))
+    }
+
+    /// Records that the current row's record was passed to the producer.
+    pub(crate) fn on_enqueued(&mut self, sequence: Sequence) {
+        if let Some(position) = self.row_position() {
+            self.in_flight.push_back((sequence, position));
+        }
+    }
+
+    /// Records the oldest record that is still in flight, if any.
+    pub(crate) fn set_oldest_in_flight(&mut self, oldest: Option<Sequence>) {
+        let is_done = |sequence: &Sequence| oldest.is_none_or(|oldest| sequence.0 < oldest.0);
+        let done = self
+            .in_flight
+            .partition_point(|(sequence, _)| is_done(sequence));
+        self.in_flight.drain(..done);
+    }
+
+    /// Returns the earliest and the latest row in flight. They need not be the oldest and the
+    /// newest record, because the server can resend transactions that the history lacks.
+    pub(crate) fn in_flight_range(&self) -> Option<(RowPosition, RowPosition)> {
+        let positions = || self.in_flight.iter().map(|(_, position)| *position);
+        let first = positions().min_by_key(RowPosition::order)?;
+        Some((first, positions().max_by_key(RowPosition::order)?))
+    }
+
+    /// Records that the producer and the connection are closed. Forgets the earliest row in flight
+    /// and everything after it, so that the next producer sends those rows.
+    pub(crate) fn rewind(&mut self) {
+        let current = self.current.filter(|_| self.handled_before < u64::MAX);
+        self.current = None;
+        match self.in_flight_range() {
+            Some((RowPosition { begin, row }, _)) => {
+                let kept = self
+                    .completed
+                    .partition_point(|entry| entry.final_lsn < begin.final_lsn);
+                self.completed.truncate(kept);
+                self.interrupted = (row > 0).then_some(TransactionProgress { begin, rows: row });
+            }
+            None => {
+                let advanced = current.filter(|current| current.rows > self.handled_before);
+                self.interrupted = advanced.or(self.interrupted);
+            }
+        }
+        self.in_flight.clear();
+        self.furthest = None;
+    }
+
     /// Marks the current row message as handled, either sent or skipped. Must not be called for a
     /// message that failed partway.
     pub(crate) fn mark_handled(&mut self) {
+        if self.is_first_read() {
+            self.furthest = self.row_position();
+        }
         if let Some(current) = &mut self.current {
             current.rows += 1;
         }
@@ -198,6 +263,8 @@ impl ResumeHistory {
         self.interrupted = None;
         self.current = None;
         self.handled_before = 0;
+        self.in_flight.clear();
+        self.furthest = None;
     }
 
     /// Returns whether the transaction is complete. Commit LSNs increase, so a binary search works.
@@ -210,174 +277,4 @@ impl ResumeHistory {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::{Timestamp, Xid};
-    use proptest::prelude::*;
-
-    const NO_ROWS: [u64; 0] = [];
-
-    fn system(timeline: u32, wal_end: u64) -> SystemIdentity {
-        SystemIdentity {
-            system_id: "7".to_owned(),
-            timeline,
-            wal_end: Lsn::new(wal_end),
-        }
-    }
-
-    fn transaction(number: u64) -> Begin {
-        Begin {
-            final_lsn: Lsn::new(number * 100),
-            commit_time: Timestamp(0),
-            xid: Xid(u32::try_from(number).unwrap()),
-        }
-    }
-
-    /// Reads a transaction of `rows` rows up to `until`, and returns which rows were new.
-    fn read(resume: &mut ResumeHistory, number: u64, rows: u64, until: u64) -> Vec<u64> {
-        let mut new_rows = Vec::new();
-        resume.begin(transaction(number));
-        for row in 0..rows.min(until) {
-            if !resume.is_handled() {
-                new_rows.push(row);
-            }
-            resume.mark_handled();
-        }
-        if until > rows {
-            resume.commit();
-        } else {
-            resume.on_disconnected();
-        }
-        new_rows
-    }
-
-    #[test]
-    fn resent_transaction_is_skipped_but_next_is_not() {
-        let mut resume = ResumeHistory::new(100);
-        resume.on_connected(system(1, 0));
-        assert_eq!(read(&mut resume, 1, 2, 99), [0, 1]);
-        resume.on_disconnected();
-        assert_eq!(resume.on_connected(system(1, 500)), Continuity::Continues);
-        assert_eq!(read(&mut resume, 1, 2, 99), NO_ROWS);
-        assert_eq!(read(&mut resume, 2, 1, 99), [0]);
-    }
-
-    #[test]
-    fn history_is_limited_to_its_capacity() {
-        let mut resume = ResumeHistory::new(2);
-        for number in 1..=3 {
-            read(&mut resume, number, 1, 99);
-        }
-        let resent: Vec<_> = (1..=3).map(|n| read(&mut resume, n, 1, 99)).collect();
-        assert_eq!(resent, [vec![0], vec![], vec![]]);
-
-        let mut resume = ResumeHistory::new(0);
-        read(&mut resume, 1, 1, 99);
-        read(&mut resume, 2, 3, 2);
-        assert!(!resume.has_interrupted());
-        assert_eq!(read(&mut resume, 1, 1, 99), [0]);
-        assert_eq!(read(&mut resume, 2, 3, 99), [0, 1, 2]);
-    }
-
-    #[test]
-    fn interrupted_transaction_resumes_after_handled_rows() {
-        let mut resume = ResumeHistory::new(100);
-        assert_eq!(read(&mut resume, 1, 5, 3), [0, 1, 2]);
-        // Interrupt it again, first earlier and then later.
-        assert_eq!(read(&mut resume, 1, 5, 1), NO_ROWS);
-        assert_eq!(read(&mut resume, 1, 5, 4), [3]);
-        assert_eq!(read(&mut resume, 1, 5, 99), [4]);
-        assert_eq!(read(&mut resume, 1, 5, 99), NO_ROWS);
-    }
-
-    #[test]
-    fn interrupted_transaction_is_forgotten_if_server_skips_it() {
-        let mut resume = ResumeHistory::new(100);
-        read(&mut resume, 2, 5, 3);
-        resume.on_received(Lsn::new(150));
-        assert!(resume.has_interrupted());
-        resume.on_received(Lsn::new(250));
-        assert!(!resume.has_interrupted());
-        read(&mut resume, 3, 5, 3);
-        read(&mut resume, 4, 1, 99);
-        resume.on_received(Lsn::new(450));
-        assert!(!resume.has_interrupted());
-    }
-
-    #[test]
-    fn same_lsn_with_different_xid_or_time_is_new() {
-        let mut resume = ResumeHistory::new(100);
-        read(&mut resume, 1, 1, 99);
-        for other in [
-            Begin {
-                xid: Xid(9),
-                ..transaction(1)
-            },
-            Begin {
-                commit_time: Timestamp(9),
-                ..transaction(1)
-            },
-        ] {
-            resume.begin(other);
-            assert!(!resume.is_handled());
-            resume.on_disconnected();
-        }
-    }
-
-    #[test]
-    fn different_wal_clears_the_history() {
-        for other in [
-            system(2, 1000),
-            system(1, 50),
-            SystemIdentity {
-                system_id: "8".to_owned(),
-                ..system(1, 1000)
-            },
-        ] {
-            let mut resume = ResumeHistory::new(100);
-            resume.on_connected(system(1, 0));
-            read(&mut resume, 1, 1, 99);
-            resume.on_received(Lsn::new(100));
-            assert!(resume.on_connected(other).break_reason().is_some());
-            assert_eq!(read(&mut resume, 1, 1, 99), [0]);
-        }
-    }
-
-    proptest! {
-        /// Every row is handled exactly once, regardless of where the stream is interrupted and
-        /// where it resumes.
-        #[test]
-        fn every_row_is_handled_once(
-            sizes in proptest::collection::vec(0_u64..6, 1..12),
-            interruptions in proptest::collection::vec((0_usize..40, 0_usize..12), 0..8),
-        ) {
-            let mut resume = ResumeHistory::new(100);
-            let mut handled = vec![Vec::new(); sizes.len()];
-            let attempts = interruptions.into_iter().chain([(usize::MAX, 0)]);
-            let mut done = 0;
-            for (mut budget, rewind_by) in attempts {
-                // The server never rewinds past its confirmed position.
-                let from = done - rewind_by.min(done);
-                'stream: for number in from..sizes.len() {
-                    resume.begin(transaction(u64::try_from(number).unwrap() + 1));
-                    for row in 0..sizes[number] {
-                        if budget == 0 {
-                            break 'stream;
-                        }
-                        budget -= 1;
-                        if !resume.is_handled() {
-                            handled[number].push(row);
-                        }
-                        resume.mark_handled();
-                    }
-                    resume.commit();
-                    done = done.max(number + 1);
-                }
-                resume.on_disconnected();
-            }
-            for (number, size) in sizes.iter().enumerate() {
-                prop_assert_eq!(&handled[number], &(0..*size).collect::<Vec<_>>());
-            }
-        }
-    }
-}
+mod tests;

@@ -78,7 +78,7 @@ impl Delivery {
         match self.sink.enqueue(sequence, record) {
             Ok(()) => {
                 self.batches.on_enqueued(sequence, record.topic);
-                self.last_enqueued = self.resume.row_position();
+                self.resume.on_enqueued(sequence);
                 self.is_sent = true;
                 failpoint::maybe_crash(CrashPoint::AfterEnqueue);
                 if failpoint::acknowledges_on_enqueue() {
@@ -123,23 +123,19 @@ impl Delivery {
     /// Updates the suspect range after the current row's record has been sent (and acknowledged, if
     /// it was isolated).
     fn on_sent(&mut self) {
-        if let (Some(suspects), Some(position)) = (&mut self.suspects, self.resume.row_position()) {
-            suspects.preceding_count = suspects.preceding_count.saturating_sub(1);
-            if suspects.ends_by(position) {
-                self.suspects = None;
-            }
+        if let (Some(suspects), Some(position)) = (&self.suspects, self.resume.row_position())
+            && suspects.ends_by(position)
+        {
+            self.suspects = None;
         }
     }
 
     /// Sends the next `rows` rows one at a time, so that a rejected row can be identified.
     pub(crate) fn isolate_next(&mut self, rows: usize) {
-        self.suspects = self.row_position().map(|RowPosition { begin, row }| {
-            let row = row + rows as u64;
-            let last = RowPosition { begin, row };
-            Suspects {
-                preceding_count: 0,
-                last,
-            }
+        self.suspects = self.row_position().map(|first| {
+            let row = first.row + rows as u64;
+            let last = RowPosition { row, ..first };
+            Suspects { first, last }
         });
     }
 
@@ -149,7 +145,7 @@ impl Delivery {
     }
 
     /// Replaces a failed producer. The history of sent records is kept, including those of the open
-    /// transaction.
+    /// transaction, so the caller must resend or replace the records that were in flight.
     pub(crate) async fn replace_producer(
         &mut self,
         failure: &DeliveryFailure,
@@ -164,6 +160,7 @@ impl Delivery {
             Self::open(&self.options, &self.limits, status, reason, self.suspects).await?;
         let mut previous = std::mem::replace(self, replacement);
         self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
+        self.resume.set_oldest_in_flight(None);
         self.batches = previous.batches.successor();
         self.stuck = previous.stuck.take();
         self.window.idle_position(previous.confirmed().lsn());

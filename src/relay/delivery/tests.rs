@@ -1,4 +1,4 @@
-//! Tests that a discarded producer's reports do not affect its replacement.
+//! Tests of what a producer inherits from the one that it replaces.
 
 use super::*;
 use crate::model::{OutgoingRecord, Timestamp, Xid};
@@ -12,6 +12,15 @@ const LIMITS: DeliveryOptions = DeliveryOptions {
     shutdown_timeout: Duration::from_secs(1),
     server_shutdown_grace: Duration::from_secs(1),
     ready_max_unacknowledged: Duration::from_secs(1),
+};
+
+const RECORD: OutgoingRecord<'static> = OutgoingRecord {
+    topic: "t",
+    partition: None,
+    timestamp: None,
+    key: Some(b"k"),
+    value: Some(b"v"),
+    headers: &[],
 };
 
 /// Returns options for an unreachable broker, so that only the test can acknowledge records.
@@ -40,16 +49,8 @@ fn with_one_event(mut delivery: Delivery, end: u64) -> Delivery {
         commit_time: Timestamp(0),
         xid: Xid(1),
     };
-    let record = OutgoingRecord {
-        topic: "t",
-        partition: None,
-        timestamp: None,
-        key: Some(b"k"),
-        value: Some(b"v"),
-        headers: &[],
-    };
     delivery.begin(begin).unwrap();
-    assert!(delivery.try_enqueue(record.size(), &record).unwrap());
+    assert!(delivery.try_enqueue(RECORD.size(), &RECORD).unwrap());
     delivery.mark_handled();
     delivery.commit(Lsn::new(end)).unwrap();
     delivery
@@ -85,4 +86,60 @@ async fn late_report_from_replaced_producer_is_ignored() {
     let late_reports = Arc::clone(&rejected.reports);
     rejected.reopen("refused".to_owned()).await.unwrap();
     assert_only_own_reports_count(&late_reports, with_one_event(rejected, 200)).await;
+}
+
+/// Reads a transaction of four rows, and returns the rows that were sent.
+fn send_transaction(delivery: &mut Delivery) -> Vec<u64> {
+    let begin = Begin {
+        final_lsn: Lsn::new(99),
+        commit_time: Timestamp(0),
+        xid: Xid(1),
+    };
+    delivery.begin(begin).unwrap();
+    let mut sent = Vec::new();
+    for row in 0..4 {
+        if !delivery.is_handled() {
+            assert!(delivery.try_enqueue(RECORD.size(), &RECORD).unwrap());
+            sent.push(row);
+        }
+        delivery.mark_handled();
+    }
+    delivery.commit(Lsn::new(100)).unwrap();
+    sent
+}
+
+fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), RelayError> {
+    let report = DeliveryReport::delivered(Sequence(sequence));
+    delivery.reports.put(report);
+    delivery.collect()
+}
+
+#[tokio::test]
+async fn next_producer_continues_after_the_acknowledged_prefix() {
+    let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
+    let mut producer = Producer::new(&options());
+    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
+    acknowledge(delivery, 0).unwrap();
+    acknowledge(delivery, 2).unwrap();
+    let suspects = delivery.suspects().unwrap();
+    assert_eq!((suspects.first.row, suspects.last.row), (1, 3));
+    producer.close().await;
+
+    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    assert_eq!(send_transaction(delivery), [1, 2, 3]);
+    acknowledge(delivery, 0).unwrap();
+    assert_eq!(delivery.confirmed(), ConfirmedLsn::NONE);
+    producer.reset().await;
+
+    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
+    // A second report for the same record puts the first one in doubt.
+    acknowledge(delivery, 0).unwrap();
+    acknowledge(delivery, 0).unwrap_err();
+    producer.close().await;
+
+    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
+    producer.close().await;
 }

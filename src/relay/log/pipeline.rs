@@ -277,6 +277,13 @@ impl Pipeline<'_> {
         if self.delivery.is_handled() {
             // Already handled on the previous connection (rule R4).
             self.status.metrics().skipped_duplicates.increment(1);
+            // The gap detector forgot the unconfirmed events when their producer was closed.
+            if self.delivery.is_inherited()
+                && let Some(event) = events::event_from_message(message)
+                && let Some(hash) = IdHash::of_row(&self.translator, &event)
+            {
+                self.gaps.on_event(self.position()?.commit_lsn(), hash);
+            }
         } else if let Some(event) = self.extract_event(message)? {
             self.enqueue_event(&event).await?;
         }

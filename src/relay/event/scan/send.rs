@@ -92,10 +92,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 }
                 (Err(error), _) => self.retry(error).await?,
             }
-            while self.in_flight.len() > self.sender.delivery.in_flight() {
-                self.in_flight.pop_front();
-                self.backoff.reset();
-            }
+            self.release_acknowledged();
             let pending = self.in_flight.len() + self.retry_queue.len();
             on_progress(ScanProgress {
                 table: rows.table.map(|(_, name)| name),
@@ -125,6 +122,9 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     async fn send_row(&mut self, row: ScannedRow) -> Result<(), RelayError> {
         self.sender.delivery.tick();
         let outcome = self.send_event(&row).await;
+        if outcome.is_err() {
+            self.release_acknowledged();
+        }
         if outcome.is_err() || self.sender.delivery.is_sent() {
             self.in_flight.push_back(row);
         }
@@ -142,7 +142,17 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         let EventSender {
             delivery, waiter, ..
         } = &mut self.sender;
-        waiter.wait(delivery).await
+        let outcome = waiter.wait(delivery).await;
+        self.release_acknowledged();
+        outcome
+    }
+
+    /// Drops the rows that the broker has acknowledged, so that a retry does not resend them.
+    fn release_acknowledged(&mut self) {
+        while self.in_flight.len() > self.sender.delivery.in_flight() {
+            self.in_flight.pop_front();
+            self.backoff.reset();
+        }
     }
 
     /// Requeues undelivered rows ahead of unread ones if `error` is recoverable. A new producer
