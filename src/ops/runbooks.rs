@@ -116,6 +116,9 @@ impl Runbook {
         if reason.contains("PostgreSQL is not responding") {
             return "failover";
         }
+        if reason.contains("is throttling this client") {
+            return "throttling";
+        }
         let topic_phrases = ["create the topic", "Write and Describe"];
         match topic_phrases.iter().any(|phrase| reason.contains(phrase)) {
             true => "topic-missing",

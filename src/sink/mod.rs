@@ -23,6 +23,7 @@ pub use kafka::{
 pub(crate) use kafka::{Compaction, Offsets, Span, TopicReader, TopicState};
 pub use options::{FixedPartition, KafkaOptions, SinkOptions};
 pub use probe::Probe;
+pub(crate) use probe::Silence;
 pub use reports::{DeliveryReport, Reports};
 pub use servicebus::{
     EntitySettings, EntityState, ServiceBusCredential, ServiceBusOptions,

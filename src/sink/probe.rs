@@ -14,6 +14,21 @@ pub enum Probe {
     ServiceBus(ServiceBusProbe),
 }
 
+/// What the producer knows about a check that no broker responded to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Silence {
+    /// A broker has announced that it will not respond yet. Contains a description.
+    Throttled(String),
+    /// A broker throttled its last response, and the announced time has passed.
+    ProbablyThrottled(String),
+    /// Whether the last response was throttled will be known in a few seconds.
+    Undetermined,
+    /// Records are in flight on an open connection. If no response arrives, the client reconnects
+    /// after `socket.timeout.ms` and retries them without duplicates.
+    AwaitingResponse,
+    Unexplained,
+}
+
 impl Probe {
     /// Checks that a broker is reachable. Blocks for at most `timeout`.
     ///
@@ -23,6 +38,14 @@ impl Probe {
         match self {
             Self::Kafka(probe) => probe.check_reachable(timeout),
             Self::ServiceBus(probe) => probe.check_reachable(timeout),
+        }
+    }
+
+    /// Explains why the last check failed.
+    pub(crate) fn explain_silence(&self) -> Silence {
+        match self {
+            Self::Kafka(probe) => probe.explain_silence(),
+            Self::ServiceBus(_) => Silence::Unexplained,
         }
     }
 

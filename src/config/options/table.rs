@@ -543,7 +543,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &[
     client("broker.address.ttl", "1000", Honoured, "How long resolved broker addresses are cached."),
     client("broker.address.family", "any", Honoured, "IP address family to use."),
     client("api.version.request.timeout.ms", "10000", Honoured, "Timeout for requesting the broker's API versions."),
-    client("statistics.interval.ms", "10000", Honoured, "Interval for collecting the client statistics used by `outboxd report`."),
+    client("statistics.interval.ms", "10000", Honoured, "Interval for collecting the client statistics, which reveal throttling. 0 and values above 10000 mean 10000."),
     client("enable.metrics.push", "true", Honoured, "Whether the broker may collect client metrics."),
     client("debug", "", Honoured, "Debug logging contexts to enable in the client."),
     client("log_level", "6", Honoured, "Log level of the client."),

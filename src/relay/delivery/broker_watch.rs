@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::broker_health::BrokerHealth;
 use crate::model::scale_interval;
-use crate::sink::Probe;
+use crate::sink::{Probe, Silence};
 
 /// The interval between broker probes.
 const INTERVAL: Duration = Duration::from_secs(4);
@@ -40,28 +40,69 @@ pub(crate) async fn watch_brokers(probe: Probe, health: BrokerHealth) {
         let started = Instant::now();
         let task_probe = probe.clone();
         // The client's requests are blocking.
-        let result = tokio::task::spawn_blocking(move || {
-            let reason = task_probe.check_reachable(PROBE_TIMEOUT).err()?;
-            Some((
-                reason,
-                task_probe.is_reachable_with_new_client(PROBE_TIMEOUT),
-            ))
-        })
-        .await;
-        let (reason, is_lost) = match result {
-            Ok(None) => (None, false),
-            Ok(Some((reason, is_reachable))) => (Some(reason), is_reachable),
-            Err(_) => (Some("the broker probe failed".to_owned()), false),
-        };
-        match reason {
-            Some(reason) => health.set_reason(reason),
-            None => diagnose_stall(&probe, &health).await,
+        let result = tokio::task::spawn_blocking(move || observe(&task_probe)).await;
+        let observation = result
+            .unwrap_or_else(|_| Observation::Unresponsive("the broker probe failed".to_owned()));
+        let is_lost = matches!(observation, Observation::Lost(_));
+        match observation {
+            Observation::Responsive => diagnose_stall(&probe, &health).await,
+            // Throttling is a problem only once it makes an event overdue.
+            Observation::Throttled(reason) => match health.overdue() {
+                Some(event) => health.on_stalled(&event, Some(reason)),
+                None => health.on_reachable(),
+            },
+            Observation::Undetermined => {}
+            Observation::Unresponsive(reason) | Observation::Lost(reason) => {
+                health.set_reason(reason);
+            }
         }
         if schedule.is_stuck(is_lost) {
             probe.abandon_producer();
             return;
         }
         schedule.wait(started, probe.is_costly()).await;
+    }
+}
+
+/// The result of one probe, with the reason to report.
+#[derive(Debug, PartialEq, Eq)]
+enum Observation {
+    Responsive,
+    Throttled(String),
+    /// The brokers are running, and a later probe will tell why they did not respond.
+    Undetermined,
+    /// No broker responded, and a new producer would not help or would cause duplicates.
+    Unresponsive(String),
+    /// Only a new client can reach the brokers.
+    Lost(String),
+}
+
+/// Probes the brokers. Blocks the calling thread.
+fn observe(probe: &Probe) -> Observation {
+    match probe.check_reachable(PROBE_TIMEOUT) {
+        Ok(()) => Observation::Responsive,
+        Err(reason) => interpret_silence(reason, probe.explain_silence(), || {
+            probe.is_reachable_with_new_client(PROBE_TIMEOUT)
+        }),
+    }
+}
+
+/// Interprets a failed probe. A throttled connection is as silent as a broken one, and in both
+/// cases a new client succeeds.
+fn interpret_silence(
+    reason: String,
+    silence: Silence,
+    is_reachable_with_new_client: impl FnOnce() -> bool,
+) -> Observation {
+    match silence {
+        Silence::Throttled(throttle) => Observation::Throttled(throttle),
+        _ if !is_reachable_with_new_client() => Observation::Unresponsive(reason),
+        Silence::ProbablyThrottled(throttle) => Observation::Throttled(throttle),
+        Silence::Undetermined => Observation::Undetermined,
+        Silence::AwaitingResponse => Observation::Unresponsive(format!(
+            "{reason}; new connections work, so the producer's connection is broken or throttled"
+        )),
+        Silence::Unexplained => Observation::Lost(reason),
     }
 }
 
@@ -161,5 +202,34 @@ mod tests {
         assert!(!schedule.is_stuck(true));
         advance(Duration::from_millis(1)).await;
         assert!(schedule.is_stuck(true));
+    }
+
+    #[test]
+    fn producer_is_lost_only_if_its_silence_is_unexplained() {
+        use Observation::{Lost, Throttled, Undetermined, Unresponsive};
+        let (silent, quota) = (|| "silent".to_owned(), || "quota".to_owned());
+        let interpret =
+            |silence, is_reachable| interpret_silence(silent(), silence, || is_reachable);
+        for (silence, is_reachable, expected) in [
+            (Silence::Throttled(quota()), false, Throttled(quota())),
+            (
+                Silence::ProbablyThrottled(quota()),
+                true,
+                Throttled(quota()),
+            ),
+            (
+                Silence::ProbablyThrottled(quota()),
+                false,
+                Unresponsive(silent()),
+            ),
+            (Silence::Undetermined, true, Undetermined),
+            (Silence::Undetermined, false, Unresponsive(silent())),
+            (Silence::Unexplained, true, Lost(silent())),
+            (Silence::Unexplained, false, Unresponsive(silent())),
+        ] {
+            assert_eq!(interpret(silence, is_reachable), expected);
+        }
+        let awaiting = interpret(Silence::AwaitingResponse, true);
+        assert!(matches!(awaiting, Unresponsive(_)));
     }
 }

@@ -15,14 +15,23 @@ use rdkafka::{ClientContext, Statistics};
 use tracing::Span;
 
 use super::access::KafkaAuth;
+use super::auto_create::CreationErrors;
 use super::partitions::OrderedPartitioner;
+use super::throttle::Throttles;
 use super::{DeliveryFailure, from_opaque};
-use crate::model::{BrokerStatistics, ClientStatistics};
-use crate::sink::{DeliveryReport, Reports};
+use crate::model::{BrokerStatistics, ClientStatistics, RateLimit};
+use crate::sink::{DeliveryReport, Reports, Silence};
 
 /// The producer context, which receives delivery reports and errors from librdkafka.
 pub(super) struct DeliveryContext {
     pub(super) partitions: OrderedPartitioner,
+    /// Whether a missing topic may be created, by the brokers or with `topic.creation.*`.
+    pub(super) can_create_topics: bool,
+    pub(super) creation_errors: CreationErrors,
+    throttles: Mutex<Throttles>,
+    throttle_log_limit: Mutex<RateLimit>,
+    /// Whether a record was delivered since the latest statistics, which may thus miss a throttle.
+    are_statistics_outdated: AtomicBool,
     /// Whether the brokers return offsets for delivered records.
     has_offsets: AtomicBool,
     reports: Arc<Reports>,
@@ -58,6 +67,11 @@ impl DeliveryContext {
     pub(super) fn new(reports: Arc<Reports>, auth: KafkaAuth) -> Self {
         Self {
             partitions: OrderedPartitioner::default(),
+            can_create_topics: false,
+            creation_errors: CreationErrors::default(),
+            throttles: Mutex::default(),
+            throttle_log_limit: Mutex::default(),
+            are_statistics_outdated: AtomicBool::default(),
             has_offsets: AtomicBool::default(),
             reports,
             auth,
@@ -69,6 +83,9 @@ impl DeliveryContext {
 
     /// Checks that a broker acknowledged the record. A missing offset means that the client
     /// inferred delivery from a later record, which can be wrong, so a new producer resends it.
+    ///
+    /// Brokers that return no offsets at all have to be trusted. The first report tells which kind
+    /// they are: it cannot be inferred, because a partition's first record is sent on its own.
     fn check_acknowledged(&self, offset: i64) -> Result<(), DeliveryFailure> {
         if offset >= 0 {
             self.has_offsets.store(true, Ordering::Relaxed);
@@ -78,6 +95,48 @@ impl DeliveryContext {
             return Err(DeliveryFailure::from_producer_error(code, reason));
         }
         Ok(())
+    }
+
+    pub(super) fn throttles(&self) -> MutexGuard<'_, Throttles> {
+        let throttles = self.throttles.lock();
+        throttles.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Explains why a request went unanswered.
+    pub(super) fn explain_silence(&self) -> Silence {
+        let throttles = self.throttles();
+        let is_outdated = self.are_statistics_outdated.load(Ordering::Relaxed);
+        throttles.explain_silence(is_outdated, Instant::now())
+    }
+
+    /// Returns whether the producer has stopped accepting records.
+    pub(super) fn has_failed(&self) -> bool {
+        self.reports.is_finished()
+    }
+
+    /// Fails the producer if this missing topic was deleted and can be created again.
+    pub(super) fn on_missing_topic(&self, topic: &str) {
+        if self.can_create_topics && self.partitions.has_existed(topic, None) {
+            self.reports
+                .fail_producer(DeliveryFailure::from_deleted_topic(topic));
+            self.reports.wake();
+        }
+    }
+
+    /// Builds the failure for a record that the client has given up.
+    fn record_failure(&self, error: &KafkaError, topic: &str, partition: i32) -> DeliveryFailure {
+        use RDKafkaErrorCode::{UnknownPartition, UnknownTopic, UnknownTopicOrPartition};
+        let is_missing = matches!(
+            error.rdkafka_error_code(),
+            Some(UnknownPartition | UnknownTopic | UnknownTopicOrPartition)
+        );
+        if is_missing
+            && self.can_create_topics
+            && self.partitions.has_existed(topic, Some(partition))
+        {
+            return DeliveryFailure::from_deleted_topic(topic);
+        }
+        DeliveryFailure::from_record_error(error, topic)
     }
 
     /// Returns the latest error for `broker` (`host:port/id`), unless it is older than `since`.
@@ -173,12 +232,13 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
         let outcome = match result {
             Ok(message) => {
                 self.topic.get_or_init(|| message.topic().to_owned());
+                self.are_statistics_outdated.store(true, Ordering::Relaxed);
                 let partition = message.partition();
                 self.partitions.on_delivered(message.topic(), partition);
                 self.check_acknowledged(message.offset())
             }
             Err((error, message)) => {
-                Err(DeliveryFailure::from_record_error(error, message.topic()))
+                Err(self.record_failure(error, message.topic(), message.partition()))
             }
         };
         self.reports.put(DeliveryReport {
@@ -193,7 +253,7 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
 }
 
 /// Extracts the relevant fields from librdkafka's statistics.
-fn convert_statistics(statistics: &Statistics) -> ClientStatistics {
+fn convert_statistics(statistics: &Statistics, throttles: &Throttles) -> ClientStatistics {
     let broker = |broker: &rdkafka::statistics::Broker| BrokerStatistics {
         name: broker.name.clone(),
         state: broker.state.clone(),
@@ -206,7 +266,10 @@ fn convert_statistics(statistics: &Statistics) -> ClientStatistics {
             broker.disconnects.unwrap_or_default(),
         ],
         round_trip_micros: broker.rtt.as_ref().map(|rtt| [rtt.avg, rtt.p99]),
-        throttled_millis: broker.throttle.as_ref().map(|throttle| throttle.avg),
+        throttled_millis: broker.throttle.as_ref().map(|_| {
+            let throttle = throttles.of_broker(broker.nodeid);
+            throttle.map_or(0, |throttle| throttle.millis)
+        }),
     };
     ClientStatistics {
         at: statistics.time,
@@ -240,7 +303,19 @@ impl ClientContext for DeliveryContext {
     }
 
     fn stats(&self, statistics: Statistics) {
-        self.reports.set_statistics(convert_statistics(&statistics));
+        let now = Instant::now();
+        let mut throttles = self.throttles();
+        throttles.update(&statistics, now);
+        self.are_statistics_outdated.store(false, Ordering::Relaxed);
+        self.reports
+            .set_statistics(convert_statistics(&statistics, &throttles));
+        if let Some(throttle) = throttles.longest()
+            && let Ok(mut log_limit) = self.throttle_log_limit.lock()
+            && log_limit.check(now).is_some()
+        {
+            let _guard = self.span.enter();
+            tracing::info!("Delivery is slowed down: {throttle}.");
+        }
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
@@ -362,5 +437,13 @@ mod tests {
                 Some("a:1: Connection refused")
             );
         }
+    }
+
+    #[test]
+    fn missing_offset_is_trusted_only_if_brokers_return_none() {
+        let context = DeliveryContext::new(Arc::default(), KafkaAuth::default());
+        assert_eq!(context.check_acknowledged(-1001), Ok(()));
+        assert_eq!(context.check_acknowledged(0), Ok(()));
+        assert!(context.check_acknowledged(-1001).is_err());
     }
 }

@@ -19,6 +19,7 @@ enum Diagnosis {
     /// All leaders are reachable, but a partition is under-replicated. Contains the number of
     /// in-sync replicas and the total number of replicas.
     UnderReplicated(usize, usize),
+    /// Nothing is wrong with the topic, or the brokers did not respond because they are throttling.
     Unknown,
 }
 
@@ -38,6 +39,9 @@ fn inspect_topic(
         return Diagnosis::Cause(DeliveryFailure::from_topic_error(code, topic, reason));
     }
     let Ok(metadata) = client.fetch_metadata(Some(topic), timeout) else {
+        if client.context().throttles().longest().is_some() {
+            return Diagnosis::Unknown;
+        }
         let code = RDKafkaErrorCode::BrokerTransportFailure;
         let reason = client.context().last_error(since);
         return reason.map_or(Diagnosis::Unknown, |reason| {
@@ -48,15 +52,23 @@ fn inspect_topic(
         return Diagnosis::Unknown;
     };
     if let Some(error) = topic_metadata.error() {
+        let mut code = error.into();
+        if code == RDKafkaErrorCode::UnknownTopicOrPartition {
+            client.context().on_missing_topic(topic);
+            code = client.context().creation_errors.get(topic).unwrap_or(code);
+        }
         let all = client.fetch_metadata(None, timeout);
         let all = all.as_ref().map_or(&[][..], Metadata::topics);
         let names = all.iter().map(MetadataTopic::name);
-        return Diagnosis::Cause(topic_failure(error.into(), topic, names));
+        return Diagnosis::Cause(topic_failure(code, topic, names));
     }
     let partitions = topic_metadata.partitions();
+    let is_throttling = |broker| client.context().throttles().of_broker(broker).is_some();
     let unreachable_leader = partitions.iter().find_map(|partition| {
         let reason = match leader(&metadata, partition) {
             None => "no leader has been elected".to_owned(),
+            // Requests that time out behind a throttle are recorded as errors of the broker.
+            Some(_) if is_throttling(partition.leader()) => return None,
             Some(leader) => client.context().broker_error(&leader, since)?,
         };
         Some((partition.id(), reason))

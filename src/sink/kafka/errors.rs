@@ -38,6 +38,19 @@ impl DeliveryFailure {
         }
     }
 
+    /// Creates a failure for a topic that has disappeared. A new producer treats it like any other
+    /// missing topic, and has it created.
+    pub(super) fn from_deleted_topic(topic: &str) -> Self {
+        Self {
+            hint: "; retrying, which will create the topic again if the brokers allow it",
+            pause: RetryDelay::Short,
+            ..Self::from_producer_error(
+                RDKafkaErrorCode::UnknownTopic,
+                &format!("topic {topic} no longer exists"),
+            )
+        }
+    }
+
     fn from_code(code: RDKafkaErrorCode, summary: String, reason: String) -> Self {
         let Classification {
             class,

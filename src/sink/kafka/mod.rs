@@ -1,6 +1,7 @@
 //! The Kafka sink, which is the only module that depends on rdkafka.
 
 mod access;
+mod auto_create;
 mod context;
 mod creation;
 mod diagnosis;
@@ -15,6 +16,7 @@ mod read;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod topics;
 
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, PurgeConfig};
 
 use access::KafkaClientSettings;
+use auto_create::AutoCreator;
 use context::DeliveryContext;
 pub use creation::{TopicCreation, TopicGroup, TopicSettings};
 pub use inspect::{BrokerError, BrokerErrorKind, ClusterInfo, inspect};
@@ -54,6 +57,8 @@ pub struct KafkaSink {
     client_settings: KafkaClientSettings,
     /// The topic cache, present if topics must be looked up or created before their first record.
     topics: Option<Box<TopicCache>>,
+    /// Present unless `allow.auto.create.topics` is off.
+    auto_creator: Option<AutoCreator>,
     fixed_partition: Option<FixedPartition>,
     pending: PendingRecords,
 }
@@ -64,7 +69,9 @@ impl KafkaSink {
         let max_message_bytes = client_settings.config.get("message.max.bytes");
         let max_message_bytes = max_message_bytes.and_then(|bytes| bytes.parse().ok());
         let max_message_bytes = max_message_bytes.unwrap_or_default();
-        let context = DeliveryContext::new(Arc::clone(&reports), client_settings.auth());
+        let auto_creator = settings::allows_auto_creation(options).then(AutoCreator::default);
+        let mut context = DeliveryContext::new(Arc::clone(&reports), client_settings.auth());
+        context.can_create_topics = auto_creator.is_some() || options.creation.is_some();
         let producer = KafkaProducer::from_config_and_context(&client_settings.config, context)
             .map_err(|error| SinkError::Settings(error.to_string()))?;
         let is_partitioned_by_key = matches!(options.placement, Some(FixedPartition::Key(_)));
@@ -77,6 +84,7 @@ impl KafkaSink {
             reports,
             client_settings,
             topics,
+            auto_creator,
             fixed_partition: options.placement.clone(),
             pending: PendingRecords::new(max_message_bytes),
         })
@@ -156,6 +164,9 @@ impl KafkaSink {
                 outcome => outcome.is_ok(),
             }
         });
+        if let Some(auto_creator) = &mut self.auto_creator {
+            auto_creator.poll(producer, &self.client_settings);
+        }
     }
 
     /// Returns the failure that terminated this producer, once it is known.
@@ -194,6 +205,12 @@ fn send(producer: &KafkaProducer, record: KafkaRecord<'_>) -> Result<(), SinkErr
             KafkaError::MessageProduction(
                 RDKafkaErrorCode::QueueFull | RDKafkaErrorCode::Fatal,
             ) => SinkError::Full,
+            // The client remembers that the topic was missing, which a new one does not.
+            KafkaError::MessageProduction(RDKafkaErrorCode::UnknownTopic)
+                if producer.context().can_create_topics =>
+            {
+                SinkError::Refused(DeliveryFailure::from_deleted_topic(topic))
+            }
             other => SinkError::Refused(DeliveryFailure::from_record_error(&other, topic)),
         }
     })

@@ -1,5 +1,6 @@
 //! Partition selection and admission control for the first record of each partition.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use foldhash::HashMap;
@@ -16,7 +17,11 @@ use crate::sink::partition_of;
 /// of order. The client would then also count the first as delivered (`rd_kafka_dr_implicit_ack`).
 /// Even a transient rejection, such as from a newly elected leader, can cause this.
 #[derive(Debug, Default)]
-pub(super) struct OrderedPartitioner(Mutex<HashMap<String, TopicState>>);
+pub(super) struct OrderedPartitioner {
+    topics: Mutex<HashMap<String, TopicState>>,
+    /// Whether any topic may be unresolved. Atomic because it is checked on every poll.
+    may_have_unresolved: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 struct TopicState {
@@ -26,6 +31,8 @@ struct TopicState {
     is_awaiting_metadata: bool,
     /// For each partition that was written to, whether its first record has been acknowledged.
     first_record_acked: HashMap<i32, bool>,
+    /// Whether any record has been acknowledged.
+    has_delivered: bool,
 }
 
 impl OrderedPartitioner {
@@ -33,13 +40,47 @@ impl OrderedPartitioner {
     /// [withdrawn](Self::withdraw). If `partition` is `None`, the key determines the partition.
     pub(super) fn admit(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) -> bool {
         let mut topics = self.topics();
-        if let Some(topic) = topics.get_mut(topic) {
-            return topic.admit(partition, key);
-        }
-        let mut state = TopicState::default();
+        let state = match topics.get_mut(topic) {
+            Some(state) => state,
+            None => topics.entry(topic.to_owned()).or_default(),
+        };
         let is_admitted = state.admit(partition, key);
-        topics.insert(topic.to_owned(), state);
+        if state.is_unresolved() {
+            self.may_have_unresolved.store(true, Ordering::Relaxed);
+        }
         is_admitted
+    }
+
+    /// Returns whether a record waits for this topic, which the client has not found yet.
+    pub(super) fn is_unresolved(&self, topic: &str) -> bool {
+        let topics = self.topics();
+        topics.get(topic).is_some_and(TopicState::is_unresolved)
+    }
+
+    /// Returns all [unresolved](Self::is_unresolved) topics.
+    pub(super) fn unresolved_topics(&self) -> Vec<String> {
+        let topics = self.topics();
+        let unresolved = topics.iter().filter(|(_, state)| state.is_unresolved());
+        let names: Vec<String> = unresolved.map(|(name, _)| name.clone()).collect();
+        self.may_have_unresolved
+            .store(!names.is_empty(), Ordering::Relaxed);
+        names
+    }
+
+    pub(super) fn has_unresolved_topics(&self) -> bool {
+        self.may_have_unresolved.load(Ordering::Relaxed) && !self.unresolved_topics().is_empty()
+    }
+
+    /// Returns whether the topic, and the partition if one is given, are known to have existed.
+    pub(super) fn has_existed(&self, topic: &str, partition: Option<i32>) -> bool {
+        self.topics().get(topic).is_some_and(|state| {
+            let count = i64::from(state.partition_count.unwrap_or_default());
+            let is_known = |partition: i32| {
+                i64::from(partition) < count
+                    || state.first_record_acked.get(&partition) == Some(&true)
+            };
+            state.has_delivered && partition.is_none_or(is_known)
+        })
     }
 
     /// Cancels the admission of a record that was not sent.
@@ -56,17 +97,28 @@ impl OrderedPartitioner {
     pub(super) fn on_delivered(&self, topic: &str, partition: i32) {
         if let Some(topic) = self.topics().get_mut(topic) {
             topic.is_awaiting_metadata = false;
+            topic.has_delivered = true;
             topic.first_record_acked.insert(partition, true);
         }
     }
 
     fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicState>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl TopicState {
+    fn is_unresolved(&self) -> bool {
+        !self.has_delivered
+            && self.partition_count.is_none()
+            && (self.is_awaiting_metadata || !self.first_record_acked.is_empty())
+    }
+
     fn admit(&mut self, partition: Option<i32>, key: Option<&[u8]>) -> bool {
+        // The record in flight could be assigned to any partition.
+        if self.is_awaiting_metadata {
+            return false;
+        }
         if let Some(partition) = partition.or_else(|| self.partition_of(key?)) {
             return match self.first_record_acked.get(&partition) {
                 Some(is_acknowledged) => *is_acknowledged,
@@ -74,11 +126,10 @@ impl TopicState {
             };
         }
         // The client chooses the partition, and could choose one whose first record is in flight.
-        if self.is_awaiting_metadata
-            || self
-                .first_record_acked
-                .values()
-                .any(|is_acknowledged| !is_acknowledged)
+        if self
+            .first_record_acked
+            .values()
+            .any(|is_acknowledged| !is_acknowledged)
         {
             return false;
         }
@@ -202,5 +253,31 @@ mod tests {
         }
         assert!(partitions.admit("t", None, None));
         assert!(partitions.admit("t", Some(1), None));
+    }
+
+    #[test]
+    fn explicit_partition_waits_for_a_record_without_a_partition() {
+        let partitions = OrderedPartitioner::default();
+        assert!(partitions.admit("t", None, KEY));
+        assert!(!partitions.admit("t", Some(0), None));
+        assert_eq!(partitions.partition("t", KEY, 1, |_| true), 0);
+        assert!(!partitions.admit("t", Some(0), None));
+        partitions.on_delivered("t", 0);
+        assert!(partitions.admit("t", Some(0), None));
+    }
+
+    #[test]
+    fn topic_is_unresolved_only_while_a_record_waits_for_it() {
+        for partition in [None, Some(1)] {
+            let partitions = OrderedPartitioner::default();
+            assert!(partitions.admit("t", partition, KEY));
+            partitions.withdraw("t", partition, KEY);
+            assert!(!partitions.has_unresolved_topics());
+            assert!(partitions.admit("t", partition, KEY));
+            assert!(partitions.has_unresolved_topics() && !partitions.has_existed("t", None));
+            partitions.on_delivered("t", 1);
+            assert!(!partitions.has_unresolved_topics());
+            assert!(partitions.has_existed("t", Some(1)) && !partitions.has_existed("t", Some(2)));
+        }
     }
 }

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::Producer;
 
 use super::access::KafkaClientSettings;
 use super::{DeliveryFailure, KafkaProducer, diagnosis, inspect};
-use crate::sink::Reports;
+use crate::sink::{Reports, Silence};
 
 /// The number of topics and partitions above which the probe avoids requesting all metadata. At
 /// this size, the response is about 50 KB.
@@ -19,6 +19,9 @@ const LARGE_CLUSTER_THRESHOLD: usize = 1000;
 /// The maximum age of a client error that is reported as the cause of a failed probe. librdkafka
 /// reports a recurring error every 30 s (`rd_kafka_broker_set_error`).
 const MAX_ERROR_AGE: Duration = Duration::from_secs(40);
+
+/// The time for which a failed probe processes the client's events.
+const POLL_DURATION: Duration = Duration::from_millis(10);
 
 /// A broker health check that runs alongside a producer. An idle client detects neither an
 /// unresponsive broker nor a half-open connection.
@@ -53,13 +56,24 @@ impl KafkaProbe {
     /// # Errors
     /// Returns a message if no broker responded or the producer has been closed.
     pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+        self.check_with(timeout, |producer| self.request_metadata(producer, timeout))
+    }
+
+    /// Implements [`Self::check_reachable`] with the given request.
+    pub(super) fn check_with(
+        &self,
+        timeout: Duration,
+        request: impl FnOnce(&KafkaProducer) -> KafkaResult<()>,
+    ) -> Result<(), String> {
         let Some(producer) = self.producer.upgrade() else {
             return Err("the producer was closed".to_owned());
         };
         if self.reports.take_delivered() {
             return Ok(());
         }
-        match self.request_metadata(&producer, timeout) {
+        // The relay does not poll while it waits for the database, so deliveries and statistics
+        // that explain a failure may still be queued.
+        match request(&producer).inspect_err(|_| producer.poll(POLL_DURATION)) {
             Ok(()) => {
                 tracing::debug!("A broker responded.");
                 self.reports.clear_connection_error();
@@ -88,6 +102,14 @@ impl KafkaProbe {
         }
     }
 
+    /// Explains why the last check failed.
+    pub(crate) fn explain_silence(&self) -> Silence {
+        let producer = self.producer.upgrade();
+        producer.map_or(Silence::Unexplained, |producer| {
+            producer.context().explain_silence()
+        })
+    }
+
     /// Diagnoses why a record enqueued for `topic` at `since` is unacknowledged although the
     /// brokers are reachable. Takes at most a small multiple of `timeout`.
     pub async fn diagnose_delay(
@@ -98,21 +120,20 @@ impl KafkaProbe {
     ) -> Option<String> {
         let producer = Weak::clone(&self.producer);
         let diagnosis = diagnosis::diagnose(producer, &self.settings, topic, since, timeout).await;
-        diagnosis.map(|failure| failure.to_string())
+        diagnosis.map(|failure| failure.to_string()).or_else(|| {
+            let producer = self.producer.upgrade()?;
+            let throttles = producer.context().throttles();
+            throttles.longest().map(ToString::to_string)
+        })
     }
 
     /// Requests metadata over the producer's own connections. This is the only available request
     /// that every broker serves regardless of permissions and that does not close the connection
     /// when it times out.
     ///
-    /// A request for a single topic can auto-create it, which would recreate a deleted topic. A
-    /// request for all topics creates none and is cheap on a small cluster. On a large cluster it
-    /// is expensive, so the probe requests a single topic that has already received a record.
-    fn request_metadata(
-        &self,
-        producer: &KafkaProducer,
-        timeout: Duration,
-    ) -> Result<(), rdkafka::error::KafkaError> {
+    /// A request for all topics is cheap on a small cluster. On a large cluster it is expensive, so
+    /// the probe requests a single topic that has already received a record.
+    fn request_metadata(&self, producer: &KafkaProducer, timeout: Duration) -> KafkaResult<()> {
         let client = producer.client();
         let topic = match self.is_large_cluster.load(Ordering::Relaxed) {
             true => client.context().topic(),

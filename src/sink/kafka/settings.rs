@@ -6,7 +6,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use crate::sink::KafkaOptions;
 
 /// Defaults that users can override.
-const DEFAULTS: [(&str, &str); 6] = [
+const DEFAULTS: [(&str, &str); 5] = [
     // The Java client's max.request.size, so that any record Kafka Connect accepted still fits.
     ("message.max.bytes", "1048576"),
     ("client.id", "outboxd"),
@@ -14,12 +14,14 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("linger.ms", "0"),
     ("socket.nagle.disable", "true"),
     ("socket.keepalive.enable", "true"),
-    // For `outboxd report`.
-    ("statistics.interval.ms", "10000"),
 ];
 
+/// The default and maximum of `statistics.interval.ms`. Only the statistics reveal throttling, so
+/// they cannot be turned off.
+const MAX_STATISTICS_INTERVAL_MILLIS: u32 = 10_000;
+
 /// Settings that the delivery rules require. Applied last so that they cannot be overridden.
-const REQUIRED_SETTINGS: [(&str, &str); 7] = [
+const REQUIRED_SETTINGS: [(&str, &str); 8] = [
     // R1: an acknowledged record is durable.
     ("acks", "all"),
     // R3: retries preserve order and do not create duplicates.
@@ -33,6 +35,8 @@ const REQUIRED_SETTINGS: [(&str, &str); 7] = [
     ("queue.buffering.max.kbytes", "2147483647"),
     // The relay needs reports for successful deliveries too.
     ("delivery.report.only.error", "false"),
+    // Only a record may create a topic. The user's setting applies to `auto_create.rs`.
+    ("allow.auto.create.topics", "false"),
 ];
 
 /// librdkafka's default for `batch.size`.
@@ -58,6 +62,14 @@ pub(super) fn limit_batch_size(options: &mut KafkaOptions, max_message_bytes: us
     exceeds_limit
 }
 
+/// Returns whether the brokers may create a record's topic (`allow.auto.create.topics`).
+pub(super) fn allows_auto_creation(options: &KafkaOptions) -> bool {
+    let mut properties = options.properties.iter();
+    let setting = properties.rfind(|(name, _)| name == "allow.auto.create.topics");
+    // librdkafka's spellings of false.
+    !setting.is_some_and(|(_, value)| matches!(&*value.trim().to_lowercase(), "false" | "f" | "0"))
+}
+
 /// Builds the complete producer configuration.
 pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
     let mut config = ClientConfig::new();
@@ -72,6 +84,12 @@ pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
     {
         config.set(name, value);
     }
+    let interval = config.get("statistics.interval.ms");
+    let interval = interval.and_then(|millis| millis.trim().parse().ok());
+    let interval = interval
+        .filter(|millis| (1..MAX_STATISTICS_INTERVAL_MILLIS).contains(millis))
+        .unwrap_or(MAX_STATISTICS_INTERVAL_MILLIS);
+    config.set("statistics.interval.ms", interval.to_string());
     config.set("bootstrap.servers", &options.bootstrap_servers);
     if (config.log_level as i32) < RDKafkaLogLevel::Info as i32 {
         // librdkafka reports some rejections only in its info-level log.
@@ -111,6 +129,14 @@ mod tests {
         assert_eq!(config.get("acks"), Some("all"));
         assert_eq!(config.get("message.timeout.ms"), Some("0"));
         assert_eq!(config.get("linger.ms"), Some("20"));
+    }
+
+    #[test]
+    fn statistics_interval_can_only_be_shortened() {
+        for (configured, used) in [("0", "10000"), ("60000", "10000"), ("200", "200")] {
+            let config = config_with(&[("statistics.interval.ms", configured)]);
+            assert_eq!(config.get("statistics.interval.ms"), Some(used));
+        }
     }
 
     #[test]

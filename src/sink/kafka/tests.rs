@@ -295,7 +295,7 @@ async fn probe_detects_outage_and_recovery_while_idle() {
     assert_eq!(fixture.reports.connection_error(), None);
 }
 
-/// Requesting all topics is expensive on a large cluster, but requesting one may create it.
+/// Requesting all topics is expensive on a large cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_cluster_probe_requests_one_known_topic() {
     let mut fixture = Fixture::new(|cluster| cluster.create_topic("many", 2000, 1).unwrap());
@@ -330,6 +330,20 @@ async fn delivery_satisfies_exactly_one_probe() {
     };
     assert_eq!(check().await.unwrap(), Ok(()));
     assert!(check().await.unwrap().is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delivery_during_a_failing_probe_satisfies_only_that_probe() {
+    let fixture = Fixture::new(|_| {});
+    let probe = fixture.sink.probe();
+    let timed_out = || KafkaError::MetadataFetch(RDKafkaErrorCode::OperationTimedOut);
+    let with_delivery = probe.check_with(TEST_TIMEOUT, |_| {
+        fixture.reports.put(DeliveryReport::delivered(Sequence(0)));
+        Err(timed_out())
+    });
+    assert_eq!(with_delivery, Ok(()));
+    let next = probe.check_with(TEST_TIMEOUT, |_| Err(timed_out()));
+    assert!(next.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -92,7 +92,7 @@ impl TopicLookup {
     async fn run(self) -> HashMap<String, i32> {
         loop {
             let client_settings = self.client_settings.clone();
-            // Request all topics, because a producer's request for one topic can auto-create it.
+            // One request for all topics also serves later lookups.
             let result =
                 tokio::task::spawn_blocking(move || metadata(&client_settings, REQUEST_TIMEOUT))
                     .await;

@@ -1,16 +1,29 @@
-//! Broker health probes have no side effects on the cluster.
+//! Only an event creates a topic.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
-/// The broker auto-creates any topic that a metadata request names.
+/// The broker auto-creates any topic that a metadata request names, if the request allows it.
 #[tokio::test(flavor = "multi_thread")]
-async fn probes_do_not_recreate_deleted_topic() {
+async fn only_an_event_recreates_a_deleted_topic() {
     let kafka = DedicatedKafka::start();
-    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    // The producer notices the deletion before the next event, or only when it sends that event.
+    for refresh_millis in ["100", "300000"] {
+        assert_recreated_by_event(&kafka, refresh_millis).await;
+    }
+}
+
+async fn assert_recreated_by_event(kafka: &DedicatedKafka, refresh_millis: &str) {
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(kafka)).await;
     let mut setup = Setup::new(&database);
+    setup.set(
+        "producer.override.topic.metadata.refresh.interval.ms",
+        refresh_millis,
+    );
+    setup.set("producer.override.metadata.max.age.ms", "900000");
+    setup.set("outboxd.ready.max.unacknowledged.ms", "1000");
     setup
         .environment
         .push(("OUTBOXD_LOG".to_owned(), "info,outboxd=debug".to_owned()));
@@ -26,10 +39,18 @@ async fn probes_do_not_recreate_deleted_topic() {
         (probe_count() >= before + 3).then_some(())
     })
     .await;
+    for command in ["check", "status", "audit"] {
+        setup.run_command(command, &[]);
+    }
     assert!(!topic::exists(&kafka.address(), &topic));
 
     // An event recreates it.
     database.insert_event("CLM-2", "{}").await;
     database.wait_until_confirmed().await;
     assert_eq!(topic::count(&kafka.address(), &topic), 1);
+    assert!(
+        !outboxd.log().contains("Connector failed"),
+        "{}",
+        outboxd.log()
+    );
 }

@@ -36,7 +36,6 @@ pub(super) struct Consumers {
 impl Consumers {
     pub(super) fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
         let mut config = settings.config.clone();
-        config.set("allow.auto.create.topics", "false");
         config.set("isolation.level", "read_uncommitted");
         let uncommitted = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
         for (name, value) in [
