@@ -9,5 +9,6 @@ mod local;
 mod missing_topic;
 mod probing;
 mod service_bus;
+mod throttling;
 mod tokens;
 mod topics;
