@@ -73,6 +73,7 @@ Environment variables:
   OUTBOXD_WORKER          Kafka Connect worker configuration file (same as --worker)
   OUTBOXD_HTTP_HOST       Listen address for metrics, health and the status page (outboxd.http.host)
   OUTBOXD_HTTP_PORT       Listen port (outboxd.http.port)
+  OUTBOXD_MEMORY_BUDGET   Bytes for the events of all connectors (outboxd.memory.budget.bytes)
   OUTBOXD_LOG             Log level, or filter directives in RUST_LOG syntax
 
 With outboxd.kafka.login=azure or outboxd.database.login=azure (same meaning as in the Azure SDKs):

@@ -6,8 +6,10 @@ use super::origin::Origin;
 use super::raw::entry::{Entries, Entry};
 use super::report::ConfigReport;
 
-/// Environment variables that set an option, for platforms that assign the listen address.
-const OPTION_VARIABLES: [(&str, &str); 2] = [
+/// Environment variables that set an option, for platforms that assign the listen address or
+/// limit the memory.
+const OPTION_VARIABLES: [(&str, &str); 3] = [
+    ("OUTBOXD_MEMORY_BUDGET", super::memory::BUDGET),
     ("OUTBOXD_HTTP_HOST", "outboxd.http.host"),
     ("OUTBOXD_HTTP_PORT", "outboxd.http.port"),
 ];

@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::environment::Environment;
+use super::memory::{BUDGET, Budget, MemorySettings, QUEUE_BYTES};
 use super::origin::{Layer, Origin};
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
 use super::{AnyConfig, Source, load_connector};
+use crate::model::format_size;
 
 /// Loads one connector per file, as [`load`](super::load) does. Returns the configurations and
-/// their warnings.
+/// their warnings. Each connector's limits are lowered to its share of the memory budget.
 ///
 /// # Errors
 /// Returns the problems of all connectors, including conflicts between them.
@@ -21,9 +23,13 @@ pub fn load_all(
 ) -> Result<(Vec<AnyConfig>, Vec<ConfigFinding>), ConfigErrors> {
     let mut report = ConfigReport::default();
     let mut loaded_configs: Vec<(&Path, AnyConfig)> = Vec::new();
+    let mut memory_settings = Vec::new();
     for connector in connectors {
         let config = load_connector(connector, worker, overrides, environment, &mut report);
-        let Some(config) = config else { continue };
+        let Some((config, memory)) = config else {
+            continue;
+        };
+        memory_settings.push(memory);
         for (other_file, other) in &loaded_configs {
             report_conflicts(connector, &config, other_file, other, &mut report);
         }
@@ -44,11 +50,40 @@ pub fn load_all(
         }
         loaded_configs.push((connector, config));
     }
+    share_budget(&mut loaded_configs, &memory_settings, &mut report);
     let configs = loaded_configs
         .into_iter()
         .map(|(_, config)| config)
         .collect();
     report.finish(Some(configs))
+}
+
+/// Divides the memory budget, and warns about each `max.queue.size.in.bytes` that exceeds a share.
+fn share_budget(
+    configs: &mut [(&Path, AnyConfig)],
+    settings: &[MemorySettings],
+    report: &mut ConfigReport,
+) {
+    let Some(budget) = Budget::of_process(settings.iter().map(|memory| memory.budget)) else {
+        return;
+    };
+    let connectors = configs.len();
+    let share = budget.queue_bytes(connectors);
+    for ((file, config), memory) in configs.iter_mut().zip(settings) {
+        memory.apply(budget, connectors, &mut config.common_mut().delivery);
+        let consequence = match budget.is_explicit {
+            _ if memory.queue_bytes.is_none_or(|bytes| bytes <= share) => continue,
+            true => "the share applies instead",
+            false if connectors > 1 => "the process can exceed the default budget",
+            false => continue,
+        };
+        let message = format!(
+            "the value is more than this connector's share of the memory budget ({} in flight), so {consequence}",
+            format_size(share as u64)
+        );
+        let remedy = format!("remove this option, or set a larger {BUDGET}");
+        report.warning(&file_origin(file), QUEUE_BYTES, message, remedy);
+    }
 }
 
 /// Reports settings that must differ between two connectors but do not.

@@ -17,6 +17,7 @@ mod explain;
 mod forms;
 mod inputs;
 mod load_all;
+mod memory;
 mod options;
 mod origin;
 mod provider;
@@ -60,6 +61,7 @@ use crate::source::cosmos::CosmosOptions;
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 use crate::{convert, router};
+use memory::MemorySettings;
 use raw::RawConfig;
 use reader::ConfigReader;
 use report::ConfigReport;
@@ -259,9 +261,11 @@ pub enum PoisonPolicy {
 /// Limits on events in flight between the database and the broker (rule R5), and related timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeliveryOptions {
-    /// The maximum number of events in flight (`max.queue.size`, 8192).
+    /// The maximum number of events in flight (`max.queue.size`, 8192), within the connector's
+    /// share of `outboxd.memory.budget.bytes`.
     pub max_queue_size: usize,
-    /// The maximum number of bytes in flight (`max.queue.size.in.bytes`; absent or 0: 64 MiB).
+    /// The maximum number of bytes in flight (`max.queue.size.in.bytes`; absent or 0: 64 MiB),
+    /// within the same share.
     pub max_queue_bytes: usize,
     /// The number of sent transactions that are recognised when the server resends them after a
     /// reconnect (`outboxd.resume.transactions`, 65,536; 0 for none; rule R4).
@@ -307,6 +311,14 @@ impl AnyConfig {
             Self::Postgres(config) => Some(config),
             Self::SqlServer(_) => None,
             Self::Cosmos(_) => None,
+        }
+    }
+
+    fn common_mut(&mut self) -> &mut Common {
+        match self {
+            Self::Postgres(config) => &mut config.common,
+            Self::SqlServer(config) => &mut config.common,
+            Self::Cosmos(config) => &mut config.common,
         }
     }
 }
@@ -407,7 +419,8 @@ pub fn load(
     environment: &Environment,
 ) -> Result<LoadedConfig, ConfigErrors> {
     let mut report = ConfigReport::default();
-    let config = load_connector(connector, worker, overrides, environment, &mut report);
+    let loaded = load_connector(connector, worker, overrides, environment, &mut report);
+    let config = loaded.map(|(config, _)| config);
     let (config, warnings) = report.finish(config)?;
     Ok(LoadedConfig { config, warnings })
 }
@@ -419,9 +432,11 @@ fn load_connector(
     overrides: &[String],
     environment: &Environment,
     report: &mut ConfigReport,
-) -> Option<AnyConfig> {
+) -> Option<(AnyConfig, MemorySettings)> {
     let raw = load_raw(connector, worker, overrides, environment, report)?;
-    resolve_raw(&raw, connector, worker, report).1
+    let config = resolve_raw(&raw, connector, worker, report).1?;
+    let memory = MemorySettings::read(&mut ConfigReader::new(&raw, report))?;
+    Some((config, memory))
 }
 
 /// Runs the second loading stage. The configuration is `None` only if a problem was reported.

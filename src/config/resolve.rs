@@ -24,6 +24,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::forms::Dialect;
+use super::memory::MemorySettings;
 use super::raw::RawConfig;
 use super::reader::ConfigReader;
 use super::report::ConfigReport;
@@ -40,8 +41,6 @@ use selection::{ChangeContext, outboxes};
 
 const POSITION_HEADERS: &str = "outboxd.position.headers";
 const CONTEXT_HEADERS: &str = "extended.headers.enabled";
-/// The default for `max.queue.size.in.bytes`, which bounds memory use (rule R5).
-const DEFAULT_QUEUE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Resolves the whole configuration, reporting all problems in one pass. The name of `file` is the
 /// default connector name.
@@ -255,30 +254,24 @@ fn delivery(reader: &mut ConfigReader<'_>) -> Option<DeliveryOptions> {
     let events = reader
         .number("max.queue.size", 1..=MAX_QUEUE_SIZE)
         .map(count);
-    let bytes = reader.number("max.queue.size.in.bytes", 0..=u64::MAX);
-    let bytes = bytes
-        .map(|bytes| {
-            if bytes == 0 {
-                DEFAULT_QUEUE_BYTES
-            } else {
-                bytes
-            }
-        })
-        .map(count);
+    let memory = MemorySettings::read(reader);
     let resume_transactions = reader
         .number("outboxd.resume.transactions", 0..=MAX_RESUME_TRANSACTIONS)
         .map(count);
     let shutdown_timeout = reader.milliseconds("outboxd.shutdown.timeout.ms", 0);
     let server_shutdown_grace = reader.milliseconds("outboxd.server.shutdown.grace.ms", 0);
     let ready_max_unacknowledged = reader.milliseconds("outboxd.ready.max.unacknowledged.ms", 1);
-    Some(DeliveryOptions {
+    let memory = memory?;
+    let mut options = DeliveryOptions {
         max_queue_size: events?,
-        max_queue_bytes: bytes?,
+        max_queue_bytes: memory.requested_queue_bytes(),
         resume_transactions: resume_transactions?,
         shutdown_timeout: shutdown_timeout?,
         server_shutdown_grace: server_shutdown_grace?,
         ready_max_unacknowledged: ready_max_unacknowledged?,
-    })
+    };
+    memory.apply(memory.budget, 1, &mut options);
+    Some(options)
 }
 
 fn poison(reader: &mut ConfigReader<'_>, topic_prefix: Option<&str>) -> Option<PoisonPolicy> {

@@ -430,7 +430,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &[
 
     // Throughput, error handling and operations.
     connector("max.queue.size", "8192", ALL, Honoured, "Maximum number of events in flight between the database and the broker."),
-    connector("max.queue.size.in.bytes", "0", ALL, Honoured, "Maximum number of bytes in flight. 0 means 64 MiB."),
+    connector("max.queue.size.in.bytes", "0", ALL, Honoured, "Maximum number of bytes in flight. 0 means 64 MiB, or the connector's share of outboxd.memory.budget.bytes if that is less."),
     connector("queue.provider.type", "memory", ALL, NoEffect("events in flight are kept in memory, limited by max.queue.size"), "Storage type of Debezium's event queue."),
     connector("max.batch.size", "2048", ALL, Better("events are forwarded as they arrive"), "Maximum number of events per batch."),
     connector("poll.interval.ms", "500", WAL, Better("events are forwarded as they arrive"), "Interval between batches, or between reads of SQL Server's change tables.").with_exceptions(DEBEZIUM_POLL_INTERVAL),
@@ -807,6 +807,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &[
     outboxd_option("outboxd.snapshot.order.by", "", WAL, Honoured, "Comma-separated list of columns that determine the order of snapshot rows and resent rows. If not set, snapshot rows are sent in physical order."),
     outboxd_option("outboxd.tables.ignored", "", SQL, Honoured, "Regular expressions that match captured non-outbox tables, in the form schema.table. Changes to these tables are skipped, although Debezium would send them. Also use this option to skip the rows of a former outbox table."),
     outboxd_option("outboxd.tables.passed.over", "", SQL, Honoured, "Alias for outboxd.tables.ignored. Set only one of the two."),
+    outboxd_option("outboxd.memory.budget.bytes", "75497472", ALL, Honoured, "Memory for events in flight and read buffers, divided equally among the connectors of a process (OUTBOXD_MEMORY_BUDGET). The default is 72 MiB. If set, it also caps max.queue.size.in.bytes. If connectors set different values, the lowest applies."),
     outboxd_option("outboxd.shutdown.timeout.ms", "10000", ALL, Honoured, "Maximum time to wait for events in flight during shutdown."),
     outboxd_option("outboxd.http.host", "127.0.0.1", ALL, Honoured, "Listen address for metrics and health checks (OUTBOXD_HTTP_HOST)."),
     outboxd_option("outboxd.http.verbs", "false", ALL, Honoured, "Whether remote clients may pause, resume and restart connectors over HTTP. By default, only local clients are allowed to do so."),

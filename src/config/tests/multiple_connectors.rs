@@ -92,3 +92,64 @@ fn problems_are_reported_for_every_connector() {
         "{message}"
     );
 }
+
+const MIB: usize = 1024 * 1024;
+const BUDGET: &str = "outboxd.memory.budget.bytes";
+const QUEUE_BYTES: &str = "max.queue.size.in.bytes";
+const POLLING: (&str, &str) = ("outboxd.source.mode", "poll");
+
+/// Returns each connector's limit on bytes in flight in MiB, and the warnings.
+fn load_queue_limits(files: &[&[(&str, &str)]]) -> (Vec<usize>, Vec<String>) {
+    let (configs, warnings) = load_connectors(files).unwrap();
+    let limit = |config: &AnyConfig| config.delivery.max_queue_bytes / MIB;
+    (configs.iter().map(limit).collect(), warnings)
+}
+
+#[test]
+fn default_budget_is_divided_equally() {
+    for (connectors, events) in [(1, 8192), (2, 8192), (8, 4096), (32, 1024)] {
+        let (configs, warnings) = load_connectors(&vec![&[POLLING][..]; connectors]).unwrap();
+        assert_eq!(warnings, [""; 0]);
+        for config in configs {
+            let limits = config.delivery;
+            assert_eq!(limits.max_queue_bytes, 64 * MIB / connectors);
+            assert_eq!(limits.max_read_bytes(), 8 * MIB / connectors);
+            assert_eq!(limits.max_queue_size, events);
+        }
+    }
+}
+
+#[test]
+fn explicit_queue_limit_overrides_only_the_default_budget() {
+    let large: &[_] = &[POLLING, (QUEUE_BYTES, "104857600")];
+    assert_eq!(load_queue_limits(&[large]), (vec![100], Vec::new()));
+    let warning = "c0.json: max.queue.size.in.bytes: the value is more than this connector's share of the memory budget \
+                   (32.0 MiB in flight), so the process can exceed the default budget; \
+                   remove this option, or set a larger outboxd.memory.budget.bytes";
+    assert_eq!(
+        load_queue_limits(&[large, &[POLLING]]),
+        (vec![100, 32], vec![warning.to_owned()])
+    );
+    assert_eq!(
+        load_queue_limits(&[large, &[POLLING, (BUDGET, "301989888")]]),
+        (vec![100, 64], Vec::new())
+    );
+    let (limits, warnings) = load_queue_limits(&[large, &[POLLING, (BUDGET, "18874368")]]);
+    assert_eq!((limits, warnings.len()), (vec![8, 8], 1));
+    assert!(
+        warnings[0].contains("the share applies instead"),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn lowest_budget_applies_and_smaller_queue_limit_is_kept() {
+    let first: &[_] = &[POLLING, (BUDGET, "301989888"), (QUEUE_BYTES, "1048576")];
+    let second: &[_] = &[POLLING, (BUDGET, "18874368")];
+    assert_eq!(
+        load_queue_limits(&[first, second]),
+        (vec![1, 8], Vec::new())
+    );
+    let error = load_connectors(&[&[(BUDGET, "72")]]).unwrap_err();
+    assert!(error.contains("specify an integer from 1048576"), "{error}");
+}
