@@ -53,7 +53,8 @@ spec:
             httpGet: {path: "/health/ready?standbyok=true", port: http}
             timeoutSeconds: 5
           resources:
-            # outboxd uses about 30 MB, plus up to max.queue.size.in.bytes (64 MiB) if the broker is slow.
+            # The limit fits ten connectors with the default outboxd.memory.budget.bytes, even if the
+            # broker is unavailable. See "Memory" in docs/deploy.md.
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 192Mi}
           securityContext:

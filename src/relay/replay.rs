@@ -134,7 +134,11 @@ impl Replay {
         limit: usize,
         on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
     ) -> Result<(), RelayError> {
-        let rows = RowScan::new(&*self.reader, table_selections(&self.tables));
+        let rows = RowScan::new(
+            &*self.reader,
+            table_selections(&self.tables),
+            self.config.delivery,
+        );
         let mut rows = rows.filter(self.filter.as_deref());
         let mut count = 0;
         while count < limit
@@ -182,7 +186,11 @@ impl Replay {
                 status,
             },
         };
-        let rows = RowScan::new(&*self.reader, table_selections(&self.tables));
+        let rows = RowScan::new(
+            &*self.reader,
+            table_selections(&self.tables),
+            config.delivery,
+        );
         let rows = rows.filter(self.filter.as_deref()).without_locks();
         let scan_sender = ScanSender::new(sender, EventLocation::Replay, Lsn::ZERO);
         let mut on_progress = |current: ScanProgress<'_>| progress(current.rows_acknowledged);

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod fetch_size;
+mod ordered_batch;
 mod reader;
 mod row;
 mod selection;
@@ -11,6 +12,7 @@ pub use catalog::{
     Storage,
 };
 pub use fetch_size::FetchSize;
+pub(in crate::source) use ordered_batch::OrderedBatch;
 pub(in crate::source) use reader::TextVisitor;
 pub use reader::{RowVisitor, TableReader};
 pub use row::{InvalidRow, StoredRow};

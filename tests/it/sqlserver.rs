@@ -11,6 +11,7 @@ mod errors;
 mod existing_database;
 mod faults;
 mod in_flight;
+mod large_rows;
 mod privileges;
 mod queue;
 mod server;

@@ -189,11 +189,15 @@ impl MockSqlServer {
 
 impl Transaction {
     pub fn write(&self, claim: &str, kind: &str) -> WrittenMessage {
-        let id = uuid::Uuid::new_v4();
         let payload = format!(r#"{{"claimId": "{claim}", "amount": 10.50, "currency": "USD"}}"#);
+        self.write_payload(claim, kind, &payload)
+    }
+
+    pub fn write_payload(&self, claim: &str, kind: &str, payload: &str) -> WrittenMessage {
+        let id = uuid::Uuid::new_v4();
         let mut state = self.mock.state();
         WrittenMessage {
-            number: state.write(self.session, id, kind, &payload, claim),
+            number: state.write(self.session, id, kind, payload, claim),
             id: id.to_string().to_uppercase(),
         }
     }

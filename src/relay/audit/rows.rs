@@ -87,7 +87,8 @@ pub(super) async fn for_each_row(
         if order == Order::Any {
             selection.order_by.clear();
         }
-        let mut scan = RowScan::new(&*rows.reader, [(&table.table, &selection)].into_iter());
+        let tables = [(&table.table, &selection)].into_iter();
+        let mut scan = RowScan::new(&*rows.reader, tables, rows.config.delivery);
         while let Some(row) = scan.next(translator).await? {
             if visit_event(translator, table, &row.event()?, &mut visit)?.is_break() {
                 rows.reader.close().await?;

@@ -198,7 +198,8 @@ impl ChangeReadLoop<'_, '_> {
         until: LogPosition,
     ) -> Result<(), RelayError> {
         let status = self.status;
-        let mut window = ChangeWindow::new(self.log, tables, self.progress.read(), until);
+        let (after, max_bytes) = (self.progress.read(), self.config.delivery.max_read_bytes());
+        let mut window = ChangeWindow::with_max_bytes(self.log, tables, after, until, max_bytes);
         let mut open_transaction: Option<(LogPosition, Position)> = None;
         loop {
             let next = if window.needs_fetch() {

@@ -37,14 +37,27 @@ impl<'w> ChangeWindow<'w> {
         after: LogPosition,
         until: LogPosition,
     ) -> Self {
-        let cursors = tables.ranges(after, until).into_iter().filter_map(|range| {
+        Self::with_max_bytes(log, tables, after, until, FetchSize::MAX_BYTES)
+    }
+
+    /// Creates a window whose change tables share a read buffer of `max_bytes`.
+    pub(super) fn with_max_bytes(
+        log: &'w ChangeLog,
+        tables: &'w CapturedTables,
+        after: LogPosition,
+        until: LogPosition,
+        max_bytes: usize,
+    ) -> Self {
+        let ranges = tables.ranges(after, until);
+        let max_bytes = max_bytes / ranges.len().max(1);
+        let cursors = ranges.into_iter().filter_map(|range| {
             Some(TableCursor {
                 instance: range.instance,
                 relation: tables.relation(range.instance)?,
                 fetched_position: ChangePosition::after(range.after),
                 until: range.until,
                 changes: VecDeque::new(),
-                fetch_size: FetchSize::default(),
+                fetch_size: FetchSize::new(max_bytes),
                 is_done: range.until <= range.after,
             })
         });
@@ -103,17 +116,17 @@ impl TableCursor<'_> {
     }
 
     async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
-        let max_rows = self.fetch_size.rows();
-        let fetch_future = log.read_inserts(
+        let fetch_future = log.read_batch(
             self.instance,
             self.relation,
             self.fetched_position,
             self.until,
-            max_rows,
+            self.fetch_size.rows(),
+            self.fetch_size.max_bytes(),
         );
-        let changes = fetch_future.await?;
+        let (changes, has_more) = fetch_future.await?;
         self.check_not_cleaned_up(log).await?;
-        self.is_done = changes.len() < max_rows;
+        self.is_done = !has_more;
         self.fetch_size
             .learn(changes.iter().map(|change| &change.row));
         if let Some(last) = changes.last() {

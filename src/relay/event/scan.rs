@@ -7,6 +7,7 @@ use std::vec;
 pub(in crate::relay) use send::{ScanProgress, ScanSender};
 
 use super::event_from_row;
+use crate::config::DeliveryOptions;
 use crate::model::{RelationId, TableName};
 use crate::relay::error::RelayError;
 use crate::source::table::{FetchSize, RowSelection, StoredRow, Table, TableReader};
@@ -22,6 +23,7 @@ pub(crate) struct RowScan<'r> {
     /// The table currently being read.
     table: Option<(RelationId, &'r TableName)>,
     buffered_rows: vec::IntoIter<StoredRow>,
+    limits: DeliveryOptions,
     fetch_size: FetchSize,
     /// The number of rows read.
     rows_read: u64,
@@ -51,13 +53,15 @@ impl<'r> RowScan<'r> {
     pub(crate) fn new(
         reader: &'r dyn TableReader,
         tables: impl Iterator<Item = (&'r Table, &'r RowSelection)>,
+        limits: DeliveryOptions,
     ) -> Self {
         Self {
             reader,
             tables: tables.collect::<Vec<_>>().into_iter(),
             table: None,
             buffered_rows: Vec::new().into_iter(),
-            fetch_size: FetchSize::default(),
+            limits,
+            fetch_size: FetchSize::new(limits.max_read_bytes()),
             rows_read: 0,
             last_event_id: None,
             filter: None,
@@ -125,7 +129,7 @@ impl<'r> RowScan<'r> {
             }
             translator.register_relation(&table.relation, &table.facts)?;
             self.table = Some((table.relation.id, table.name()));
-            self.fetch_size = FetchSize::default();
+            self.fetch_size = FetchSize::new(self.limits.max_read_bytes());
             self.last_event_id = None;
         }
     }

@@ -250,6 +250,7 @@ impl<'c> WalConnector<'c> {
             source,
             prepared,
             poison: &self.config.poison,
+            limits: self.config.delivery,
             stop,
             status: self.status,
             health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::first_start::{PendingSnapshot, persist_slot};
 use super::prepare::PreparedStream;
-use crate::config::PoisonPolicy;
+use crate::config::{DeliveryOptions, PoisonPolicy};
 use crate::model::ErrorClass;
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
@@ -25,6 +25,7 @@ pub(crate) struct InitialSnapshot<'c> {
     pub(crate) source: &'c SourceOptions,
     pub(crate) prepared: &'c PreparedStream,
     pub(crate) poison: &'c PoisonPolicy,
+    pub(crate) limits: DeliveryOptions,
     pub(crate) stop: &'c Stop,
     pub(crate) status: &'c ops::ConnectorStatus,
     pub(crate) health: DeliveryHealth<'c>,
@@ -144,7 +145,7 @@ impl InitialSnapshot<'_> {
                 );
             }
         };
-        let rows = RowScan::new(snapshot.rows(), tables.iter().zip(&selections));
+        let rows = RowScan::new(snapshot.rows(), tables.iter().zip(&selections), self.limits);
         scan_sender.send_all(rows, &mut on_progress, None).await
     }
 }

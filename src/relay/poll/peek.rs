@@ -8,9 +8,10 @@ use crate::model::Lsn;
 use crate::relay::error::{EventLocation, RelayError};
 use crate::relay::event::{PeekedRecord, event_from_row};
 use crate::source::poll::{Batch, Cursor, ReadRequest, RowSet, Share};
+use crate::source::table::FetchSize;
 use crate::translate::Position;
 
-/// The number of rows per read.
+/// The maximum number of rows per read.
 const PAGE_SIZE: usize = 50;
 
 /// Invokes the callback for each pending row, with its record or the reason it cannot be sent,
@@ -37,16 +38,18 @@ pub(crate) async fn peek_pending_rows(
             OnRefusal::Skip => Vec::new(),
         };
         let mut visited_rows = RowSet::default();
+        let mut fetch_size = FetchSize::default();
         loop {
             let request = ReadRequest {
                 blocked_keys: blocked_keys.iter().map(String::as_str).collect(),
-                ..ReadRequest::new(PAGE_SIZE, &visited_rows)
+                ..ReadRequest::new(fetch_size.rows().min(PAGE_SIZE), &visited_rows)
             };
             let Batch::Rows { rows, has_more } =
                 session.read(table, &share, &mut cursor, request).await?
             else {
                 break;
             };
+            fetch_size.learn(rows.iter().map(|row| &row.values));
             for row in &rows {
                 visited_rows.insert(row.id());
                 let event = event_from_row(id, &row.values)?;

@@ -64,7 +64,7 @@ impl PolledTable {
             mapping,
             metrics,
             cursor: Cursor::default(),
-            fetch_size: FetchSize::default(),
+            fetch_size: FetchSize::new(config.common.delivery.max_read_bytes()),
             backoff: PollBackoff::new(polling.shortest_pause, polling.longest_pause, now),
             blocked: BlockedRows::new(polling.on_refusal),
             surplus: 0,
@@ -143,6 +143,7 @@ impl PolledTable {
     ) -> Result<Batch, RelayError> {
         let request = ReadRequest {
             limit,
+            max_bytes: self.fetch_size.max_bytes(),
             in_flight,
             blocked_rows: self.blocked.rows().collect(),
             blocked_keys: self.blocked.keys().collect(),

@@ -67,6 +67,7 @@ impl Database {
         Ok(patched_rows)
     }
 
+    /// Returns the selected events without their values, because any number of them can be large.
     async fn find_selected(
         &self,
         selection: &DeadSelection,
@@ -102,7 +103,8 @@ impl Database {
                         .container()
                         .query(&range, query, PAGE_SIZE, continuation.as_deref())
                         .await?;
-                    events.extend(self.outbox().parse_events(&page)?);
+                    let found = self.outbox().parse_events(&page)?.into_iter();
+                    events.extend(found.map(EventDocument::without_values));
                     continuation = page.next;
                     if continuation.is_none() {
                         break;

@@ -116,6 +116,12 @@ impl EventDocument {
         self.values.iter().flatten().map(String::len).sum()
     }
 
+    /// Discards the values, which include the payload.
+    pub(super) fn without_values(self) -> Self {
+        let values = Vec::new();
+        Self { values, ..self }
+    }
+
     /// Returns the creation time as a SQL timestamp in UTC.
     pub(super) fn created_at_text(&self) -> Option<String> {
         format_timestamp(self.created_at)

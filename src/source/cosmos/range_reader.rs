@@ -214,6 +214,7 @@ impl RangeReader {
 /// The server sorts timestamps as strings, and most languages omit trailing zeros, so
 /// `10:00:00.25Z` sorts before the earlier `10:00:00.2Z`. Events whose timestamp shares a prefix
 /// with the last one are therefore deferred to the next page, unless that would defer all of them.
+/// Events with equal timestamps are deferred until they fill four pages, by count or by size.
 pub(super) fn ordered_prefix_len(events: &[EventDocument], page_size: usize) -> usize {
     let last = events.iter().map(|event| event.created_at).max();
     let last = last.unwrap_or_default();
@@ -222,9 +223,10 @@ pub(super) fn ordered_prefix_len(events: &[EventDocument], page_size: usize) -> 
         let start = last - last.rem_euclid(unit);
         events.partition_point(|event| event.created_at < start)
     });
+    let bytes = || events.iter().map(EventDocument::size).sum::<usize>();
     match prefix_lengths.find(|count| *count > 0) {
         Some(count) => count,
-        None if events.len() < 4 * page_size => 0,
+        None if events.len() < 4 * page_size && bytes() < 4 * MAX_POLL_BYTES => 0,
         None => events.len(),
     }
 }
@@ -401,6 +403,20 @@ mod tests {
             ),
             ["6"]
         );
+    }
+
+    #[test]
+    fn events_with_equal_timestamps_are_deferred_up_to_a_size_limit() {
+        let outbox = outbox(true);
+        let event = |payload_bytes: usize| {
+            let document = json!({"id": "1", "OrderId": "a", "_ts": 1, "_etag": "e", "_rid": "r", "Payload": "x".repeat(payload_bytes)});
+            let (names, columns) = (&outbox.options().names, ["Payload".to_owned()]);
+            EventDocument::from_document(document, &outbox.key, names, &columns).unwrap()
+        };
+        for (payload_bytes, expected) in [(10, 0), (MAX_POLL_BYTES / 2, 8)] {
+            let events: Vec<_> = (0..8).map(|_| event(payload_bytes)).collect();
+            assert_eq!(ordered_prefix_len(&events, 1000), expected);
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ mod number_set;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use crate::source::table::StoredRow;
+use crate::source::table::{FetchSize, StoredRow};
 use number_set::NumberSet;
 
 /// The value of a row's unique key. It does not imply any order.
@@ -123,6 +123,8 @@ impl RowSet {
 pub struct ReadRequest<'r> {
     /// The number of rows that the loop has capacity for.
     pub limit: usize,
+    /// The size at which the batch ends. The row that reaches it is included.
+    pub max_bytes: usize,
     /// Rows that were returned before and are not marked yet.
     pub in_flight: &'r RowSet,
     /// Rejected rows that are waiting to be retried.
@@ -136,6 +138,7 @@ impl<'r> ReadRequest<'r> {
     pub const fn new(limit: usize, in_flight: &'r RowSet) -> Self {
         Self {
             limit,
+            max_bytes: FetchSize::MAX_BYTES,
             in_flight,
             blocked_rows: Vec::new(),
             blocked_keys: Vec::new(),

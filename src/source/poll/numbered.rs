@@ -24,6 +24,8 @@ pub struct Cursor {
     /// Whether each read continues after the last row of the previous read.
     is_forward_only: bool,
     is_restarted: bool,
+    /// The average size of the latest new rows.
+    row_bytes: usize,
 }
 
 impl Cursor {
@@ -68,9 +70,6 @@ impl Cursor {
 
     /// Returns the query for a request. It may return some in-flight rows again.
     pub(in crate::source) fn plan<'r>(&self, request: &ReadRequest<'r>) -> RowQuery<'r> {
-        /// The minimum length of an excluded run. Rereading a shorter run is faster than excluding
-        /// it.
-        const MIN_RUN: u64 = 200;
         let newest = self.newest.map(|row| row.number);
         let blocked_rows = request.blocked_rows.iter();
         let query = RowQuery {
@@ -82,7 +81,9 @@ impl Cursor {
             return RowQuery { after, ..query };
         }
         let before_newest = newest.map_or(i64::MAX, |number| number.saturating_sub(1));
-        let runs = request.in_flight.runs(MIN_RUN);
+        let runs = request
+            .in_flight
+            .runs(self.min_excluded_run(request.in_flight.len()));
         let runs = runs.map(|(first, last)| (first, last.min(before_newest)));
         let excluded: Vec<_> = runs.filter(|(first, last)| first <= last).collect();
         let excluded_count: i64 = excluded.iter().map(|(first, last)| last - first + 1).sum();
@@ -95,6 +96,19 @@ impl Cursor {
             again: reread_count,
             ..query
         }
+    }
+
+    /// Returns the minimum length of a run of rows in flight that a query excludes. Rereading a
+    /// shorter run is faster than excluding it.
+    fn min_excluded_run(&self, in_flight: usize) -> u64 {
+        const MAX_REREAD_ROWS: usize = 200;
+        const MAX_REREAD_BYTES: usize = 400 * 1024;
+        /// Each excluded run lengthens the statement.
+        const MAX_RUNS: usize = 40;
+        let by_size = MAX_REREAD_BYTES / self.row_bytes.max(1);
+        by_size
+            .max(in_flight.div_ceil(MAX_RUNS))
+            .clamp(1, MAX_REREAD_ROWS) as u64
     }
 
     /// Advances past the rows that were read, and returns those that are not in flight.
@@ -114,10 +128,13 @@ impl Cursor {
         self.newest = rows.chain(self.newest).max();
         self.frontier.advance(&result);
         let rows = result.rows.into_iter().map(QueuedRow::into_polled);
+        let rows: Vec<_> = rows
+            .filter(|row| !request.in_flight.contains(row.id()))
+            .collect();
+        let bytes: usize = rows.iter().map(|row| row.values.size()).sum();
+        self.row_bytes = bytes.checked_div(rows.len()).unwrap_or(self.row_bytes);
         Batch::Rows {
-            rows: rows
-                .filter(|row| !request.in_flight.contains(row.id()))
-                .collect(),
+            rows,
             has_more: result.is_full,
         }
     }
@@ -133,5 +150,32 @@ pub(in crate::source) fn purged_page((last, rows): (Option<i64>, u64)) -> Purged
     PurgedPage {
         resume_after: last.map(RowId::from_number),
         rows,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::poll::RowSet;
+    use crate::source::table::StoredRow;
+
+    #[test]
+    fn large_rows_in_flight_are_not_read_again_except_the_newest() {
+        for (size, expected) in [(100, (Vec::new(), 10)), (900_000, (vec![(1, 9)], 1))] {
+            let (mut cursor, mut in_flight) = (Cursor::default(), RowSet::default());
+            let values = || StoredRow::from_texts(vec![Some("x".repeat(size))]);
+            let result = QueryResult {
+                rows: (1..=10)
+                    .map(|number| QueuedRow::new(number, 0, values()))
+                    .collect(),
+                is_full: true,
+                ended_below: 0,
+                begun_below: 0,
+            };
+            cursor.advance(result, &ReadRequest::new(10, &in_flight));
+            (1..=10).for_each(|number| in_flight.insert(&RowId::from_number(number)));
+            let query = cursor.plan(&ReadRequest::new(4, &in_flight));
+            assert_eq!((query.known, query.again), expected);
+        }
     }
 }

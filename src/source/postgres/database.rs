@@ -1,9 +1,9 @@
 //! Ordinary SQL sessions and their query helpers.
 
-use futures_util::TryStreamExt;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
 use postgres_protocol::escape::escape_identifier;
-use std::future::poll_fn;
-use std::pin::pin;
+use std::future::{poll_fn, ready};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -27,6 +27,9 @@ pub struct Database {
     /// The connection task. Exits when the client is dropped or the server closes the session.
     pub(super) session: JoinHandle<Result<(), tokio_postgres::Error>>,
 }
+
+/// The rows of a running statement.
+pub(super) type TextRows = BoxStream<'static, Result<SimpleQueryRow, SourceError>>;
 
 impl CapturedTable {
     /// Returns the table name quoted for SQL.
@@ -295,14 +298,30 @@ impl Database {
         sql: &str,
         mut on_row: impl FnMut(SimpleQueryRow),
     ) -> Result<(), SourceError> {
-        let to_error = |error| SourceError::from_client(operation, &self.server, error);
-        let mut messages = pin!(self.client.simple_query_raw(sql).await.map_err(to_error)?);
-        while let Some(message) = messages.try_next().await.map_err(to_error)? {
-            if let SimpleQueryMessage::Row(row) = message {
-                on_row(row);
-            }
+        let mut rows = self.stream_text_rows(operation, sql).await?;
+        while let Some(row) = rows.try_next().await? {
+            on_row(row);
         }
         Ok(())
+    }
+
+    /// Starts a statement whose rows, in text format, are read from the socket on demand. Later
+    /// statements wait until the stream has ended or is dropped.
+    pub(super) async fn stream_text_rows(
+        &self,
+        operation: &'static str,
+        sql: &str,
+    ) -> Result<TextRows, SourceError> {
+        let server = self.server.clone();
+        let to_error = move |error| SourceError::from_client(operation, &server, error);
+        let messages = self.client.simple_query_raw(sql).await;
+        let rows = messages.map_err(&to_error)?.try_filter_map(|message| {
+            ready(Ok(match message {
+                SimpleQueryMessage::Row(row) => Some(row),
+                _ => None,
+            }))
+        });
+        Ok(rows.map_err(to_error).boxed())
     }
 
     /// Runs a statement and returns the number of affected rows.

@@ -164,7 +164,7 @@ impl PollSession for Session {
     ) -> Result<Batch> {
         self.require_running_server()?;
         let result = table
-            .take(&self.database, share, cursor.plan(&request))
+            .read_batch(&self.database, share, cursor.plan(&request), Some(&request))
             .await?;
         Ok(cursor.advance(result, &request))
     }

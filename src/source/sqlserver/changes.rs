@@ -9,10 +9,12 @@ mod position_table;
 pub use position::{LogPosition, ParseLogPositionError};
 pub use position_table::StoredPosition;
 
+use tiberius::ToSql;
+
 use super::queue::describe_table;
 use super::{Session, SqlServerError, SqlServerOptions, quoted, row_to_text, select_expression};
 use crate::model::{Relation, RelationId, TableName};
-use crate::source::table::{OutboxFacts, StoredRow};
+use crate::source::table::{OrderedBatch, OutboxFacts, StoredRow};
 
 /// A connection for reading the change tables of a database.
 pub struct ChangeLog {
@@ -232,6 +234,21 @@ impl ChangeLog {
         until: LogPosition,
         limit: usize,
     ) -> Result<Vec<CapturedInsert>, SqlServerError> {
+        let batch = self.read_batch(instance, relation, after, until, limit, usize::MAX);
+        Ok(batch.await?.0)
+    }
+
+    /// Like [`Self::read_inserts`], but ends with the position that reaches `max_bytes`. Also
+    /// returns whether more changes may follow.
+    pub(crate) async fn read_batch(
+        &self,
+        instance: &CaptureInstance,
+        relation: &Relation,
+        after: ChangePosition,
+        until: LogPosition,
+        max_rows: usize,
+        max_bytes: usize,
+    ) -> Result<(Vec<CapturedInsert>, bool), SqlServerError> {
         const METADATA_COLUMNS: usize = 4;
         let columns: Vec<String> = relation.columns.iter().map(select_expression).collect();
         let sql = format!(
@@ -239,18 +256,37 @@ impl ChangeLog {
             columns.join(", "),
             quoted(&instance.change_table()),
         );
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        let limit = i64::try_from(max_rows).unwrap_or(i64::MAX);
         let (from, until) = (after.commit.literal(), until.literal());
         let sequence = after.sequence.literal();
-        let rows = self
+        let mut batch = OrderedBatch::new(max_bytes);
+        let add = |row| {
+            let mut row = TextRow(row_to_text(row));
+            let place = ChangePosition {
+                commit: row.position(0),
+                command: row.number(1),
+                sequence: row.position(2),
+            };
+            let committed = row.number(3);
+            row.0.drain(..METADATA_COLUMNS.min(row.0.len()));
+            let row = StoredRow::from_texts(row.0);
+            let size = row.size();
+            batch.add(
+                place,
+                CapturedInsert {
+                    place,
+                    committed,
+                    row,
+                },
+                size,
+            );
+        };
+        let parameters: [&dyn ToSql; 5] = [&limit, &from, &until, &after.command, &sequence];
+        let result = self
             .session
-            .query(
-                READING,
-                &sql,
-                &[&limit, &from, &until, &after.command, &sequence],
-            )
+            .for_each_row(READING, &sql, &parameters, add)
             .await;
-        let rows = rows.map_err(|error| match error.number() {
+        result.map_err(|error| match error.number() {
             // The capture instance was dropped after it was listed.
             Some(208) => SqlServerError::NotYet(format!(
                 "the change table of capture instance {} no longer exists; searching for another capture instance",
@@ -258,28 +294,15 @@ impl ChangeLog {
             )),
             _ => error,
         })?;
-        let changes = rows.into_iter().flatten().map(|row| {
-            let mut row = TextRow(row_to_text(row));
-            let position = ChangePosition {
-                commit: row.position(0),
-                command: row.number(1),
-                sequence: row.position(2),
-            };
-            if position.commit.is_none() {
-                return Err(SqlServerError::Protocol {
-                    server: self.server().to_owned(),
-                    doing: READING,
-                    what: "a change table row has no commit LSN".to_owned(),
-                });
-            }
-            let commit_time = row.number(3);
-            row.0.drain(..METADATA_COLUMNS.min(row.0.len()));
-            Ok(CapturedInsert {
-                place: position,
-                committed: commit_time,
-                row: StoredRow::from_texts(row.0),
-            })
-        });
-        changes.collect()
+        let (changes, first_discarded) = batch.finish();
+        if changes.iter().any(|change| change.place.commit.is_none()) {
+            return Err(SqlServerError::Protocol {
+                server: self.server().to_owned(),
+                doing: READING,
+                what: "a change table row has no commit LSN".to_owned(),
+            });
+        }
+        let has_more = first_discarded.is_some() || changes.len() >= max_rows;
+        Ok((changes, has_more))
     }
 }

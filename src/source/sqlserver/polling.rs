@@ -120,7 +120,7 @@ impl PollSession for Session {
     ) -> Result<Batch> {
         let batch = self
             .database
-            .take(table, assignment, cursor.plan(&request))
+            .read_batch(table, assignment, cursor.plan(&request), Some(&request))
             .await?;
         Ok(cursor.advance(batch, &request))
     }

@@ -1,39 +1,56 @@
-//! Adaptive fetch sizing based on the size of rows.
+//! The limits of one batch of rows (rule R5).
 
 use super::StoredRow;
 
-/// The target size of a fetch, in bytes.
-const FETCH_BYTES: usize = 4 * 1024 * 1024;
 const MAX_ROWS: usize = 2000;
 const INITIAL_ROWS: usize = 50;
-/// The number of rows sampled to estimate the average row size.
-const SAMPLE_SIZE: usize = 100;
 
-/// The number of rows per fetch, adapted to the row size.
+/// The number of rows to request, and the number of bytes at which a batch ends.
+///
+/// The row count follows the size of earlier rows, which says nothing certain about the next ones.
+/// Memory is bounded by the byte limit alone: a reader takes rows from its connection one at a
+/// time, and ends the batch with the row that reaches the limit.
 #[derive(Debug)]
-pub struct FetchSize(usize);
+pub struct FetchSize {
+    rows: usize,
+    max_bytes: usize,
+}
 
 impl FetchSize {
+    /// The highest byte limit. Larger batches are not faster.
+    pub(crate) const MAX_BYTES: usize = 8 * 1024 * 1024;
+
+    /// Creates the limits for batches that end at `max_bytes`.
+    pub(crate) fn new(max_bytes: usize) -> Self {
+        Self {
+            rows: INITIAL_ROWS,
+            max_bytes: max_bytes.clamp(1, Self::MAX_BYTES),
+        }
+    }
+
     /// Returns the number of rows to fetch next.
     pub fn rows(&self) -> usize {
-        self.0
+        self.rows
+    }
+
+    /// Returns the size at which a batch ends.
+    pub(crate) fn max_bytes(&self) -> usize {
+        self.max_bytes
     }
 
     /// Updates the estimate from the rows just fetched.
     pub fn learn<'r>(&mut self, rows: impl ExactSizeIterator<Item = &'r StoredRow>) {
-        // A sample is sufficient.
-        let step = rows.len().div_ceil(SAMPLE_SIZE).max(1);
-        let rows = rows.step_by(step);
         let count = rows.len();
         let bytes: usize = rows.map(StoredRow::size).sum();
         if let Some(average) = bytes.checked_div(count) {
-            self.0 = (FETCH_BYTES / average.max(1)).clamp(1, MAX_ROWS);
+            // Aim at half the limit, because some readers must request the excess rows again.
+            self.rows = (self.max_bytes / 2 / average.max(1)).clamp(1, MAX_ROWS);
         }
     }
 }
 
 impl Default for FetchSize {
     fn default() -> Self {
-        Self(INITIAL_ROWS)
+        Self::new(Self::MAX_BYTES)
     }
 }

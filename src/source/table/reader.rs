@@ -29,7 +29,8 @@ pub trait TableReader: Send + Sync {
     /// Starts an ordered scan of the selected rows.
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError>;
 
-    /// Returns the next rows of the scan, or an empty vector at the end.
+    /// Returns the next rows of the scan, or an empty vector at the end. The batch ends with the
+    /// row that reaches the byte limit of `fetch_size`.
     async fn fetch(&self, fetch_size: &mut FetchSize) -> Result<Vec<StoredRow>, DatabaseError>;
 
     /// Ends the scan.

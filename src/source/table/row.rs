@@ -1,5 +1,8 @@
 //! A row that was read from a table.
 
+use std::ops::Range;
+
+use smallvec::SmallVec;
 use tokio_postgres::SimpleQueryRow;
 
 use crate::model::{ErrorClass, Row, Value};
@@ -22,6 +25,8 @@ pub struct StoredRow(RowData);
 enum RowData {
     /// A driver row, kept to avoid a copy, and the number of its values that belong to the row.
     Driver(SimpleQueryRow, usize),
+    /// The concatenated values of a driver row, and the range of each.
+    Packed(String, Vec<Option<Range<usize>>>),
     /// Values from another database, in the same format.
     TextValues(Vec<Option<String>>),
 }
@@ -37,10 +42,35 @@ impl StoredRow {
         Self(RowData::TextValues(values))
     }
 
+    /// Copies the row out of the driver's receive buffer, so that it retains no more memory than
+    /// its own size. That buffer can be far larger, and is freed only with its last row.
+    pub(in crate::source) fn detach(self) -> Self {
+        // An invalid row is kept as it is, and fails when it is used.
+        self.pack().map_or(self, Self)
+    }
+
+    fn pack(&self) -> Option<RowData> {
+        let RowData::Driver(_, columns) = self.0 else {
+            return None;
+        };
+        let values = (0..columns).map(|index| self.get(index).ok());
+        let values: SmallVec<[Option<&str>; 16]> = values.collect::<Option<_>>()?;
+        let size = values.iter().flatten().map(|value| value.len()).sum();
+        let mut text = String::with_capacity(size);
+        let ranges = values.iter().map(|value| {
+            let start = text.len();
+            text.push_str((*value)?);
+            Some(start..text.len())
+        });
+        let ranges = ranges.collect();
+        Some(RowData::Packed(text, ranges))
+    }
+
     /// Returns the number of values.
     fn len(&self) -> usize {
         match &self.0 {
             RowData::Driver(_, columns) => *columns,
+            RowData::Packed(_, ranges) => ranges.len(),
             RowData::TextValues(values) => values.len(),
         }
     }
@@ -51,6 +81,11 @@ impl StoredRow {
         let value = self.get(last).ok()??.parse().ok();
         match &mut self.0 {
             RowData::Driver(_, columns) => *columns = last,
+            RowData::Packed(text, ranges) => {
+                if let Some(range) = ranges.pop().flatten() {
+                    text.truncate(range.start);
+                }
+            }
             RowData::TextValues(values) => values.truncate(last),
         }
         value
@@ -74,19 +109,24 @@ impl StoredRow {
     /// Fails if the index is out of bounds or the value is not valid UTF-8.
     #[doc(hidden)]
     pub fn get(&self, index: usize) -> Result<Option<&str>, InvalidRow> {
+        let missing = || InvalidRow("the row has too few values".to_owned());
         match &self.0 {
             RowData::Driver(row, _) => row
                 .try_get(index)
                 .map_err(|error| InvalidRow(error.to_string())),
-            RowData::TextValues(values) => match values.get(index) {
-                Some(text) => Ok(text.as_deref()),
-                None => Err(InvalidRow("the row has too few values".to_owned())),
-            },
+            RowData::Packed(text, ranges) => {
+                let range = ranges.get(index).ok_or_else(missing)?;
+                Ok(range.clone().and_then(|range| text.get(range)))
+            }
+            RowData::TextValues(values) => Ok(values.get(index).ok_or_else(missing)?.as_deref()),
         }
     }
 
     /// Returns the total size of the values in bytes.
     pub fn size(&self) -> usize {
+        if let RowData::Packed(text, _) = &self.0 {
+            return text.len();
+        }
         let value = |index| self.get(index).ok().flatten();
         (0..self.len()).filter_map(value).map(str::len).sum()
     }

@@ -1,5 +1,8 @@
 //! Memory use is bounded regardless of transaction size and broker speed (rule R5).
 
+mod budget;
+mod stored_rows;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

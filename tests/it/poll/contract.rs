@@ -147,10 +147,9 @@ impl Instance {
         let mut events = Vec::new();
         eventually("the rows are read", async || {
             let request = ReadRequest {
-                limit: LIMIT,
-                in_flight: &self.in_flight,
                 blocked_rows: blocked_rows.iter().map(|row| row.id()).collect(),
                 blocked_keys: blocked_keys.to_vec(),
+                ..ReadRequest::new(LIMIT, &self.in_flight)
             };
             let batch = self
                 .session

@@ -18,7 +18,9 @@ pub(crate) struct ScanSender<'s, 'c> {
     lsn: Lsn,
     /// Rows whose records are unacknowledged, oldest first.
     in_flight: VecDeque<ScannedRow>,
-    /// Rows that were in flight when a producer failed. They are resent first.
+    /// The total size of those rows.
+    in_flight_bytes: usize,
+    /// Rows that were in flight when a producer failed, or had to wait. They are sent first.
     retry_queue: VecDeque<ScannedRow>,
     backoff: Backoff,
     /// Whether an event is retried, and not reported as rejected, if its destination is at fault.
@@ -47,6 +49,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             location,
             lsn,
             in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
             retry_queue: VecDeque::new(),
             backoff: Backoff::new(),
             waits_for_destination: false,
@@ -74,8 +77,15 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         // `lsn` is not needed here: rows are identified by their index alone.
         let Position { begin, .. } = Position::from_table_row(Lsn::ZERO, 0);
         self.sender.delivery.begin(begin)?;
+        // The ack window bounds the records, but not their rows, which can be far larger. Rows and
+        // records together get half the limit, because the driver also reads several rows ahead.
+        let max_bytes = rows.limits.max_queue_bytes / 4;
         loop {
             let outcome = match self.next(&mut rows).await? {
+                Some(row) if !self.has_capacity(&row, max_bytes) => {
+                    self.retry_queue.push_front(row);
+                    self.wait().await
+                }
                 Some(row) => self.send_row(row).await,
                 None if self.sender.delivery.in_flight() > 0 => self.wait().await,
                 None => break,
@@ -86,7 +96,8 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                     if error.is_caused_by_event() || !self.waits_for_destination =>
                 {
                     // The rejected row was pushed last and is not in flight.
-                    self.in_flight.pop_back();
+                    let rejected = self.in_flight.pop_back();
+                    self.release(rejected);
                     skipped += 1;
                     on_rejected(&error);
                 }
@@ -101,6 +112,15 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             });
         }
         self.sender.delivery.commit(self.lsn)
+    }
+
+    fn has_capacity(&self, row: &ScannedRow, max_bytes: usize) -> bool {
+        self.in_flight.is_empty() || self.in_flight_bytes + row.row.size() <= max_bytes
+    }
+
+    /// Frees a row that is no longer in flight.
+    fn release(&mut self, row: Option<ScannedRow>) {
+        self.in_flight_bytes -= row.map_or(0, |row| row.row.size());
     }
 
     async fn next(&mut self, rows: &mut RowScan<'_>) -> Result<Option<ScannedRow>, RelayError> {
@@ -126,6 +146,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             self.release_acknowledged();
         }
         if outcome.is_err() || self.sender.delivery.is_sent() {
+            self.in_flight_bytes += row.row.size();
             self.in_flight.push_back(row);
         }
         self.sender.delivery.mark_handled();
@@ -150,7 +171,8 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     /// Drops the rows that the broker has acknowledged, so that a retry does not resend them.
     fn release_acknowledged(&mut self) {
         while self.in_flight.len() > self.sender.delivery.in_flight() {
-            self.in_flight.pop_front();
+            let acknowledged = self.in_flight.pop_front();
+            self.release(acknowledged);
             self.backoff.reset();
         }
     }
@@ -181,6 +203,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         }
         self.in_flight.append(&mut self.retry_queue);
         std::mem::swap(&mut self.in_flight, &mut self.retry_queue);
+        self.in_flight_bytes = 0;
         Ok(())
     }
 

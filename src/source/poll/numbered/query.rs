@@ -1,8 +1,8 @@
 //! The query and result types for reading numbered rows.
 
 use super::NumberedRow;
-use crate::source::poll::{PolledRow, RowHandle, RowId};
-use crate::source::table::StoredRow;
+use crate::source::poll::{PolledRow, ReadRequest, RowHandle, RowId, RowSet};
+use crate::source::table::{FetchSize, StoredRow};
 
 /// A row with its number in the table's order.
 pub struct QueuedRow {
@@ -81,35 +81,44 @@ pub struct QueryResult {
     pub begun_below: u64,
 }
 
-/// A collector for rows as they arrive. The row limit is estimated from the size of earlier rows,
-/// so if the result is far larger than expected, the remainder is left for the next poll.
-pub(in crate::source) struct RowCollector {
+/// A collector for rows that arrive in order. It stops at a byte limit (rule R5), and leaves the
+/// remainder for the next poll.
+pub(in crate::source) struct RowCollector<'r> {
     rows: Vec<QueuedRow>,
     order_index: usize,
     max_rows: usize,
-    max_known: usize,
+    /// The rows whose values are not needed.
+    in_flight: Option<&'r RowSet>,
+    /// The number of rows that may be known to the caller without being listed in `in_flight`.
+    max_unlisted: usize,
     bytes: usize,
+    max_bytes: usize,
     has_unnumbered: bool,
 }
 
-impl RowCollector {
-    const MAX_BYTES: usize = 8 * 1024 * 1024;
-
-    /// Creates a collector. `order_index` is the index of the column with the row number.
-    pub(in crate::source) fn new(query: &RowQuery<'_>, order_index: usize) -> Self {
+impl<'r> RowCollector<'r> {
+    /// Creates a collector. `request` is the one for which the query was planned, if any.
+    /// `order_index` is the index of the column with the row number.
+    pub(in crate::source) fn new(
+        query: &RowQuery<'_>,
+        request: Option<&ReadRequest<'r>>,
+        order_index: usize,
+    ) -> Self {
         Self {
             rows: Vec::new(),
             order_index,
             max_rows: query.rows,
-            max_known: query.again,
+            in_flight: request.map(|request| request.in_flight),
+            max_unlisted: request.map_or(query.again, |_| 0),
             bytes: 0,
+            max_bytes: request.map_or(FetchSize::MAX_BYTES, |request| request.max_bytes),
             has_unnumbered: false,
         }
     }
 
     /// Returns whether the size limit is reached and at least one row is new.
     fn has_enough(&self) -> bool {
-        self.bytes >= Self::MAX_BYTES && self.rows.len() > self.max_known
+        self.bytes >= self.max_bytes && self.rows.len() > self.max_unlisted
     }
 
     /// Adds a row whose last value is its version.
@@ -118,12 +127,18 @@ impl RowCollector {
             return;
         }
         let version = row.pop();
-        self.bytes += row.size();
         let number = row.get(self.order_index).ok().flatten();
-        match number.and_then(|text| text.parse().ok()).zip(version) {
-            Some((number, version)) => self.rows.push(QueuedRow::new(number, version, row)),
-            None => self.has_unnumbered = true,
-        }
+        let Some((number, version)) = number.and_then(|text| text.parse().ok()).zip(version) else {
+            self.has_unnumbered = true;
+            return;
+        };
+        let id = RowId::from_number(number);
+        let row = match self.in_flight.is_some_and(|rows| rows.contains(&id)) {
+            true => StoredRow::from_texts(Vec::new()),
+            false => row.detach(),
+        };
+        self.bytes += row.size();
+        self.rows.push(QueuedRow::new(number, version, row));
     }
 
     /// Returns the result, for a table that is read from the beginning each time. Returns `None` if
@@ -135,5 +150,46 @@ impl RowCollector {
             ended_below: 0,
             begun_below: u64::MAX,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::poll::{Batch, Cursor};
+
+    /// Reads rows of 1,000 bytes with these numbers, with a limit of 2,500 bytes. Returns the
+    /// collected bytes, the numbers of the new rows, and whether more are available.
+    fn read(
+        numbers: std::ops::Range<i64>,
+        in_flight: std::ops::Range<i64>,
+    ) -> (usize, Vec<i64>, bool) {
+        let mut rows = RowSet::default();
+        in_flight.for_each(|number| rows.insert(&RowId::from_number(number)));
+        let request = ReadRequest {
+            max_bytes: 2500,
+            ..ReadRequest::new(100, &rows)
+        };
+        let mut cursor = Cursor::default();
+        let mut collector = RowCollector::new(&cursor.plan(&request), Some(&request), 0);
+        for number in numbers {
+            let values = [format!("{number:04}"), "x".repeat(996), "1".to_owned()];
+            collector.add(StoredRow::from_texts(values.map(Some).into()));
+        }
+        let result = collector.finish().unwrap();
+        let bytes = result.rows.iter().map(|row| row.row().size()).sum();
+        let Batch::Rows { rows, has_more } = cursor.advance(result, &request) else {
+            panic!("no row has changed");
+        };
+        let numbers = rows.iter().filter_map(|row| row.id().number());
+        (bytes, numbers.collect(), has_more)
+    }
+
+    #[test]
+    fn rows_in_flight_neither_use_nor_raise_the_byte_limit() {
+        let expected = (3000, vec![50, 51, 52], true);
+        assert_eq!(read(0..90, 0..50), expected, "read again");
+        assert_eq!(read(50..90, 0..50), expected, "marked during the read");
+        assert_eq!(read(0..52, 0..50), (2000, vec![50, 51], false));
     }
 }

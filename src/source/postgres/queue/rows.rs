@@ -3,7 +3,7 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use crate::source::poll::numbered::{QueryResult, RowCollector, RowQuery};
-use crate::source::poll::{Share, TableMapping};
+use crate::source::poll::{ReadRequest, Share, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::StoredRow;
 
@@ -20,23 +20,30 @@ impl TableMapping {
         share: &Share,
         request: RowQuery<'_>,
     ) -> Result<QueryResult, SourceError> {
+        self.read_batch(database, share, request, None).await
+    }
+
+    /// Like [`Self::take`], within the byte limit of the request for which the query was planned.
+    pub(in crate::source::postgres) async fn read_batch(
+        &self,
+        database: &Database,
+        share: &Share,
+        query: RowQuery<'_>,
+        request: Option<&ReadRequest<'_>>,
+    ) -> Result<QueryResult, SourceError> {
         let Self { order, key, .. } = self;
-        let mut collector = RowCollector::new(&request, self.order_index);
+        let mut collector = RowCollector::new(&query, request, self.order_index);
         let mut conditions = vec![self.deliverable_condition()];
         conditions.extend(share.condition(key, order));
         conditions.extend(self.unleased_condition().filter(|_| share.locks_rows()));
-        let keys: Vec<String> = request
-            .without_keys
-            .into_iter()
-            .map(escape_literal)
-            .collect();
+        let keys: Vec<String> = query.without_keys.into_iter().map(escape_literal).collect();
         if !keys.is_empty() {
             conditions.push(format!(
                 "({key} IS NULL OR {key}::text NOT IN ({}))",
                 keys.join(", ")
             ));
         }
-        let numbers: Vec<String> = request.without.iter().map(i64::to_string).collect();
+        let numbers: Vec<String> = query.without.iter().map(i64::to_string).collect();
         if !numbers.is_empty() {
             conditions.push(format!("{order} NOT IN ({})", numbers.join(", ")));
         }
@@ -47,7 +54,7 @@ impl TableMapping {
                 false => escape_identifier(&column.name),
             },
         );
-        let (limit, (version, _)) = (request.rows, self.version());
+        let (limit, (version, _)) = (query.rows, self.version());
         // The row locks are held until `release_rows`.
         let (begin, lock) = match share.locks_rows() {
             true => ("BEGIN;", " FOR UPDATE SKIP LOCKED"),
@@ -58,7 +65,7 @@ impl TableMapping {
             self.table.sql_target(),
         );
         let conditions = conditions.join(" AND ");
-        let ranges = unknown_ranges(request.after, &request.known).map(|range| {
+        let ranges = unknown_ranges(query.after, &query.known).map(|range| {
             let range = range.condition(order);
             format!("(SELECT {columns}, {version} FROM {table} WHERE {conditions}{range} ORDER BY {order} LIMIT {limit}{lock})")
         });

@@ -1,11 +1,14 @@
 //! Reads the rows stored in outbox tables.
 
 use async_trait::async_trait;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
+use tokio::sync::Mutex;
 
 use super::row_order::sort_expression;
 use crate::model::{Column, ColumnType, TypeOid, canonical_uuid};
 use crate::source::DatabaseError;
+use crate::source::postgres::database::TextRows;
 use crate::source::postgres::stream::session_settings;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{
@@ -14,12 +17,17 @@ use crate::source::table::{
 
 const CURSOR: &str = "outboxd_rows";
 const OPERATION: &str = "reading the outbox table's rows";
-const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+/// A result stays unread while the broker is slow. With `tcp_user_timeout`, the server would take
+/// that for a lost client.
+const BEGIN: &str =
+    "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL tcp_user_timeout = 0";
 
 /// A reader for stored outbox rows. It returns them in the stream's format, from one consistent
 /// snapshot.
 pub struct RowReader {
     session: Database,
+    /// The rest of a `FETCH` that exceeded the byte limit. The server waits until it is read.
+    unread_rows: Mutex<Option<TextRows>>,
 }
 
 impl RowReader {
@@ -43,7 +51,21 @@ impl RowReader {
             begin.push_str(&format!(" SET TRANSACTION SNAPSHOT {snapshot};"));
         }
         session.execute("starting to read rows", &begin).await?;
-        Ok(Self { session })
+        Ok(Self {
+            session,
+            unread_rows: Mutex::default(),
+        })
+    }
+
+    /// Returns the session for a statement other than `FETCH`. Unread rows would block that
+    /// statement, so they are buffered; outboxd itself runs none between the batches of a scan.
+    async fn idle_session(&self) -> &Database {
+        let mut unread_rows = self.unread_rows.lock().await;
+        if let Some(rows) = unread_rows.take() {
+            let rows: Vec<_> = rows.collect().await;
+            *unread_rows = Some(stream::iter(rows).boxed());
+        }
+        &self.session
     }
 
     /// Starts a read transaction on the current data.
@@ -70,11 +92,9 @@ impl RowReader {
             table.sql_target(),
             selection.where_clause(&typed_columns(table))
         );
-        let row_security = self
-            .session
-            .require_all_rows_visible(table.relation.id)
-            .await?;
-        let row = self.session.query_one(OPERATION, &count, &[]).await;
+        let session = self.idle_session().await;
+        let row_security = session.require_all_rows_visible(table.relation.id).await?;
+        let row = session.query_one(OPERATION, &count, &[]).await;
         let row = row.map_err(|error| row_security.explain(error, table.name()))?;
         Ok(u64::try_from(row.get::<_, i64>(0)).unwrap_or_default())
     }
@@ -99,11 +119,9 @@ impl RowReader {
             select_sql(table, columns, selection),
             selection.order_by_clause(),
         );
-        let row_security = self
-            .session
-            .require_all_rows_visible(table.relation.id)
-            .await?;
-        let result = self.session.execute(OPERATION, &declare).await;
+        let session = self.idle_session().await;
+        let row_security = session.require_all_rows_visible(table.relation.id).await?;
+        let result = session.execute(OPERATION, &declare).await;
         result.map_err(|error| row_security.explain(error, table.name()))
     }
 
@@ -119,10 +137,8 @@ impl RowReader {
         on_row: &mut (dyn FnMut(&StoredRow) -> Result<(), SourceError> + Send),
     ) -> Result<(), SourceError> {
         let sql = select_sql(table, columns.iter().copied(), selection);
-        let row_security = self
-            .session
-            .require_all_rows_visible(table.relation.id)
-            .await?;
+        let session = self.idle_session().await;
+        let row_security = session.require_all_rows_visible(table.relation.id).await?;
         // Rows are handled as they arrive, so memory use does not depend on their size or number.
         let mut outcome = Ok(());
         let visit = |row| {
@@ -130,21 +146,43 @@ impl RowReader {
                 outcome = on_row(&StoredRow::new(row));
             }
         };
-        let result = self.session.for_each_text_row(OPERATION, &sql, visit).await;
+        let result = session.for_each_text_row(OPERATION, &sql, visit).await;
         result.map_err(|error| row_security.explain(error, table.name()))?;
         outcome
     }
 
-    /// Fetches the next rows. The result is empty at the end of the table.
+    /// Fetches the next rows, up to the one that reaches the byte limit. The result is empty at the
+    /// end of the table.
     ///
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn fetch(&self, fetch_size: &mut FetchSize) -> Result<Vec<StoredRow>, SourceError> {
-        let fetch = format!("FETCH {} FROM {CURSOR}", fetch_size.rows());
-        let rows = self.session.query_text_rows(OPERATION, &fetch).await?;
-        let rows: Vec<_> = rows.into_iter().map(StoredRow::new).collect();
-        fetch_size.learn(rows.iter());
-        Ok(rows)
+        let mut unread_rows = self.unread_rows.lock().await;
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        loop {
+            let is_resumed = unread_rows.is_some();
+            let mut rows = match unread_rows.take() {
+                Some(rows) => rows,
+                None => {
+                    let fetch = format!("FETCH {} FROM {CURSOR}", fetch_size.rows());
+                    self.session.stream_text_rows(OPERATION, &fetch).await?
+                }
+            };
+            while let Some(row) = rows.try_next().await? {
+                let row = StoredRow::new(row).detach();
+                bytes += row.size();
+                batch.push(row);
+                if bytes >= fetch_size.max_bytes() {
+                    *unread_rows = Some(rows);
+                    break;
+                }
+            }
+            // The end of an earlier `FETCH` is not the end of the table.
+            if !batch.is_empty() || !is_resumed {
+                fetch_size.learn(batch.iter());
+                return Ok(batch);
+            }
+        }
     }
 
     /// Closes the current scan.
@@ -152,6 +190,7 @@ impl RowReader {
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn close(&self) -> Result<(), SourceError> {
+        *self.unread_rows.lock().await = None;
         self.session
             .execute(OPERATION, &format!("CLOSE {CURSOR}"))
             .await
@@ -165,7 +204,8 @@ impl RowReader {
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn release_table_locks(&self) -> Result<(), SourceError> {
-        self.session
+        self.idle_session()
+            .await
             .execute(OPERATION, &format!("COMMIT; {BEGIN}"))
             .await
     }
@@ -175,6 +215,7 @@ impl RowReader {
     /// # Errors
     /// Fails if the connection is lost.
     pub(crate) async fn end(self) -> Result<Database, SourceError> {
+        drop(self.unread_rows);
         self.session.execute(OPERATION, "COMMIT").await?;
         Ok(self.session)
     }

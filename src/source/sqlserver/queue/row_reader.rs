@@ -12,7 +12,8 @@ use crate::model::Relation;
 use crate::source::DatabaseError;
 use crate::source::sqlserver::{SqlServerError, row_to_text, select_expression};
 use crate::source::table::{
-    FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader, TextVisitor,
+    FetchSize, OrderedBatch, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+    TextVisitor,
 };
 
 const OPERATION: &str = "reading rows from the outbox table";
@@ -154,7 +155,8 @@ impl RowReader {
         Ok(())
     }
 
-    /// Returns the next rows, or an empty vector at the end of the scan.
+    /// Returns the next rows, up to the one that reaches the byte limit, or an empty vector at the
+    /// end of the scan.
     ///
     /// # Errors
     /// Fails if the connection is lost.
@@ -171,24 +173,29 @@ impl RowReader {
             let list = parameters.add_list(keys.iter().cloned());
             let sql = format!("{sql} IN ({list})");
             let parameters = parameters.values();
-            let results = self
-                .database
-                .session
-                .query(OPERATION, &sql, &parameters)
+            let positions: HashMap<&str, usize> =
+                keys.iter().map(String::as_str).zip(0..).collect();
+            let mut batch = OrderedBatch::new(fetch_size.max_bytes());
+            let add = |row| {
+                let row = StoredRow::from_texts(row_to_text(row));
+                let key = row.get(key).ok().flatten();
+                // A key whose spelling has changed since the scan began stays in this batch.
+                let position = key.and_then(|key| positions.get(key).copied());
+                let size = row.size();
+                batch.add(position.unwrap_or_default(), row, size);
+            };
+            let session = &self.database.session;
+            session
+                .for_each_row(OPERATION, &sql, &parameters, add)
                 .await?;
-            let mut rows: Vec<StoredRow> = results
-                .into_iter()
-                .flatten()
-                .map(|row| StoredRow::from_texts(row_to_text(row)))
-                .collect();
+            let (rows, first_discarded) = batch.finish();
+            if let (Some(first), Some(scan)) = (first_discarded, self.lock_scan().as_mut()) {
+                for key in keys.into_iter().skip(first).rev() {
+                    scan.remaining_keys.push_front(key);
+                }
+            }
             // If every row in this batch has since been deleted, continue with the next batch.
             if !rows.is_empty() {
-                let positions: HashMap<&str, usize> =
-                    keys.iter().map(String::as_str).zip(0..).collect();
-                rows.sort_by_key(|row| {
-                    let key = row.get(key).ok().flatten();
-                    key.and_then(|key| positions.get(key).copied())
-                });
                 fetch_size.learn(rows.iter());
                 return Ok(rows);
             }

@@ -5,7 +5,7 @@ use super::assignment::assignment_condition;
 use super::conditions::{LOCK_HINTS, READ_HINTS, SqlBuilder, literal};
 use super::parameters::Parameters;
 use crate::source::poll::numbered::{NumberedRow, QueryResult, QueuedRow, RowCollector, RowQuery};
-use crate::source::poll::{Share, TableMapping};
+use crate::source::poll::{ReadRequest, Share, TableMapping};
 use crate::source::sqlserver::{SqlServerError, row_to_text, select_expression};
 use crate::source::table::StoredRow;
 
@@ -28,13 +28,24 @@ impl Database {
         assignment: &Share,
         request: RowQuery<'_>,
     ) -> Result<QueryResult, SqlServerError> {
+        self.read_batch(mapping, assignment, request, None).await
+    }
+
+    /// Like [`Self::take`], within the byte limit of the request for which the query was planned.
+    pub(in crate::source::sqlserver) async fn read_batch(
+        &self,
+        mapping: &TableMapping,
+        assignment: &Share,
+        query: RowQuery<'_>,
+        request: Option<&ReadRequest<'_>>,
+    ) -> Result<QueryResult, SqlServerError> {
         let builder = SqlBuilder(mapping);
         let (order, key) = (builder.order_column(), builder.key_column());
         let mut parameters = Parameters::default();
-        let top = parameters.add(i64::try_from(request.rows).unwrap_or(i64::MAX));
+        let top = parameters.add(i64::try_from(query.rows).unwrap_or(i64::MAX));
         let mut conditions = vec![builder.deliverable_condition()];
-        if request.after > i64::MIN {
-            conditions.push(format!("{order} > {}", parameters.add(request.after)));
+        if query.after > i64::MIN {
+            conditions.push(format!("{order} > {}", parameters.add(query.after)));
         }
         conditions.extend(assignment_condition(assignment, &key, &order));
         conditions.extend(
@@ -42,17 +53,17 @@ impl Database {
                 .unleased_condition()
                 .filter(|_| assignment.locks_rows()),
         );
-        if !request.without_keys.is_empty() {
-            let keys = request.without_keys.iter().map(|key| (*key).to_owned());
+        if !query.without_keys.is_empty() {
+            let keys = query.without_keys.iter().map(|key| (*key).to_owned());
             let keys = parameters.add_or_inline_list(keys, |key| literal(&key));
             conditions.push(format!("({key} IS NULL OR {key} NOT IN ({keys}))"));
         }
-        if !request.without.is_empty() {
+        if !query.without.is_empty() {
             let numbers = parameters
-                .add_or_inline_list(request.without.iter().copied(), |number| number.to_string());
+                .add_or_inline_list(query.without.iter().copied(), |number| number.to_string());
             conditions.push(format!("{order} NOT IN ({numbers})"));
         }
-        for &(first, last) in &request.known {
+        for &(first, last) in &query.known {
             let (first, last) = (parameters.add(first), parameters.add(last));
             conditions.push(format!("({order} < {first} OR {order} > {last})"));
         }
@@ -68,7 +79,7 @@ impl Database {
             let sql = format!(
                 "SELECT TOP ({top}) {columns} FROM {table} {hints} WHERE {conditions} ORDER BY {order}"
             );
-            let mut collector = RowCollector::new(&request, order_index);
+            let mut collector = RowCollector::new(&query, request, order_index);
             let add = |row| collector.add(StoredRow::from_texts(row_to_text(row)));
             self.session
                 .for_each_row(READING, &sql, &parameters.values(), add)
