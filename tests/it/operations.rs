@@ -13,5 +13,6 @@ mod logs;
 mod metrics;
 mod page;
 mod runbooks;
+mod scaling;
 mod several_connectors;
 mod shutdown;
