@@ -41,6 +41,11 @@ impl UtcDateTime {
         })
     }
 
+    /// Parses a date as the start of that day.
+    pub(super) fn parse_midnight(text: &str) -> Option<Self> {
+        Self::from_days(parse_epoch_days(text)?)
+    }
+
     /// Parses a timestamp with a UTC offset.
     pub(super) fn parse_zoned(text: &str) -> Option<Self> {
         let (text, era) = match text.strip_suffix(" BC") {
@@ -91,6 +96,16 @@ impl UtcDateTime {
             10_000.. => format!("+{year}-{month:02}-{day:02}"),
             _ => format!("-{:04}-{month:02}-{day:02}", year.unsigned_abs()),
         }
+    }
+
+    /// Formats the date like PostgreSQL. Also returns the suffix for its era.
+    pub(super) fn format_date_and_era(self) -> (String, &'static str) {
+        let (year, month, day) = self.date.to_calendar_date();
+        let (year, era) = match year {
+            1.. => (year, ""),
+            _ => (1 - year, " BC"),
+        };
+        (format!("{year:04}-{:02}-{day:02}", u8::from(month)), era)
     }
 
     /// Formats the date and time in UTC with `digits` fractional digits, or as many as needed.

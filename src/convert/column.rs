@@ -4,25 +4,27 @@
 
 mod array;
 mod decimal;
+mod default;
 mod misc;
 mod modes;
 mod time;
 
+pub(crate) use default::DefaultExpression;
 pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMode};
 
 use super::bytes::decode_bytea;
-use super::{ConvertError, Data, Kind, Schema};
-use crate::model::{ColumnType, TypeOid};
+use super::{ConvertError, Converter, Data, Kind, Schema};
+use crate::model::{ColumnType, TypeName, TypeOid, UserType};
 
 /// The schema of a column and the parser for its values.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Column {
     schema: Schema,
     parser: ValueParser,
 }
 
 /// The parser for a value in PostgreSQL's text format.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum ValueParser {
     /// Text that is used unchanged.
     Text,
@@ -38,21 +40,48 @@ pub(super) enum ValueParser {
     Money(DecimalMode),
     Time(time::TemporalFormat),
     Bits,
-    /// `bit(1)`.
+    /// `bit(1)` or `bit varying(1)`.
     Bit,
     Point,
     Hstore(HstoreMode),
     Array(Box<Column>),
 }
 
-/// The error returned for a column type that has no Kafka Connect schema.
+/// The error returned for a column type that has no Kafka Connect schema, or whose schema cannot be
+/// determined.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "columns of type {type_name} are not supported (Debezium sends them as null); cast the value to text \
-     or jsonb on insert"
-)]
-pub struct UnsupportedType {
-    type_name: String,
+#[error(transparent)]
+pub struct UnsupportedType(TypeProblem);
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum TypeProblem {
+    #[error(
+        "columns of type {0} are not supported (Debezium sends them as null); cast the value to text \
+         or jsonb on insert"
+    )]
+    NoSchema(String),
+    #[error(
+        "pending events use a domain over {base} that has since been dropped, and their encoding depends on its \
+         precision, which is no longer known; until they are sent, recreate it in any schema as: \
+         CREATE DOMAIN {substitute} AS {base}(the former precision){brackets}"
+    )]
+    UnknownModifier {
+        base: String,
+        /// `[]` for a domain over an array.
+        brackets: &'static str,
+        substitute: String,
+    },
+    #[error(
+        "pending events use type {schema}.{name}, which has since been dropped, so its schema is no longer \
+         known; until they are sent, recreate it in any schema under the name {substitute}, for example: \
+         CREATE TYPE {substitute} AS ENUM (the former labels){array_hint}"
+    )]
+    UnknownDefinition {
+        schema: String,
+        name: String,
+        substitute: String,
+        array_hint: &'static str,
+    },
 }
 
 impl Column {
@@ -109,7 +138,7 @@ impl Column {
                 let kind = Kind::Array(element.schema.clone().into());
                 column(kind, ValueParser::Array(Box::new(element)))
             }
-            // The column has been dropped, but earlier rows must still be sent.
+            // A dropped enum. No other unidentified type can have had a conversion.
             ColumnType::Unknown(_) => column(Kind::String, ValueParser::Text),
         })
     }
@@ -182,7 +211,9 @@ impl Column {
                     parser: ValueParser::Time(format),
                 }
             }
-            TypeOid::BIT if modifier == 1 => column(Kind::Boolean, ValueParser::Bit),
+            TypeOid::BIT | TypeOid::VARBIT if modifier == 1 => {
+                column(Kind::Boolean, ValueParser::Bit)
+            }
             TypeOid::BIT | TypeOid::VARBIT => Self {
                 schema: misc::bits_schema(modifier),
                 parser: ValueParser::Bits,
@@ -198,6 +229,54 @@ impl Column {
     /// Returns the schema of the column's values.
     pub fn schema(&self) -> &Schema {
         &self.schema
+    }
+
+    /// Returns the value that the event router reads for NULL (`Struct.get`): the default, if any.
+    pub(crate) fn null_value(&self) -> Data {
+        self.schema.default.clone().unwrap_or(Data::Null)
+    }
+
+    /// Checks that values of a dropped type can be encoded from what its name implies.
+    pub(crate) fn check_dropped_type(
+        (oid, TypeName { schema, name }): (TypeOid, &TypeName),
+        column_type: &ColumnType,
+        converter: &Converter,
+        modes: &Modes,
+    ) -> Result<(), UnsupportedType> {
+        /// The modifiers of `timestamp(1)` and the like, and of `numeric(1, 1)`.
+        const SAMPLE_MODIFIERS: [i32; 2] = [1, 0x1_0005];
+        let scalar = match column_type {
+            ColumnType::Array(element) => element,
+            scalar => scalar,
+        };
+        let substitute = UserType::substitute_name(oid);
+        let depends_on_modifier = |oid| {
+            let column = |modifier| Self::built_in(oid, modifier, modes);
+            let mut samples = SAMPLE_MODIFIERS.into_iter();
+            samples.any(|modifier| column(modifier) != column(-1))
+        };
+        let problem = match scalar {
+            ColumnType::BuiltIn { oid, .. } if depends_on_modifier(*oid) => {
+                TypeProblem::UnknownModifier {
+                    base: name.trim_start_matches('_').to_owned(),
+                    brackets: if scalar == column_type { "" } else { "[]" },
+                    substitute,
+                }
+            }
+            ColumnType::Unknown(_) if converter.has_schemas() => TypeProblem::UnknownDefinition {
+                schema: schema.clone(),
+                name: name.clone(),
+                substitute,
+                array_hint: match scalar == column_type {
+                    true => "",
+                    false => {
+                        "; because it is an array, create the element type under any other name, and then a domain over an array of it"
+                    }
+                },
+            },
+            _ => return Ok(()),
+        };
+        Err(UnsupportedType(problem))
     }
 
     pub(super) fn parser(&self) -> &ValueParser {
@@ -247,7 +326,7 @@ impl Column {
             ValueParser::Bits => misc::parse_bits(text),
             ValueParser::Bit => match text {
                 "1" => Ok(Data::Boolean(true)),
-                "0" => Ok(Data::Boolean(false)),
+                "0" | "" => Ok(Data::Boolean(false)),
                 _ => Err(ConvertError::NotBoolean),
             },
             ValueParser::Point => misc::parse_point(text),
@@ -258,9 +337,7 @@ impl Column {
 }
 
 fn unsupported_type_error(type_name: &str) -> UnsupportedType {
-    UnsupportedType {
-        type_name: type_name.to_owned(),
-    }
+    UnsupportedType(TypeProblem::NoSchema(type_name.to_owned()))
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ use crate::model::{ErrorClass, Value};
 #[derive(Debug, Clone)]
 pub struct Encoder {
     encoding: Encoding,
+    /// The encoded default, which the event router substitutes for NULL before any converter runs.
+    default: Option<Box<[u8]>>,
 }
 
 /// The strategy for encoding the values of a column.
@@ -138,13 +140,18 @@ impl Encoder {
             }
             (converter, _) => Encoding::Data(Box::new((converter.clone(), column.clone()))),
         };
-        Ok(Self { encoding })
+        let default = match &column.schema().default {
+            Some(default) => converter.bytes(column.schema(), default)?.map(Box::from),
+            None => None,
+        };
+        Ok(Self { encoding, default })
     }
 
     /// Encodes `value`. Text that needs no conversion is borrowed. All other output is appended to
     /// `arena`, which the caller clears between events.
     ///
-    /// NULL is encoded as a Kafka null, except by JsonConverter, which writes `null`.
+    /// NULL is encoded as the column's default. Without one it is a Kafka null, except that
+    /// JsonConverter writes `null`.
     ///
     /// # Errors
     /// Returns an error if the value is invalid for the column's type or cannot be represented.
@@ -159,6 +166,10 @@ impl Encoder {
             Value::Unchanged => return Err(ConvertError::Unchanged),
         };
         let offset = arena.len();
+        if let (None, Some(default)) = (text, &self.default) {
+            arena.extend_from_slice(default);
+            return Ok(Piece::Arena(offset..arena.len()));
+        }
         match (&self.encoding, text) {
             (
                 Encoding::Json {

@@ -23,6 +23,7 @@ mod text;
 use std::fmt;
 
 pub use calendar::unix_micros;
+pub(crate) use column::DefaultExpression;
 pub use column::{
     BinaryMode, Column, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMode, UnsupportedType,
 };
@@ -187,7 +188,7 @@ impl Converter {
         }
     }
 
-    /// Returns `true` if the output depends on a column's NOT NULL constraint or default, which
+    /// Returns `true` if the converter itself uses a column's NOT NULL constraint or default, which
     /// must then be read from the catalog.
     pub fn needs_column_metadata(&self) -> bool {
         match self {
@@ -199,6 +200,15 @@ impl Converter {
             Self::BinaryData { delegate } => delegate
                 .as_ref()
                 .is_some_and(|converter| converter.needs_column_metadata()),
+            _ => false,
+        }
+    }
+
+    /// Returns `true` if the output can include a value's schema.
+    pub(crate) fn has_schemas(&self) -> bool {
+        match self {
+            Self::Json { schemas, .. } => *schemas,
+            Self::BinaryData { delegate } => delegate.as_deref().is_some_and(Self::has_schemas),
             _ => false,
         }
     }

@@ -185,13 +185,14 @@ fn push_quoted(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// Formats a Kafka Connect date or time according to `Values.dateFormatFor`.
+/// Formats a Kafka Connect date or time according to `Values.dateFormatFor`, which selects the
+/// format by the value and not by the type.
 fn format_header_date(schema: &Schema, number: i64) -> Option<String> {
     let date_time = to_date_time(schema, number)?;
     let time = || date_time.format_time(Some(3));
-    Some(match schema.name.as_deref()? {
-        "org.apache.kafka.connect.data.Date" => date_time.format_date(),
-        "org.apache.kafka.connect.data.Time" => format!("{}Z", time()),
+    Some(match date_time.micros() {
+        ..calendar::MICROS_PER_DAY => format!("{}Z", time()),
+        micros if micros % calendar::MICROS_PER_DAY == 0 => date_time.format_date(),
         _ => format!("{}T{}Z", date_time.format_date(), time()),
     })
 }

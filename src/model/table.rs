@@ -5,5 +5,6 @@ mod filter;
 mod selection;
 
 pub use facts::{ColumnFacts, TableFacts};
+pub(crate) use facts::{TypeName, TypeNames, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};

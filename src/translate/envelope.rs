@@ -100,7 +100,10 @@ impl Envelope {
         });
         let mut members = Vec::with_capacity(self.fields.len());
         for field in &self.fields {
-            let data = read(row, field.index, &field.column)?;
+            let data = match read(row, field.index, &field.column)? {
+                Data::Null => field.column.null_value(),
+                data => data,
+            };
             members.push((Arc::clone(&field.name), field.column.schema().clone(), data));
         }
         Ok(build_envelope(name, version, (schema, data), members))
@@ -132,7 +135,8 @@ pub(crate) fn build_envelope(
     (schema, Data::Struct(values))
 }
 
-/// Reads a column's value from a row.
+/// Reads a column's value from a row. NULL is not replaced by the default, which Debezium does not
+/// use for the route, partition, timestamp or schema version.
 pub(crate) fn read(row: &Row<'_>, index: usize, column: &Column) -> Result<Data, EventProblem> {
     match row.get(index) {
         Some(Value::Text(text)) => Ok(column.read(text)?),

@@ -3,6 +3,7 @@
 //! The router determines the topic and field placement, and the converters serialise the values.
 //! This module is independent of both the source and the sink.
 
+mod columns;
 mod envelope;
 mod event;
 mod message;
@@ -21,7 +22,7 @@ use smallvec::SmallVec;
 use crate::convert::{self, Expansion, Schema};
 use crate::model::{
     Header, NameFilter, Relation, RelationId, TableFacts, TableKind, TableName, TableSelection,
-    TopicName,
+    TopicName, TypeName, TypeNames, TypeOid,
 };
 use crate::router::{self, Chain, Plan, Router};
 use message::MessageOutbox;
@@ -63,6 +64,9 @@ pub(crate) struct EventTranslator {
     messages: Option<MessageOutbox>,
     /// The tables that are or were outboxes.
     outboxes: HashSet<RelationId>,
+    /// The outboxes in which an event has had a NULL, so that their defaults are needed.
+    tables_with_nulls: HashSet<RelationId>,
+    type_names: TypeNames,
     null_headers: bool,
     null_values: bool,
     state: TranslationState,
@@ -149,6 +153,8 @@ impl EventTranslator {
             tables: foldhash::HashMap::default(),
             messages,
             outboxes: HashSet::new(),
+            tables_with_nulls: HashSet::new(),
+            type_names: TypeNames::new(),
             null_headers: config.null_headers,
             null_values: config.null_values,
             state: TranslationState::default(),
@@ -198,8 +204,39 @@ impl EventTranslator {
         let is_needed = converters
             .iter()
             .any(|converter| converter.needs_column_metadata())
-            || columns.any(|column| column.type_oid.is_user_defined());
+            || columns.any(|column| column.type_oid.is_user_defined())
+            || self.tables_with_nulls.contains(&relation.id);
         Ok(is_needed && self.kind(relation)? == TableKind::Outbox)
+    }
+
+    /// Returns the description of a table that must be registered again, with its catalog metadata,
+    /// before this event is translated. A default matters only for a NULL unless the output includes
+    /// schemas, so most streams never query the catalog.
+    pub(crate) fn request_defaults(&mut self, event: &Event<'_>) -> Option<Relation> {
+        let Event::Row(event) = event else {
+            return None;
+        };
+        let Some(StreamTable::Outbox(table)) = self.tables.get(&event.relation) else {
+            return None;
+        };
+        let relation = table.without_defaults.as_ref()?;
+        table.has_null(&event.row).then(|| {
+            self.tables_with_nulls.insert(relation.id);
+            relation.clone()
+        })
+    }
+
+    /// Registers the name that the stream reports for a user-defined type.
+    pub(crate) fn register_type(&mut self, oid: TypeOid, schema: &str, name: &str) {
+        let (schema, name) = (schema.to_owned(), name.to_owned());
+        self.type_names.insert(oid, TypeName { schema, name });
+    }
+
+    /// Returns the names of the user-defined types in a table description.
+    pub(crate) fn type_names(&self, relation: &Relation) -> TypeNames {
+        let oids = relation.columns.iter().map(|column| column.type_oid);
+        oids.filter_map(|oid| Some((oid, self.type_names.get(&oid)?.clone())))
+            .collect()
     }
 
     /// Classifies a table. A known outbox remains an outbox as long as its name matches, so that
@@ -226,7 +263,10 @@ impl EventTranslator {
         let table = match self.kind(relation)? {
             // For an unreadable table, this reports the missing required columns.
             TableKind::Outbox | TableKind::Unreadable => {
-                let outbox = self.table_builder().build(relation, facts)?;
+                let mut outbox = self.table_builder().build(relation, facts)?;
+                let is_requested = self.tables_with_nulls.contains(&relation.id);
+                outbox.without_defaults =
+                    (facts.is_empty() && !is_requested).then(|| relation.clone());
                 self.outboxes.insert(relation.id);
                 StreamTable::Outbox(Box::new(outbox))
             }
@@ -368,6 +408,17 @@ impl EventTranslator {
     /// Returns all problems that prevent this table from being relayed.
     pub(crate) fn problems(&self, relation: &Relation, facts: &TableFacts) -> Vec<TranslateError> {
         self.table_builder().problems(relation, facts)
+    }
+
+    /// Returns the columns whose defaults make the records differ from Debezium's.
+    pub(crate) fn differing_defaults(
+        &self,
+        relation: &Relation,
+        facts: &TableFacts,
+    ) -> Vec<String> {
+        let builder = self.table_builder();
+        let columns = builder.differing_defaults(relation, facts);
+        columns.into_iter().map(str::to_owned).collect()
     }
 
     fn table_builder(&self) -> OutboxTableBuilder<'_> {

@@ -1,13 +1,15 @@
 //! Builds the per-table state needed to translate outbox rows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::columns::TableColumns;
 use super::envelope::{Envelope, EnvelopeField, read};
 use super::payload::{PayloadEncoder, PayloadOptions};
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
 use super::transform::TransformCache;
 use crate::convert::{self, Column, Converter, Data, Encoder, Expansion, Field, Kind, Schema};
-use crate::model::{ColumnType, Relation, Row, TableFacts, TableName};
+use crate::model::{Relation, Row, TableFacts, TableName, Value};
 use crate::router::{Chain, Plan, Router};
 
 /// An outbox table with the precomputed state that all its events share.
@@ -19,6 +21,8 @@ pub(crate) struct OutboxTable {
     /// One encoder per header, in plan order: the ID first, then the additional fields.
     pub(crate) headers: Vec<Encoder>,
     pub(crate) transforms: Option<TransformCache>,
+    /// The table's description, if it was registered without its defaults.
+    pub(super) without_defaults: Option<Relation>,
     old_key: OldKey,
     partition: Option<NumericColumn>,
     timestamp: Option<NumericColumn>,
@@ -70,16 +74,10 @@ impl OutboxTableBuilder<'_> {
             Ok(plan) => plan,
             Err(error) => return vec![table_error(relation, error.into()).into()],
         };
-        let converters = self.converters;
-        let headers = plan.headers().iter();
-        let column_problems: Vec<TableProblem> = [
-            (&converters.key, plan.key_column()),
-            (&converters.value, plan.payload_column()),
-        ]
-        .into_iter()
-        .chain(headers.map(|header| (&converters.header, header.column)))
-        .filter_map(|(converter, index)| self.encoder(converter, relation, index, facts).err())
-        .collect();
+        let column_problems: Vec<TableProblem> = self
+            .encoded_columns(&plan)
+            .filter_map(|(converter, index)| self.encoder(converter, relation, index, facts).err())
+            .collect();
         let problems = match column_problems.is_empty() {
             true => self.try_build(relation, facts).err().into_iter().collect(),
             false => column_problems,
@@ -97,7 +95,7 @@ impl OutboxTableBuilder<'_> {
     ) -> Result<OutboxTable, TableProblem> {
         let plan = self.router.plan(relation)?;
         let converters = self.converters;
-        let column = |index| self.column(relation, index, facts);
+        let column = |index| self.columns(relation, facts).column(index);
         let source = format!("{}.{}", self.topic_prefix, relation.table);
         let headers = plan.headers().iter();
         let envelope = self.envelope(relation, facts, &plan, &source)?;
@@ -138,6 +136,7 @@ impl OutboxTableBuilder<'_> {
                 self.context_headers.clone(),
                 headers.map(|header| header.name.clone()).collect(),
             )?,
+            without_defaults: None,
             old_key: OldKey::new(relation, key_fields.collect(), &source),
             partition: plan
                 .partition_column()
@@ -161,18 +160,19 @@ impl OutboxTableBuilder<'_> {
         if !self.router.options().has_envelope() {
             return Ok(None);
         }
+        let columns = self.columns(relation, facts);
         let mut fields = Vec::with_capacity(plan.envelope().len());
         for field in plan.envelope() {
             fields.push(EnvelopeField {
                 name: field.name.as_str().into(),
                 index: field.column,
-                column: self.column(relation, field.column, facts)?,
+                column: columns.column_for(&self.converters.value, field.column)?,
             });
         }
         let version = match plan.version_column() {
             None => None,
             Some(index) => {
-                let column = self.column(relation, index, facts)?;
+                let column = columns.column(index)?;
                 if column.schema().kind != Kind::Int32 {
                     return Err(TableProblem::NotAnInteger {
                         column: column_name(relation, index),
@@ -185,33 +185,42 @@ impl OutboxTableBuilder<'_> {
         Ok(Some(Envelope::new(source.to_owned(), fields, version)))
     }
 
-    /// Returns the column at `index` with its schema.
-    fn column(
-        &self,
-        relation: &Relation,
-        index: usize,
-        facts: &TableFacts,
-    ) -> Result<Column, TableProblem> {
-        let Some(column) = relation.columns.get(index) else {
-            return Err(TableProblem::Shape);
+    /// Returns the columns whose defaults make the records differ from Debezium's.
+    pub(crate) fn differing_defaults<'t>(
+        &'t self,
+        relation: &'t Relation,
+        facts: &'t TableFacts,
+    ) -> BTreeSet<&'t str> {
+        let Ok(plan) = self.router.plan(relation) else {
+            return BTreeSet::new();
         };
-        let catalog_facts = facts.column(&column.name);
-        let column_type = match (
-            ColumnType::from_oid(column.type_oid, column.type_modifier),
-            catalog_facts,
-        ) {
-            (ColumnType::Unknown(_), Some(catalog_facts)) => catalog_facts.column_type.clone(),
-            (stream_type, _) => stream_type,
-        };
-        let not_null = catalog_facts.is_some_and(|catalog_facts| catalog_facts.not_null);
-        let default =
-            catalog_facts.and_then(|catalog_facts| catalog_facts.constant_default.as_deref());
-        Column::new(&column_type, not_null, default, &self.converters.modes).map_err(|error| {
-            TableProblem::Type {
-                column: column.name.clone(),
-                why: error,
-            }
-        })
+        let columns = self.columns(relation, facts);
+        let envelope = plan.envelope().iter();
+        let envelope = envelope.map(|field| (&self.converters.value, field.column));
+        self.encoded_columns(&plan)
+            .chain(envelope)
+            .filter_map(|(converter, index)| columns.differing_default(converter, index))
+            .collect()
+    }
+
+    /// Returns the key, payload and header columns, each with its converter.
+    fn encoded_columns(&self, plan: &Plan) -> impl Iterator<Item = (&Converter, usize)> {
+        let converters = self.converters;
+        let headers = plan.headers().iter();
+        [
+            (&converters.key, plan.key_column()),
+            (&converters.value, plan.payload_column()),
+        ]
+        .into_iter()
+        .chain(headers.map(|header| (&converters.header, header.column)))
+    }
+
+    fn columns<'t>(&'t self, relation: &'t Relation, facts: &'t TableFacts) -> TableColumns<'t> {
+        TableColumns {
+            relation,
+            facts,
+            modes: &self.converters.modes,
+        }
     }
 
     /// Returns the encoder for the column at `index`.
@@ -222,12 +231,19 @@ impl OutboxTableBuilder<'_> {
         index: usize,
         facts: &TableFacts,
     ) -> Result<Encoder, TableProblem> {
-        let encoder = converter.encoder(&self.column(relation, index, facts)?);
+        let column = self.columns(relation, facts).column_for(converter, index)?;
+        let encoder = converter.encoder(&column);
         encoder.map_err(|error| converter_problem(relation, index, error))
     }
 }
 
 impl OutboxTable {
+    /// Returns whether the row has a NULL in a column that is used to build events.
+    pub(super) fn has_null(&self, row: &Row<'_>) -> bool {
+        (0..row.len())
+            .any(|index| row.get(index) == Some(Value::Null) && self.plan.uses_column(index))
+    }
+
     /// Returns the event's explicit partition, if any.
     pub(crate) fn partition(&self, row: &Row<'_>) -> Result<Option<i32>, EventProblem> {
         let Some(number) = &self.partition else {

@@ -13,6 +13,7 @@ use crate::model::{Outbox, Row, TableName, Value};
 pub(crate) struct PayloadEncoder {
     /// The fast path, which encodes the column directly.
     encoder: Encoder,
+    has_default: bool,
     processing: Option<Box<PayloadProcessing>>,
 }
 
@@ -51,6 +52,7 @@ impl PayloadEncoder {
             expansion,
             envelope,
         } = options;
+        let has_default = column.schema().default.is_some();
         let is_plain = !tombstone_on_empty && expansion.is_none() && envelope.is_none();
         let processing = (!is_plain).then(|| PayloadProcessing {
             converter: converter.clone(),
@@ -61,6 +63,7 @@ impl PayloadEncoder {
         });
         Self {
             encoder,
+            has_default,
             processing: processing.map(Box::new),
         }
     }
@@ -76,7 +79,7 @@ impl PayloadEncoder {
         arena: &mut Vec<u8>,
     ) -> Result<(Piece<'a>, bool), EventProblem> {
         let (route, payload) = routed_values;
-        let is_null = payload == Value::Null;
+        let is_null = payload == Value::Null && !self.has_default;
         let Some(processing) = &self.processing else {
             return Ok((self.encoder.encode(payload, arena)?, is_null));
         };
@@ -94,7 +97,10 @@ impl PayloadEncoder {
                         processing.column.schema().clone(),
                         processing.column.read(text)?,
                     ),
-                    (None, _) => (processing.column.schema().clone(), Data::Null),
+                    (None, _) => (
+                        processing.column.schema().clone(),
+                        processing.column.null_value(),
+                    ),
                 };
                 envelope.wrap(row, route, inner, &mut state.names)?
             }
@@ -111,7 +117,11 @@ impl PayloadProcessing {
     /// (`EventRouterDelegate.eventValueIsEmpty`).
     fn is_empty(&self, payload: Value<'_>) -> Result<bool, EventProblem> {
         let Value::Text(text) = payload else {
-            return Ok(payload == Value::Null);
+            return Ok(match &self.column.schema().default {
+                Some(Data::Text(default)) => is_blank(default.as_bytes()),
+                Some(_) => false,
+                None => payload == Value::Null,
+            });
         };
         if self.column.schema().kind != Kind::String {
             return Ok(false);
@@ -130,10 +140,12 @@ impl PayloadProcessing {
         payload: Value<'_>,
         expansion_warnings: &mut RateLimit,
     ) -> Option<(Schema, Data)> {
-        let (expansion, Value::Text(text)) = (self.expansion.as_ref()?, payload) else {
-            return None;
+        let expansion = self.expansion.as_ref()?;
+        let text = match (payload, &self.column.schema().default) {
+            (Value::Text(text), _) => std::str::from_utf8(text).ok()?,
+            (Value::Null, Some(Data::Text(default))) => default,
+            _ => return None,
         };
-        let text = std::str::from_utf8(text).ok()?;
         let reason = if self.column.schema().kind == Kind::String {
             match expansion.expand(text) {
                 Ok(expanded_payload) => return Some(expanded_payload),

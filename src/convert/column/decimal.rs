@@ -42,14 +42,19 @@ pub(super) fn numeric_schema(modifier: i32, mode: DecimalMode) -> (Schema, Numer
         DecimalMode::Precise => {
             let packed_modifier = modifier - MODIFIER_OFFSET;
             let precision = (packed_modifier >> 16) & 0xffff;
-            // Since PostgreSQL 15, the scale is a signed 11-bit integer.
-            let scale = ((packed_modifier & 0x7ff) ^ 1024) - 1024;
+            let scale = declared_scale(modifier).unwrap_or_default();
             let mut schema = decimal_schema(scale);
             let parameter = ("connect.decimal.precision".into(), precision.to_string());
             schema.parameters.push(parameter);
             (schema, NumericFormat::Scaled(scale))
         }
     }
+}
+
+/// Returns the scale in a `numeric` type modifier. Since PostgreSQL 15, it is a signed 11-bit
+/// integer.
+pub(super) fn declared_scale(modifier: i32) -> Option<i32> {
+    (modifier >= MODIFIER_OFFSET).then(|| (((modifier - MODIFIER_OFFSET) & 0x7ff) ^ 1024) - 1024)
 }
 
 /// Returns the schema of a `money` column.

@@ -13,8 +13,10 @@ pub(super) fn bits_schema(modifier: i32) -> Schema {
     schema
 }
 
-/// Parses a bit string into bytes in little-endian order.
+/// Parses a bit string into bytes in little-endian order, without trailing zero bytes
+/// (`BitSet.toByteArray`).
 pub(super) fn parse_bits(text: &str) -> Result<Data, ConvertError> {
+    let text = text.trim_start_matches('0');
     let mut bytes = vec![0; text.len().div_ceil(8)];
     for (index, bit) in text.bytes().rev().enumerate() {
         let bit_value = match bit {

@@ -205,7 +205,8 @@ impl TemporalFormat {
             }
             Self::ZonedTimestamp(digits) => {
                 let timestamp = UtcDateTime::parse_zoned(text).ok_or_else(invalid_format)?;
-                Data::Text(timestamp.to_iso_string(Some(digits)))
+                // Only a default can have a fraction if the precision is 0, and Debezium keeps it.
+                Data::Text(timestamp.to_iso_string((digits > 0).then_some(digits)))
             }
             Self::OffsetTimestamp => {
                 let text = text.replacen(' ', "T", 1);

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::model::ColumnType;
+use crate::model::{ColumnType, TypeOid};
 
 /// Table metadata that is available from the catalog but not from the stream (rule R6).
 ///
@@ -11,14 +11,46 @@ use crate::model::ColumnType;
 #[derive(Debug, Clone, Default)]
 pub struct TableFacts {
     columns: HashMap<String, ColumnFacts>,
+    /// The default expressions as `pg_get_expr` prints them, by column name.
+    pub(crate) defaults: HashMap<String, String>,
+    /// The user-defined types of the columns, including those that only the stream still uses.
+    pub(crate) types: HashMap<TypeOid, UserType>,
 }
+
+/// A domain, an enum, an extension's type, or an array of one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct UserType {
+    /// The type with domains resolved.
+    pub(crate) column_type: ColumnType,
+    pub(crate) is_domain: bool,
+    /// Set if the type has been dropped. `column_type` is then derived from this name, and lacks a
+    /// domain's type modifier.
+    pub(crate) dropped: Option<TypeName>,
+}
+
+impl UserType {
+    /// Returns the name of a type that an operator can create to describe a dropped type.
+    pub(crate) fn substitute_name(dropped: TypeOid) -> String {
+        format!("outboxd_type_{}", dropped.0)
+    }
+}
+
+/// The name that the stream reports for a type. For a domain, it is the name of the base type.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TypeName {
+    pub(crate) schema: String,
+    pub(crate) name: String,
+}
+
+/// The latest names that the stream has reported for user-defined types.
+pub(crate) type TypeNames = HashMap<TypeOid, TypeName>;
 
 /// Catalog metadata for one column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnFacts {
     /// The data type, with domains resolved and enum labels included.
     pub column_type: ColumnType,
-    /// Whether the column is declared NOT NULL or is part of the primary key.
+    /// Whether the column or its domain is declared NOT NULL, or it is part of the primary key.
     pub not_null: bool,
     /// Whether the column is part of the primary key.
     pub in_primary_key: bool,
@@ -30,6 +62,7 @@ impl FromIterator<(String, ColumnFacts)> for TableFacts {
     fn from_iter<I: IntoIterator<Item = (String, ColumnFacts)>>(columns: I) -> Self {
         Self {
             columns: columns.into_iter().collect(),
+            ..Self::default()
         }
     }
 }
@@ -38,5 +71,13 @@ impl TableFacts {
     /// Returns the metadata of a column, or `None` if the column is not in the catalog.
     pub fn column(&self, name: &str) -> Option<&ColumnFacts> {
         self.columns.get(name)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    pub(crate) fn insert(&mut self, name: String, column: ColumnFacts) {
+        self.columns.insert(name, column);
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::events;
 use super::relations::{SessionCatalog, apply_relation};
 use crate::config::Config;
-use crate::model::{ConfirmedLsn, Lsn};
+use crate::model::{ConfirmedLsn, Lsn, Relation};
 use crate::relay::error::{EventLocation, RelayError};
 use crate::relay::event::{PeekedRecord, translation};
 use crate::source::postgres::pgoutput::{self, Message};
@@ -151,22 +151,8 @@ impl SlotReader<'_> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
             Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
             Message::Commit(_) => self.transaction = None,
-            Message::Relation { relation, .. } => {
-                let catalog = SessionCatalog {
-                    database: &self.database,
-                    slot: &self.source.slot,
-                    transaction: self.transaction.map(|position| position.begin.xid),
-                };
-                let (translator, outboxes) = (&mut self.translator, &mut self.outboxes);
-                apply_relation(
-                    &relation,
-                    translator,
-                    outboxes,
-                    &self.source.tables,
-                    &catalog,
-                )
-                .await?;
-            }
+            Message::Relation { relation, .. } => self.handle_relation(&relation).await?,
+            Message::Type { oid, schema, name } => self.translator.register_type(oid, schema, name),
             message => {
                 let position = match &message {
                     Message::Logical(message) if !message.transactional => Some(
@@ -181,7 +167,7 @@ impl SlotReader<'_> {
                 }
                 if let (Some(event), Some(position)) =
                     (events::event_from_message(message), position)
-                    && let Some(record) = self.build_record(&event, position)?
+                    && let Some(record) = self.build_record(&event, position).await?
                 {
                     let identity = self.translator.identify(&event);
                     return Ok(on_event(PeekedEvent {
@@ -196,8 +182,25 @@ impl SlotReader<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
+    async fn handle_relation(&mut self, relation: &Relation) -> Result<(), RelayError> {
+        let catalog = SessionCatalog {
+            database: &self.database,
+            slot: &self.source.slot,
+            transaction: self.transaction.map(|position| position.begin.xid),
+        };
+        let (translator, outboxes) = (&mut self.translator, &mut self.outboxes);
+        apply_relation(
+            relation,
+            translator,
+            outboxes,
+            &self.source.tables,
+            &catalog,
+        )
+        .await
+    }
+
     /// Returns the event's record or its conversion error, or `None` if the change is not an event.
-    fn build_record(
+    async fn build_record(
         &mut self,
         event: &Event<'_>,
         position: Position,
@@ -206,6 +209,9 @@ impl SlotReader<'_> {
             && !self.translator.accepts_prefix(message.prefix)?
         {
             return Ok(None);
+        }
+        if let Some(relation) = self.translator.request_defaults(event) {
+            self.handle_relation(&relation).await?;
         }
         let location = EventLocation::from_position(position);
         PeekedRecord::from_event(&mut self.translator, event, position, location)

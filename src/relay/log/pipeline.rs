@@ -226,8 +226,12 @@ impl Pipeline<'_> {
             Message::Commit(commit) => self.commit(commit.end_lsn),
             // Boxed because few messages need this future.
             Message::Relation { relation, .. } => Box::pin(self.handle_relation(&relation)).await,
-            // Type and origin messages are irrelevant to an outbox.
-            Message::Type { .. } | Message::Origin { .. } => Ok(()),
+            Message::Type { oid, schema, name } => {
+                self.translator.register_type(oid, schema, name);
+                Ok(())
+            }
+            // The origin is irrelevant to an outbox.
+            Message::Origin { .. } => Ok(()),
             Message::Logical(message) if !message.transactional => {
                 Box::pin(self.handle_non_transactional_message(message, send_time)).await
             }
@@ -285,6 +289,9 @@ impl Pipeline<'_> {
                 self.gaps.on_event(self.position()?.commit_lsn(), hash);
             }
         } else if let Some(event) = self.extract_event(message)? {
+            if let Some(relation) = self.translator.request_defaults(&event) {
+                Box::pin(self.handle_relation(&relation)).await?;
+            }
             self.enqueue_event(&event).await?;
         }
         // Marked last, so that a row that failed above is processed again.

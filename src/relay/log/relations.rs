@@ -2,14 +2,20 @@
 //!
 //! An outbox table is always registered under its configured name.
 
-use crate::model::{Relation, RelationId, SlotName, TableFacts, TableSelection, Xid};
+use crate::model::{
+    Relation, RelationId, SlotName, TableFacts, TableSelection, TypeNames, Xid,
+};
 use crate::relay::error::RelayError;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
 use crate::translate::EventTranslator;
 
 /// A source of catalog metadata for the tables of a stream.
 pub(super) trait Catalog {
-    async fn table_facts(&self, table: RelationId) -> Result<TableFacts, SourceError>;
+    async fn relation_facts(
+        &self,
+        relation: &Relation,
+        types: TypeNames,
+    ) -> Result<TableFacts, SourceError>;
 
     async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError>;
 }
@@ -23,8 +29,12 @@ pub(super) struct SessionCatalog<'c> {
 }
 
 impl Catalog for SessionCatalog<'_> {
-    async fn table_facts(&self, table: RelationId) -> Result<TableFacts, SourceError> {
-        self.database.table_facts(table).await
+    async fn relation_facts(
+        &self,
+        relation: &Relation,
+        types: TypeNames,
+    ) -> Result<TableFacts, SourceError> {
+        self.database.relation_facts(relation, &types).await
     }
 
     async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError> {
@@ -61,7 +71,11 @@ pub(super) async fn apply_relation(
         }
     }
     let facts = match translator.needs_facts(&relation)? {
-        true => catalog.table_facts(relation.id).await?,
+        true => {
+            catalog
+                .relation_facts(&relation, translator.type_names(&relation))
+                .await?
+        }
         false => TableFacts::default(),
     };
     Ok(translator.register_relation(&relation, &facts)?)

@@ -4,6 +4,7 @@
 
 pub mod case;
 pub mod compare;
+mod defaults;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -46,6 +47,7 @@ async fn output_matches_recordings_or_documented_differences() {
                 .as_ref()
                 .is_none_or(|prefix| name.starts_with(prefix.as_str()))
         })
+        .filter(|name| Case::load(name).is_supported_by_server())
         .collect();
     assert!(
         !names.is_empty(),

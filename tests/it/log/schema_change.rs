@@ -2,6 +2,8 @@
 //!
 //! The tests alter the outbox table both while outboxd is running and while it is down.
 
+mod types;
+
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;

@@ -232,13 +232,16 @@ fn check_columns(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
             .collect(),
     };
     let translator = EventTranslator::new(translation::rules(config, &[]));
-    let problems = match translator {
-        Ok(translator) => translator.problems(&relation, &outbox.facts),
-        // This error is not caused by the table, and `run` reports it separately.
-        Err(_) => Vec::new(),
-    };
-    if problems.is_empty() {
+    // This error is not caused by the table, and `run` reports it separately.
+    let Ok(translator) = translator else {
         return check_bytea_columns(&relation, config);
+    };
+    let problems = translator.problems(&relation, &outbox.facts);
+    if problems.is_empty() {
+        let mut findings = check_bytea_columns(&relation, config);
+        let columns = translator.differing_defaults(&relation, &outbox.facts);
+        findings.extend(columns.iter().map(|name| default_finding(&relation, name)));
+        return findings;
     }
     problems
         .into_iter()
@@ -252,6 +255,20 @@ fn check_columns(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
             .defer_to_stream()
         })
         .collect()
+}
+
+/// Warns about a default that Debezium converts in a way that outboxd does not reproduce.
+fn default_finding(relation: &Relation, column: &str) -> Finding {
+    Finding::warning(
+        format!(
+            "Debezium puts the default of column '{column}' of table {} into schemas and in place of NULL, but \
+             outboxd cannot convert this default in the same way and omits it, so their records differ.",
+            relation.table
+        ),
+        advice(
+            "if consumers or partitioning depend on the exact bytes, drop the default before taking over from Debezium",
+        ),
+    )
 }
 
 /// Warns about bytea columns passed to StringConverter, which loses their content, as in Debezium.

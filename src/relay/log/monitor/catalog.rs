@@ -4,7 +4,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
-use crate::model::{RelationId, Xid};
+use crate::model::{Relation, RelationId, TypeNames, Xid};
 use crate::relay::log::relations::Catalog;
 use crate::source::postgres::{Database, Server, SourceError, TableFacts, TableHistories};
 
@@ -15,7 +15,7 @@ pub(super) struct CatalogRequest {
 }
 
 enum CatalogQuery {
-    Facts(RelationId, Reply<TableFacts>),
+    Facts(Relation, TypeNames, Reply<TableFacts>),
     Histories(Vec<RelationId>, Option<Xid>, Reply<TableHistories>),
 }
 
@@ -50,8 +50,12 @@ impl MonitorCatalog<'_> {
 }
 
 impl Catalog for MonitorCatalog<'_> {
-    async fn table_facts(&self, table: RelationId) -> Result<TableFacts, SourceError> {
-        self.request(|reply| CatalogQuery::Facts(table, reply))
+    async fn relation_facts(
+        &self,
+        relation: &Relation,
+        types: TypeNames,
+    ) -> Result<TableFacts, SourceError> {
+        self.request(|reply| CatalogQuery::Facts(relation.clone(), types, reply))
             .await
     }
 
@@ -67,8 +71,10 @@ impl MonitorTask {
         CatalogRequest { server, query_kind }: CatalogRequest,
     ) {
         match query_kind {
-            CatalogQuery::Facts(table, reply) => {
-                let query = async move |database: &Database| database.table_facts(table).await;
+            CatalogQuery::Facts(relation, types, reply) => {
+                let query = async move |database: &Database| {
+                    database.relation_facts(&relation, &types).await
+                };
                 self.reply(&server, query, reply).await;
             }
             CatalogQuery::Histories(tables, transaction, reply) => {

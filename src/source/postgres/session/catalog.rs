@@ -1,34 +1,28 @@
 //! Catalog queries for column types and defaults.
 
+mod constant;
+mod types;
+
 use std::collections::HashMap;
 
-use crate::model::{ColumnFacts, ColumnType, RelationId, TableFacts, TypeOid};
+use constant::parse_constant;
+
+use crate::model::{ColumnFacts, ColumnType, Relation, RelationId, TableFacts, TypeNames, TypeOid};
 use crate::source::postgres::{Database, SourceError};
 
-/// Selects each column with its domain base type, array element type and enum labels.
+/// Selects the columns of several tables. `pg_get_expr` locks the table that it is given, so it is
+/// given one only for a generated column, whose expression refers to other columns.
 const COLUMNS_QUERY: &str = "
-WITH RECURSIVE behind AS (
-    SELECT a.attnum, a.attname, a.attrelid, a.attnotnull, a.attgenerated,
-           a.atttypid AS type, a.atttypmod AS modifier
-    FROM pg_catalog.pg_attribute a
-    WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped
-  UNION ALL
-    SELECT b.attnum, b.attname, b.attrelid, b.attnotnull, b.attgenerated, t.typbasetype,
-           CASE WHEN b.modifier = -1 THEN t.typtypmod ELSE b.modifier END
-    FROM behind b JOIN pg_catalog.pg_type t ON t.oid = b.type WHERE t.typtype = 'd'
-)
-SELECT b.attname, b.type, b.modifier, b.attnotnull,
-       b.attnum = ANY (coalesce(k.conkey, '{}')) AS in_primary_key,
-       CASE WHEN b.attgenerated = '' THEN pg_catalog.pg_get_expr(d.adbin, 0) END,
-       t.typname, t.typtype::text, coalesce(e.oid, 0::oid), e.typname, coalesce(e.typtype, '-')::text,
-       ARRAY(SELECT l.enumlabel::text FROM pg_catalog.pg_enum l
-             WHERE l.enumtypid = coalesce(e.oid, t.oid) ORDER BY l.enumsortorder),
-       b.attrelid
-FROM behind b
-JOIN pg_catalog.pg_type t ON t.oid = b.type AND t.typtype <> 'd'
-LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem AND t.typcategory = 'A'
-LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = b.attrelid AND d.adnum = b.attnum
-LEFT JOIN pg_catalog.pg_constraint k ON k.conrelid = b.attrelid AND k.contype = 'p'";
+SELECT a.attrelid, a.attname, a.atttypid, a.atttypmod, a.attnotnull OR t.typnotnull,
+       a.attnum = ANY (coalesce(k.conkey, '{}')) AS in_primary_key,
+       CASE a.attgenerated WHEN '' THEN pg_catalog.pg_get_expr(d.adbin, 0)
+                           WHEN 's' THEN pg_catalog.pg_get_expr(d.adbin, d.adrelid) END,
+       a.attgenerated <> '', t.typtype = 'd'
+FROM pg_catalog.pg_attribute a
+JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+LEFT JOIN pg_catalog.pg_constraint k ON k.conrelid = a.attrelid AND k.contype = 'p'
+WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped";
 
 impl Database {
     /// Reads the metadata of a table's columns.
@@ -40,7 +34,8 @@ impl Database {
         Ok(tables.remove(&id).unwrap_or_default())
     }
 
-    /// Reads the metadata of several tables' columns with one statement.
+    /// Reads the metadata of any number of tables with at most two statements. A dropped table has
+    /// no entry.
     pub(crate) async fn tables_facts(
         &self,
         ids: &[RelationId],
@@ -49,130 +44,48 @@ impl Database {
         let rows = self
             .query("reading the outbox table's columns", COLUMNS_QUERY, &[&ids])
             .await?;
-        let columns = rows.iter().map(|row| {
-            let modifier = row.get(2);
-            let labels: Vec<String> = row.get(11);
-            let resolve_type = |oid: u32, name: Option<String>, kind: &str| match TypeOid(oid) {
-                oid if !oid.is_user_defined() => ColumnType::from_oid(oid, modifier),
-                _ if kind == "e" => ColumnType::Enum {
-                    labels: labels.clone(),
-                },
-                oid => name.map_or(ColumnType::Unknown(oid), |name| ColumnType::Extension {
-                    name,
-                }),
-            };
-            let column_type = match row.get(8) {
-                0 => resolve_type(row.get(1), row.get(6), row.get(7)),
-                element => {
-                    ColumnType::Array(Box::new(resolve_type(element, row.get(9), row.get(10))))
+        let oids = rows.iter().map(|row| TypeOid(row.get(2))).collect();
+        let types = self.user_types(oids, &TypeNames::new()).await?;
+        let mut tables: HashMap<RelationId, TableFacts> = HashMap::new();
+        for row in &rows {
+            let table = tables.entry(RelationId(row.get(0))).or_default();
+            let (name, oid): (String, _) = (row.get(1), TypeOid(row.get(2)));
+            let column_type = match types.get(&oid) {
+                Some(user_type) => {
+                    table.types.insert(oid, user_type.clone());
+                    user_type.column_type.clone()
                 }
+                None => ColumnType::from_oid(oid, row.get(3)),
             };
-            let default: Option<String> = row.get(5);
-            let facts = ColumnFacts {
+            let default: Option<&str> = row.get(6);
+            let (is_generated, is_domain): (bool, bool) = (row.get(7), row.get(8));
+            // Debezium ignores the default of a column whose type is a domain.
+            if let Some(default) = default.filter(|_| !is_domain) {
+                table.defaults.insert(name.clone(), default.to_owned());
+            }
+            let column = ColumnFacts {
                 column_type,
-                not_null: row.get(3),
-                in_primary_key: row.get(4),
-                constant_default: default.as_deref().and_then(parse_constant),
+                not_null: row.get(4),
+                in_primary_key: row.get(5),
+                constant_default: default.filter(|_| !is_generated).and_then(parse_constant),
             };
-            (RelationId(row.get(12)), (row.get(0), facts))
-        });
-        let mut tables = HashMap::<_, Vec<_>>::new();
-        for (table, column) in columns {
-            tables.entry(table).or_default().push(column);
+            table.insert(name, column);
         }
-        let tables = tables.into_iter();
-        Ok(tables
-            .map(|(id, columns)| (id, columns.into_iter().collect()))
-            .collect())
+        Ok(tables)
     }
-}
 
-/// Returns the text of a default expression, as printed by `pg_get_expr`, if it is a literal with
-/// an optional cast.
-fn parse_constant(expression: &str) -> Option<String> {
-    let inner = expression
-        .strip_prefix('(')
-        .and_then(|rest| rest.strip_suffix(')'))
-        .unwrap_or(expression);
-    let (literal, rest) = match inner
-        .strip_prefix(['B', 'b'])
-        .unwrap_or(inner)
-        .strip_prefix('\'')
-    {
-        Some(literal_body) => unquote(literal_body)?,
-        None => {
-            let end = inner.find("::").unwrap_or(inner.len());
-            let (literal, rest) = inner.split_at(end);
-            let is_number = literal
-                .trim_start_matches('-')
-                .starts_with(|c: char| c.is_ascii_digit())
-                && literal
-                    .chars()
-                    .all(|c| c.is_ascii_digit() || "-+.eE".contains(c));
-            if !is_number && !matches!(literal, "true" | "false") {
-                return None;
-            }
-            (literal.to_owned(), rest)
-        }
-    };
-    let is_cast = rest
-        .chars()
-        .all(|c| c.is_alphanumeric() || ":_ ().,[]\"".contains(c));
-    is_cast.then_some(literal)
-}
-
-/// Parses a string literal after its opening quote. Returns its text and the remaining input.
-fn unquote(literal_body: &str) -> Option<(String, &str)> {
-    let mut text = String::new();
-    let mut rest = literal_body;
-    loop {
-        let (segment, after) = rest.split_once('\'')?;
-        text.push_str(segment);
-        match after.strip_prefix('\'') {
-            Some(remainder) => {
-                text.push('\'');
-                rest = remainder;
-            }
-            None => return Some((text, after)),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn constants_are_distinguished_from_function_calls() {
-        for (expression, literal) in [
-            ("'new'::text", "new"),
-            ("7", "7"),
-            ("'-1'::integer", "-1"),
-            ("(-1)", "-1"),
-            ("true", "true"),
-            ("'a(b'::text", "a(b"),
-            ("'it''s'::character varying(10)", "it's"),
-            ("B'101'::\"bit\"", "101"),
-            ("1.50", "1.50"),
-            ("1.5::double precision", "1.5"),
-        ] {
-            assert_eq!(
-                parse_constant(expression).as_deref(),
-                Some(literal),
-                "{expression}"
-            );
-        }
-        for call in [
-            "gen_random_uuid()",
-            "now()",
-            "nextval('s'::regclass)",
-            "CURRENT_TIMESTAMP",
-            "",
-            "NULL::text",
-            "('a'::text || 'b'::text)",
-            "(1 + 2)",
-        ] {
-            assert_eq!(parse_constant(call), None, "{call}");
-        }
+    /// Reads the metadata for a table as the stream describes it (rule R6). Its types are resolved
+    /// even if no column uses them any longer, or the table has been dropped.
+    pub(crate) async fn relation_facts(
+        &self,
+        relation: &Relation,
+        names: &TypeNames,
+    ) -> Result<TableFacts, SourceError> {
+        let mut facts = self.table_facts(relation.id).await?;
+        let oids = relation.columns.iter().map(|column| column.type_oid);
+        let former_types = oids.filter(|oid| !facts.types.contains_key(oid)).collect();
+        let former_types = self.user_types(former_types, names).await?;
+        facts.types.extend(former_types);
+        Ok(facts)
     }
 }

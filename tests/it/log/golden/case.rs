@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::compare::{Actual, Expected, Outcome};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::services::Services;
+use crate::support::services::{Services, postgres_version};
 use crate::support::{eventually, topic};
 
 /// The recorder's Connect worker settings, which apply if a case specifies no converters.
@@ -40,6 +40,13 @@ impl Case {
         ["key.converter", "value.converter"]
             .iter()
             .all(|converter| connector[converter].is_null())
+    }
+
+    /// Returns whether the server can run the case. Only a case that needs PostgreSQL 18 is
+    /// recorded with it.
+    pub fn is_supported_by_server(&self) -> bool {
+        let version = self.recording["recorded_with"]["postgresql"].as_str();
+        postgres_version() >= 18 || !version.is_some_and(|version| version.starts_with("18."))
     }
 
     /// Retains only the records whose topic matches the predicate.

@@ -1,0 +1,83 @@
+//! Combines the stream's description of a table's columns with the catalog's (rule R6).
+//!
+//! The type always comes from the stream. The stream does not report NOT NULL or defaults, so as in
+//! Debezium they come from the column that now has the same name.
+
+use super::problem::TableProblem;
+use crate::convert::{Column, Converter, DefaultExpression, Modes};
+use crate::model::{self, ColumnType, Relation, TableFacts};
+
+/// The columns of a table at one point in the stream.
+#[derive(Clone, Copy)]
+pub(super) struct TableColumns<'t> {
+    pub(super) relation: &'t Relation,
+    pub(super) facts: &'t TableFacts,
+    pub(super) modes: &'t Modes,
+}
+
+impl<'t> TableColumns<'t> {
+    /// Returns the column at `index` with its schema.
+    pub(super) fn column(self, index: usize) -> Result<Column, TableProblem> {
+        let described = self.described(index)?;
+        let user_type = self.facts.types.get(&described.type_oid);
+        let current = self.facts.column(&described.name);
+        let column_type = match (user_type, current) {
+            (Some(user_type), _) => user_type.column_type.clone(),
+            // SQL Server's types have no OID that could be resolved.
+            (None, Some(current)) if described.type_oid.is_user_defined() => {
+                current.column_type.clone()
+            }
+            (None, _) => ColumnType::from_oid(described.type_oid, described.type_modifier),
+        };
+        let not_null = current.is_some_and(|current| current.not_null);
+        let column = Column::new(&column_type, not_null, None, self.modes);
+        let column = column.map_err(|why| TableProblem::Type {
+            column: described.name.clone(),
+            why,
+        })?;
+        let is_domain = user_type.is_some_and(|user_type| user_type.is_domain);
+        Ok(match self.default(&described.name) {
+            Some(default) if !is_domain => column.with_default(&column_type, default),
+            _ => column,
+        })
+    }
+
+    /// Like [`Self::column`], but also fails if the converter's output depends on a detail of a
+    /// dropped type.
+    pub(super) fn column_for(
+        self,
+        converter: &Converter,
+        index: usize,
+    ) -> Result<Column, TableProblem> {
+        let described = self.described(index)?;
+        if let Some(user_type) = self.facts.types.get(&described.type_oid)
+            && let Some(name) = &user_type.dropped
+        {
+            let dropped = (described.type_oid, name);
+            Column::check_dropped_type(dropped, &user_type.column_type, converter, self.modes)
+                .map_err(|why| TableProblem::Type {
+                    column: described.name.clone(),
+                    why,
+                })?;
+        }
+        self.column(index)
+    }
+
+    /// Returns the column's name if its default makes the converter's output differ from Debezium's.
+    pub(super) fn differing_default(self, converter: &Converter, index: usize) -> Option<&'t str> {
+        let name = &self.described(index).ok()?.name;
+        let is_visible = converter.has_schemas() || !self.facts.column(name)?.not_null;
+        (is_visible && self.default(name)?.differs_from_debezium()).then_some(name)
+    }
+
+    fn default(self, name: &str) -> Option<DefaultExpression<'t>> {
+        Some(DefaultExpression {
+            sql: self.facts.defaults.get(name)?,
+            declared_type: &self.facts.column(name)?.column_type,
+        })
+    }
+
+    fn described(self, index: usize) -> Result<&'t model::Column, TableProblem> {
+        self.relation.columns.get(index).ok_or(TableProblem::Shape)
+    }
+}
