@@ -99,6 +99,16 @@ impl RunbookRunner {
         stdout
     }
 
+    /// Like [`Self::run_next`], but keeps the block for a step that may have to be repeated.
+    #[track_caller]
+    pub fn run_and_keep_next(&mut self, fragment: &str) -> String {
+        let block = self.blocks.front().cloned();
+        let stdout = self.run_next(fragment);
+        self.blocks.extend(block);
+        self.blocks.rotate_right(1);
+        stdout
+    }
+
     fn run(&self, block: &str) -> Output {
         Command::new("bash")
             .args(["-euo", "pipefail", "-c", block])
@@ -131,12 +141,12 @@ impl RunbookRunner {
     pub fn run_next_until(&mut self, fragment: &str, expected_output: &[&str]) {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
-            let block = self.blocks.front().cloned();
-            let stdout = self.run_next(fragment);
+            let stdout = self.run_and_keep_next(fragment);
             let Some(missing) = expected_output
                 .iter()
                 .find(|expected| !stdout.contains(**expected))
             else {
+                self.blocks.pop_front();
                 return;
             };
             let name = self.name;
@@ -144,8 +154,6 @@ impl RunbookRunner {
                 Instant::now() < deadline,
                 "{name}: '{missing}' not found in {stdout}"
             );
-            self.blocks.extend(block);
-            self.blocks.rotate_right(1);
             std::thread::sleep(Duration::from_millis(200));
         }
     }

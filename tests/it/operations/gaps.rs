@@ -37,7 +37,7 @@ pub(super) async fn wait_until_no_gap(outboxd: &Outboxd) {
     .await;
 }
 
-async fn stored_gaps(outboxd: &Outboxd) -> Option<Vec<Value>> {
+pub(super) async fn stored_gaps(outboxd: &Outboxd) -> Option<Vec<Value>> {
     let (_, overview) = outboxd.get("/overview").await;
     let overview: Value = serde_json::from_str(&overview).expect("JSON");
     let connector = &overview["connectors"][0];

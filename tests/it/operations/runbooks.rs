@@ -1,6 +1,7 @@
 //! Runs every runbook command verbatim, in the situation that the runbook addresses.
 
 mod brokers;
+mod change_outbox;
 mod gaps;
 mod slots;
 mod tables;
