@@ -46,6 +46,7 @@ else
   POSTGRES_HOME="$CACHE"
   AS_POSTGRES=()
 fi
+REPACK="$POSTGRES_HOME/repack"
 
 # postgres_release MAJOR: the full version for a major one, pinned so that runs repeat.
 postgres_release() {

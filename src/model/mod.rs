@@ -60,7 +60,7 @@ pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
     TableFilterError, TableKind, TableSelection, UnmatchedEntry,
 };
-pub(crate) use table::{TypeName, TypeNames, UserType};
+pub(crate) use table::{TypeName, TypeNames, UserType, WorkTable};
 pub(crate) use test_hooks::{client_address, scale_interval};
 pub use transaction::{Begin, Timestamp, Xid};
 pub(crate) use uuid_text::canonical_uuid;

@@ -3,8 +3,10 @@
 mod facts;
 mod filter;
 mod selection;
+mod work_table;
 
 pub use facts::{ColumnFacts, TableFacts};
 pub(crate) use facts::{TypeName, TypeNames, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};
+pub(crate) use work_table::WorkTable;

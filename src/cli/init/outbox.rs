@@ -1,6 +1,6 @@
 //! Detection of the outbox table and its columns.
 
-use crate::model::{Column, Relation, TableName, TypeOid};
+use crate::model::{Column, Relation, TableName, TypeOid, WorkTable};
 use crate::router::CommonColumns;
 use crate::source::postgres::Queue;
 
@@ -110,6 +110,8 @@ impl DetectedOutbox {
     /// Searches `tables` for the outbox. Prefers tables with "outbox" in their name, and falls back
     /// to tables that have all event columns under their conventional names.
     pub(super) fn detect(tables: &[Relation]) -> Detection {
+        let tables = tables.iter();
+        let tables = tables.filter(|table| WorkTable::recognize(&table.table).is_none());
         let is_named_outbox =
             |table: &&Relation| table.table.name.to_lowercase().contains("outbox");
         let has_event_columns = |table: &&Relation| {
@@ -118,13 +120,12 @@ impl DetectedOutbox {
             matches!(event, (Some(_), Some(_), Some(_), Some(_)))
         };
         let mut candidates: Vec<Self> = tables
-            .iter()
+            .clone()
             .filter(is_named_outbox)
             .filter_map(Self::from_relation)
             .collect();
         if candidates.is_empty() {
             candidates = tables
-                .iter()
                 .filter(has_event_columns)
                 .filter_map(Self::from_relation)
                 .collect();

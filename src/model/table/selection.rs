@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use fancy_regex::Regex;
 
-use crate::model::{MatchError, PatternList, TableFilter, TableName, UnmatchedEntry};
+use crate::model::{MatchError, PatternList, TableFilter, TableName, UnmatchedEntry, WorkTable};
 
 /// The rules that determine which tables are outboxes.
 ///
@@ -45,7 +45,7 @@ pub enum TableKind {
 /// The reason a captured table can be ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IgnoreReason {
-    /// The table is configured to be ignored.
+    /// The table is configured to be ignored, or is a maintenance tool's work table.
     AsSaid,
     /// The table exists to advance an idle slot.
     Heartbeats,
@@ -181,7 +181,7 @@ impl TableSelection {
         if !self.lists.includes(table)? {
             return Ok(TableKind::Foreign);
         }
-        if self.ignored.matches(&table.to_string())? {
+        if self.ignored.matches(&table.to_string())? || self.work_table(table).is_some() {
             return Ok(TableKind::PassedOver(IgnoreReason::AsSaid));
         }
         let disposition = (self.disposition.0)(table)?;
@@ -199,9 +199,24 @@ impl TableSelection {
         })
     }
 
-    /// Returns whether the configuration covers this table, as either captured or ignored.
+    /// Returns whether the configuration covers this table, as either captured or ignored. A work
+    /// table's rows are always ignored, even if it later becomes the outbox, unless it is the
+    /// original table.
     pub(crate) fn covers(&self, table: &TableName) -> Result<bool, MatchError> {
-        Ok(self.lists.includes(table)? || self.ignored.matches(&table.to_string())?)
+        let is_covered = match self.work_table(table) {
+            Some(work_table) => !work_table.is_original,
+            None => self.lists.includes(table)?,
+        };
+        Ok(is_covered || self.ignored.matches(&table.to_string())?)
+    }
+
+    /// Returns the work table with this name, unless `table.include.list` lists it by literal name.
+    pub(crate) fn work_table(&self, table: &TableName) -> Option<WorkTable> {
+        WorkTable::recognize(table).filter(|_| {
+            let (names, table) = (self.lists.plain_names(), table.to_string());
+            let mut names = names.iter().map(ToString::to_string);
+            !names.any(|name| name.eq_ignore_ascii_case(&table))
+        })
     }
 
     /// Returns the reason to ignore the table if it is one of Debezium's own.
@@ -415,6 +430,19 @@ mod tests {
                 .kind(&table(name), |column| columns.contains(&column))
                 .unwrap();
             assert_eq!(kind, expected, "{list:?} {disposition:?} {name}");
+        }
+    }
+
+    #[test]
+    fn work_table_is_an_outbox_only_if_listed_by_name() {
+        let shadow = table("pgosc_st_outbox_a1b2c3");
+        for (list, expected) in [
+            (None, false),
+            (Some("public..*outbox.*"), false),
+            (Some(r"public.outbox,public\.PGOSC_st_outbox_a1b2c3"), true),
+        ] {
+            let selection = selection(list, Disposition::Routed);
+            assert_eq!(selection.includes(&shadow), Ok(expected), "{list:?}");
         }
     }
 

@@ -3,7 +3,7 @@
 //! An outbox table is always registered under its configured name.
 
 use crate::model::{
-    Relation, RelationId, SlotName, TableFacts, TableSelection, TypeNames, Xid,
+    Relation, RelationId, SlotName, TableFacts, TableKind, TableSelection, TypeNames, Xid,
 };
 use crate::relay::error::RelayError;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
@@ -63,7 +63,7 @@ pub(super) async fn apply_relation(
     };
     let mut relation = relation.clone();
     match lineage {
-        Lineage::ByName => {}
+        Lineage::ByName => log_work_table(&relation, selection),
         Lineage::Outbox(outbox) => relation.table = outbox,
         Lineage::Ambiguous(outbox) => {
             translator.register_possibly_renamed(&relation, outbox);
@@ -79,4 +79,18 @@ pub(super) async fn apply_relation(
         false => TableFacts::default(),
     };
     Ok(translator.register_relation(&relation, &facts)?)
+}
+
+/// Reports that the rows of a table are skipped only because it has the name of a work table.
+fn log_work_table(Relation { table, columns, .. }: &Relation, selection: &TableSelection) {
+    let has_column = |name: &str| columns.iter().any(|column| column.name == name);
+    if let Some(work_table) = selection.work_table(table)
+        && selection.resembles_outbox(has_column)
+        && selection.kind(table, has_column) != Ok(TableKind::Foreign)
+    {
+        tracing::info!(
+            "Ignoring the rows of table {table} because it is a work table of {}. If it is an outbox, list it by name in table.include.list.",
+            work_table.tool
+        );
+    }
 }

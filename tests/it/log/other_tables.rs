@@ -1,5 +1,7 @@
 //! Debezium configurations that capture non-outbox tables or omit `table.include.list`.
 
+mod work_tables;
+
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
@@ -108,11 +110,11 @@ async fn captured_non_outbox_tables_are_rejected_unless_ignored() {
         &setup,
         &[
             "every change to table public.orders unmodified",
-            "outboxd.tables.ignored=public.orders",
+            "outboxd.tables.ignored=public[.]orders",
         ],
     );
 
-    setup.set("outboxd.tables.ignored", "public.orders");
+    setup.set("outboxd.tables.ignored", "public[.]orders");
     let mut outboxd = setup.start().await;
     database.insert_event("CLM-1", "{}").await;
     // Add a table at runtime, after the startup checks have run.

@@ -59,6 +59,7 @@ impl Backfiller<'_> {
         let scan = RowScan::new(
             reader,
             tables.iter().map(|(table, selection)| (table, selection)),
+            config.delivery,
         );
         let outcome = sender
             .wait_for_destination()

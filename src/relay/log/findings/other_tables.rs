@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::table::describe_event_columns;
 use crate::config::Config;
-use crate::model::{Finding, MAX_LISTED_NAMES, TableName, advice, list_names};
+use crate::model::{Finding, MAX_LISTED_NAMES, TableName, WorkTable, advice, list_names};
 use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
@@ -48,11 +48,27 @@ pub(super) fn incomplete_outboxes_finding(
 /// Describes the ignored tables, with one line per reason.
 pub(crate) fn describe_ignored_tables(stream: &StreamFacts) -> Vec<String> {
     let lines = group_by_kind(stream).into_iter();
-    let lines = lines.filter_map(|(kind, others)| match kind {
-        TableKind::PassedOver(reason) => Some(format_ignored(&others, reason)),
-        _ => None,
+    let lines = lines.flat_map(|(kind, others)| {
+        let TableKind::PassedOver(reason) = kind else {
+            return [None, None];
+        };
+        let (work_tables, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|other| {
+            reason == IgnoreReason::AsSaid && WorkTable::recognize(&other.name).is_some()
+        });
+        [
+            (!others.is_empty()).then(|| format_ignored(&others, reason)),
+            (!work_tables.is_empty()).then(|| format_work_tables(&work_tables)),
+        ]
     });
-    lines.collect()
+    lines.flatten().collect()
+}
+
+fn format_work_tables(tables: &[&OtherTable]) -> String {
+    format!(
+        "Ignoring {} because maintenance tools use such names for their work tables. An outbox with such a name \
+         must be listed by name in table.include.list.",
+        names(tables)
+    )
 }
 
 fn group_by_kind(stream: &StreamFacts) -> BTreeMap<TableKind, Vec<&OtherTable>> {
@@ -157,10 +173,12 @@ fn exclusion_advice(others: &[&OtherTable], config: &Config) -> String {
     }
 }
 
-/// Returns a pattern that matches this table name.
+/// Returns a pattern that matches only this table name. It has no backslashes unless the name needs
+/// them, because JSON and `.properties` files would need them doubled.
 fn pattern(name: &TableName) -> String {
     let escape = |c: char| match c {
-        c if c.is_alphanumeric() || c == '_' || c == '.' => c.to_string(),
+        c if c.is_alphanumeric() || c == '_' || c == '-' => c.to_string(),
+        '.' | '$' | '*' | '+' | '?' | '|' | '(' | ')' | '{' | '}' | ' ' => format!("[{c}]"),
         c => format!("\\{c}"),
     };
     name.to_string().chars().map(escape).collect()
@@ -215,6 +233,19 @@ mod tests {
     }
 
     #[test]
+    fn suggested_pattern_matches_only_its_table() {
+        let table = |schema: &str, name: &str| TableName {
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+        };
+        for name in ["a_b", "a.b", "a,b (c) $[d]\\^-é "] {
+            let list = crate::model::PatternList::new(&pattern(&table("app", name))).unwrap();
+            assert_eq!(list.matches(&format!("app.{name}")), Ok(true), "{name}");
+            assert_eq!(list.matches("app_a.b"), Ok(false), "{name}");
+        }
+    }
+
+    #[test]
     fn unsupported_tables_are_rejected_with_exclusion_advice() {
         assert_single_finding(
             &findings_for(&[
@@ -225,7 +256,7 @@ mod tests {
             &[
                 "every change to tables public.orders, public.order-lines unmodified",
                 "remove the tables from table.include.list",
-                r"outboxd.tables.ignored=public.orders,public.order\-lines",
+                "outboxd.tables.ignored=public[.]orders,public[.]order-lines",
             ],
         );
         let findings = findings_for(&[("orders", TableKind::Unreadable)]);
@@ -235,7 +266,7 @@ mod tests {
             &[
                 "aggregate_type (route.by.field)",
                 "Available columns: id, total",
-                "outboxd.tables.ignored=public.orders",
+                "outboxd.tables.ignored=public[.]orders",
             ],
         );
         assert!(!findings[0].to_string().contains("add "), "{}", findings[0]);
