@@ -32,6 +32,9 @@ use crate::source::table::{CapturedTable, OutboxFacts};
 /// The `application_name` of every outboxd session.
 pub const APPLICATION_NAME: &str = "outboxd";
 
+/// The number of times that an inspection is repeated because the tables changed during it.
+const MAX_RETRIES: usize = 2;
+
 /// The state of all database objects that a connector depends on, at one point in time.
 #[derive(Debug, Clone)]
 pub struct Facts {
@@ -118,11 +121,23 @@ impl Database {
         slot: Option<SlotFacts>,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
-        // In this order, a table that is created and published at once never appears unpublished.
-        let all_tables = self.tables().await?;
-        let publication = self.publication_facts(options, role).await?;
-        self.collect_table_facts(options, all_tables, slot, publication, role)
-            .await
+        let (mut all_tables, mut retries) = (self.tables().await?, 0..MAX_RETRIES);
+        loop {
+            // In this order, a table that is created and published at once never appears unpublished.
+            let publication = self.publication_facts(options, role).await?;
+            let facts = self
+                .collect_table_facts(options, all_tables.clone(), slot.clone(), publication, role)
+                .await?;
+            let mut publication = facts.publication.iter();
+            if publication.all(|it| it.lacks(&facts.tables).is_empty()) {
+                return Ok(facts);
+            }
+            // The outbox may only have been renamed between the two statements.
+            let previous = std::mem::replace(&mut all_tables, self.tables().await?);
+            if previous == all_tables || retries.next().is_none() {
+                return Ok(facts);
+            }
+        }
     }
 
     /// Inspects only the tables, for polling. Privileges are checked for `role`, or for the current
