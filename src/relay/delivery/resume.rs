@@ -269,6 +269,11 @@ impl ResumeHistory {
 
     /// Returns whether the transaction is complete. Commit LSNs increase, so a binary search works.
     fn is_completed(&self, begin: &Begin) -> bool {
+        // Nearly every transaction is new.
+        let last = self.completed.back();
+        if last.is_none_or(|last| last.final_lsn < begin.final_lsn) {
+            return false;
+        }
         let index = self
             .completed
             .partition_point(|entry| entry.final_lsn < begin.final_lsn);

@@ -188,7 +188,7 @@ impl Pipeline<'_> {
     fn can_stop(&self) -> bool {
         let skip_state = self.skip_state.as_ref();
         let is_done = skip_state.is_some_and(|skip_state| skip_state.is_done());
-        (self.stop.is_requested() || is_done) && !self.delivery.is_inside_sent_transaction()
+        !self.delivery.is_inside_sent_transaction() && (self.stop.is_requested() || is_done)
     }
 
     async fn handle(&mut self, data: &[u8]) -> Result<(), RelayError> {
