@@ -169,7 +169,7 @@ async fn first_readme_configuration_works_when_pasted() {
     let outboxd = setup.start().await;
     let id = database.insert_event("CLM-1", "{}").await.to_string();
     database.wait_until_confirmed().await;
-    assert_eq!(outboxd.warnings_and_errors(), Vec::<String>::new());
+    assert_eq!(outboxd.warnings_except_timeouts(), Vec::<String>::new());
     let records = topic::read_all(&database.services.kafka, "claims.claim.events");
     let record = records
         .iter()

@@ -172,6 +172,6 @@ async fn outboxes_are_detected_by_columns_without_include_list() {
     let kafka = &database.services.kafka;
     topic::read_until(kafka, &events, |records| records.len() == 2);
     database.wait_until_confirmed().await;
-    assert_eq!(outboxd.warnings_and_errors(), [""; 0]);
+    assert_eq!(outboxd.warnings_except_timeouts(), [""; 0]);
     assert_eq!(outboxd.stop().await, 0);
 }

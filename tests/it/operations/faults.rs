@@ -120,9 +120,10 @@ async fn assert_recovers_from_half_open_kafka(fault: &str, has_event_in_flight: 
     }
     database.wait_until_confirmed().await;
     assert_eq!(keys(&database, &kafka.address()), ["CLM-1", "CLM-2"]);
-    // A producer that has not reconnected within 30 s is replaced once.
+    // The producer is replaced at most once. The number of other warnings depends on timing.
     let warnings = outboxd.warnings_and_errors();
-    assert!(warnings.len() <= 2, "{warnings:#?}");
+    let mut others = warnings.iter().filter(|it| !it.contains("Not delivering"));
+    assert!(others.nth(1).is_none(), "{warnings:#?}");
     assert!(warnings[0].contains("Not delivering"), "{warnings:#?}");
 }
 

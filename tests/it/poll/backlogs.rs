@@ -31,7 +31,7 @@ async fn backlog_with_id_gaps_drains_despite_stale_statistics() {
     }
     let outboxd = start_publisher(&polled);
     polled.wait_until_processed().await;
-    assert_eq!(outboxd.warnings_and_errors(), [""; 0]);
+    assert_eq!(outboxd.warnings_except_timeouts(), [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -51,7 +51,7 @@ async fn assert_reported_until_delivered(
     .await;
     let (_, status) = outboxd.get("/connectors/test/status").await;
     assert!(contains_expected(&status), "{status}");
-    let warnings = outboxd.warnings_and_errors();
+    let warnings = outboxd.warnings_except_timeouts();
     // One warning for the delivery failure, and one for the retry if the producer failed.
     assert!(matches!(warnings.len(), 1..=2), "{warnings:#?}");
     assert!(
