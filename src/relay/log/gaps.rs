@@ -28,7 +28,7 @@ pub(in crate::relay) use store::{Dismissal, Stored, decode};
 pub(super) use tracker::{Exclusion, Occasion};
 
 use crate::config::Config;
-use crate::model::{ErrorChain, Lsn, TableName};
+use crate::model::{ErrorChain, Lsn, RelationId, TableName};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::source::postgres::{
@@ -225,9 +225,13 @@ impl Gaps {
         }
     }
 
+    /// Returns the outboxes that the last inspection found.
+    pub(super) fn table_ids(&self) -> Vec<RelationId> {
+        self.tracker().tables.iter().map(|(id, _)| *id).collect()
+    }
+
     async fn observe(&self, database: &Database) -> Result<Observation, SourceError> {
-        let tables: Vec<_> = self.tracker().tables.iter().map(|(id, _)| *id).collect();
-        database.observe(self.source(), &tables).await
+        database.observe(self.source(), &self.table_ids()).await
     }
 
     /// Returns whether the slot looks unread although it has moved, which may only mean that the

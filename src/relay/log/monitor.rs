@@ -1,6 +1,7 @@
 //! A background monitor for the PostgreSQL server, slot and publication.
 
 mod catalog;
+mod facts_cache;
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use catalog::CatalogRequest;
 pub(super) use catalog::MonitorCatalog;
+use facts_cache::FactsCache;
 
 use super::disconnect::{DisconnectReason, DisconnectSignal, StreamObservation};
 use super::findings;
@@ -86,6 +88,7 @@ impl ServerMonitor {
             stream: 0,
             warning_log: WarningLog::default(),
             table_problems: HashSet::new(),
+            facts_cache: None,
             schema_guard,
             gaps,
             lagging_standbys: LaggingStandbys::default(),
@@ -151,6 +154,8 @@ struct MonitorTask {
     warning_log: WarningLog,
     /// The problems of single outboxes that are on the status page.
     table_problems: HashSet<String>,
+    /// The cache for the stream with this number.
+    facts_cache: Option<(u64, FactsCache)>,
     schema_guard: SchemaGuard,
     gaps: Gaps,
     lagging_standbys: LaggingStandbys,

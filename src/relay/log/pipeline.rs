@@ -333,7 +333,7 @@ impl Pipeline<'_> {
         let catalog = MonitorCatalog {
             monitor: self.monitor,
             server: self.server,
-            transaction: self.transaction.map(|position| position.begin.xid),
+            transaction: self.transaction.map(|position| position.begin),
         };
         let (translator, outboxes) = (&mut self.translator, &mut *self.outboxes);
         let apply_schema = apply_relation(relation, translator, outboxes, self.selection, &catalog);

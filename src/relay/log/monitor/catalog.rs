@@ -4,7 +4,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
-use crate::model::{Relation, RelationId, TypeNames, Xid};
+use crate::model::{Begin, Lsn, Relation, RelationId, TypeNames, Xid};
 use crate::relay::log::relations::Catalog;
 use crate::source::postgres::{Database, Server, SourceError, TableFacts, TableHistories};
 
@@ -15,7 +15,7 @@ pub(super) struct CatalogRequest {
 }
 
 enum CatalogQuery {
-    Facts(Relation, TypeNames, Reply<TableFacts>),
+    Facts(Relation, TypeNames, Option<Lsn>, Reply<TableFacts>),
     Histories(Vec<RelationId>, Option<Xid>, Reply<TableHistories>),
 }
 
@@ -26,7 +26,7 @@ pub(in crate::relay::log) struct MonitorCatalog<'w> {
     pub(in crate::relay::log) monitor: &'w ServerMonitor,
     pub(in crate::relay::log) server: &'w Server,
     /// The stream's current transaction.
-    pub(in crate::relay::log) transaction: Option<Xid>,
+    pub(in crate::relay::log) transaction: Option<Begin>,
 }
 
 impl MonitorCatalog<'_> {
@@ -55,12 +55,14 @@ impl Catalog for MonitorCatalog<'_> {
         relation: &Relation,
         types: TypeNames,
     ) -> Result<TableFacts, SourceError> {
-        self.request(|reply| CatalogQuery::Facts(relation.clone(), types, reply))
+        let commit = self.transaction.map(|begin| begin.final_lsn);
+        self.request(|reply| CatalogQuery::Facts(relation.clone(), types, commit, reply))
             .await
     }
 
     async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError> {
-        self.request(|reply| CatalogQuery::Histories(tables, self.transaction, reply))
+        let xid = self.transaction.map(|begin| begin.xid);
+        self.request(|reply| CatalogQuery::Histories(tables, xid, reply))
             .await
     }
 }
@@ -71,11 +73,22 @@ impl MonitorTask {
         CatalogRequest { server, query_kind }: CatalogRequest,
     ) {
         match query_kind {
-            CatalogQuery::Facts(relation, types, reply) => {
-                let query = async move |database: &Database| {
-                    database.relation_facts(&relation, &types).await
+            CatalogQuery::Facts(relation, types, commit, reply) => {
+                let stream = self.current_stream.borrow().number;
+                let cache = self
+                    .facts_cache
+                    .take()
+                    .filter(|(number, _)| *number == stream);
+                let mut cache = cache.map(|(_, cache)| cache).unwrap_or_default();
+                let (source, outboxes) = (self.config.source.clone(), self.gaps.table_ids());
+                let query = async |database: &Database| {
+                    let facts = cache.get((database, &source), &outboxes, relation.id, commit);
+                    database
+                        .add_former_types(facts.await?, &relation, &types)
+                        .await
                 };
                 self.reply(&server, query, reply).await;
+                self.facts_cache = Some((stream, cache));
             }
             CatalogQuery::Histories(tables, transaction, reply) => {
                 let slot = self.config.source.slot.clone();

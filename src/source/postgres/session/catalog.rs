@@ -81,7 +81,17 @@ impl Database {
         relation: &Relation,
         names: &TypeNames,
     ) -> Result<TableFacts, SourceError> {
-        let mut facts = self.table_facts(relation.id).await?;
+        let facts = self.table_facts(relation.id).await?;
+        self.add_former_types(facts, relation, names).await
+    }
+
+    /// Completes a table's metadata with the types that only the stream still uses.
+    pub(crate) async fn add_former_types(
+        &self,
+        mut facts: TableFacts,
+        relation: &Relation,
+        names: &TypeNames,
+    ) -> Result<TableFacts, SourceError> {
         let oids = relation.columns.iter().map(|column| column.type_oid);
         let former_types = oids.filter(|oid| !facts.types.contains_key(oid)).collect();
         let former_types = self.user_types(former_types, names).await?;

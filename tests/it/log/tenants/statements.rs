@@ -1,7 +1,8 @@
 //! The number of statements does not depend on the number of tenants.
 
-use super::fixture::Tenants;
+use super::fixture::{Tenants, insert};
 use crate::support::services::{DedicatedPostgres, Services};
+use crate::support::topic;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn start_and_inspection_run_no_statement_per_tenant() {
@@ -36,4 +37,38 @@ async fn start_and_inspection_run_no_statement_per_tenant() {
         );
     }
     assert!(counts[0] > 0 && counts[1] < counts[0] + 10, "{counts:?}");
+}
+
+/// `JsonConverter` needs each table's defaults from the catalog.
+#[tokio::test(flavor = "multi_thread")]
+async fn backlog_of_many_tenants_needs_few_catalog_queries() {
+    const TENANTS: usize = 60;
+    let postgres = DedicatedPostgres::start_with(&["log_statement=all"]);
+    let mut tenants = Tenants::create(Services::shared().with_postgres(&postgres), TENANTS).await;
+    let converter = "org.apache.kafka.connect.json.JsonConverter";
+    tenants.setup.set("key.converter", converter);
+    assert_eq!(tenants.setup.start().await.stop().await, 0);
+    let inserts: Vec<String> = (0..TENANTS).map(|tenant| insert(tenant, 1, 1)).collect();
+    tenants.run(&inserts).await;
+    let start = postgres.log().len();
+    let _outboxd = tenants.setup.start().await;
+    tenants.database.wait_until_confirmed().await;
+    let log = postgres.log().split_off(start);
+    let is_one_table = |line: &&str| {
+        let array = line
+            .split_once("$1 = '{")
+            .and_then(|(_, rest)| rest.strip_suffix("}'"));
+        array.is_some_and(|array| array.parse::<u32>().is_ok())
+    };
+    let lookups = log.lines().filter(is_one_table).count();
+    assert!((1..TENANTS / 2).contains(&lookups), "{lookups}");
+
+    // A later transaction does not get the metadata that was read for the backlog.
+    let change = "ALTER TABLE t59.outbox ALTER aggregate_id SET DEFAULT 'new default';
+                  INSERT INTO t59.outbox VALUES (gen_random_uuid(), 'claim', NULL, 'T', '2');";
+    tenants.run(&[change.to_owned()]).await;
+    tenants.database.wait_until_confirmed().await;
+    let records = topic::read_all(&tenants.database.services.kafka, &tenants.topic());
+    assert_eq!(records.len(), TENANTS + 1);
+    assert!(records[TENANTS].key_text().contains("new default"));
 }
