@@ -111,6 +111,14 @@ impl Setup {
         self.connector.insert(key.to_owned(), value.into());
     }
 
+    /// Loads the connector's configuration as `outboxd run` would, with a sink that needs no broker.
+    pub fn load_config(&self) -> outboxd::config::AnyConfig {
+        let sink = ["outboxd.sink.type=null".to_owned()];
+        let environment = outboxd::config::Environment::default();
+        let loaded = outboxd::config::load(&self.write_connector_file(), None, &sink, &environment);
+        loaded.expect("a valid configuration").config
+    }
+
     /// Switches to polling and removes the options that apply only to WAL streaming.
     pub fn use_polling(&mut self) {
         self.connector.retain(|key, _| {

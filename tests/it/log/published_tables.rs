@@ -1,6 +1,6 @@
 //! outboxd lists a publication's tables as `pg_publication_tables` does.
 
-use outboxd::config::{self, AnyConfig, Environment};
+use outboxd::config::AnyConfig;
 use outboxd::source::postgres::Database;
 
 use crate::support::database::TestDatabase;
@@ -50,14 +50,7 @@ async fn tables_columns_and_filters_equal_the_servers_view() {
     database.execute(SCHEMA).await;
     let mut setup = Setup::new(&database);
     setup.set("table.include.list", r".*\.outbox");
-    let sink = ["outboxd.sink.type=null".to_owned()];
-    let loaded = config::load(
-        &setup.write_connector_file(),
-        None,
-        &sink,
-        &Environment::default(),
-    );
-    let AnyConfig::Postgres(config) = loaded.unwrap().config else {
+    let AnyConfig::Postgres(config) = setup.load_config() else {
         panic!("expected a PostgreSQL connector");
     };
     let source = &config.source;

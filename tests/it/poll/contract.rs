@@ -6,7 +6,7 @@ pub(crate) mod cases;
 mod memory;
 mod postgres;
 
-use outboxd::config::{self, AnyConfig, Environment};
+use outboxd::config::AnyConfig;
 use outboxd::model::Finding;
 use outboxd::source::poll::{
     Batch, Cursor, EventColumns, EventPlanner, PollSession, PollSource, PolledRow, Polling,
@@ -64,14 +64,7 @@ pub(crate) use contract_tests;
 pub(crate) fn load(mut setup: Setup) -> AnyConfig {
     setup.set("outboxd.source.mode", "poll");
     setup.set("outboxd.poll.max.attempts", &MAX_ATTEMPTS.to_string());
-    let sink = ["outboxd.sink.type=null".to_owned()];
-    let loaded = config::load(
-        &setup.write_connector_file(),
-        None,
-        &sink,
-        &Environment::default(),
-    );
-    loaded.expect("a valid configuration").config
+    setup.load_config()
 }
 
 /// An event planner that selects all columns and uses the fixture's id and key columns.
