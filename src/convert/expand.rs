@@ -2,12 +2,10 @@
 //!
 //! Implements `table.expand.json.payload` like Debezium's `JsonSchemaData`.
 
-use std::borrow::Cow;
-
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::{Data, Field, Kind, Schema};
+use super::{Data, Field, FieldNames, Kind, Schema};
 
 /// Options for JSON expansion. [`Default`] returns Debezium's defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,19 +36,6 @@ pub enum EmptyArrays {
     Ignore,
     /// The member becomes an empty array of strings.
     OptionalString,
-}
-
-/// The adjustment that turns member names into valid field names. A member whose name changes
-/// loses its value, as it does in Debezium.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum FieldNames {
-    /// Names are not adjusted.
-    #[default]
-    AsTheyAre,
-    /// Characters that are invalid in Avro are replaced with `_`.
-    Avro,
-    /// Underscores and characters that are invalid in Avro are replaced with `_uxxxx`.
-    AvroUnicode,
 }
 
 /// The reason a payload cannot be expanded and is sent as a string instead. The message never
@@ -85,7 +70,7 @@ const MAX_NUMBER_LENGTH: usize = 1000;
 /// The stack size for threads that convert events, matching the main thread's on Linux. Maximally
 /// nested JSON needs about 4 MB in an unoptimised build, but new threads default to 2 MB.
 pub(crate) const STACK_BYTES: usize = 8 * 1024 * 1024;
-/// The name of the outermost struct.
+/// The name of the outermost struct if the payload column has its default name.
 const ROOT_SCHEMA_NAME: &str = "payload";
 
 impl Expansion {
@@ -95,7 +80,17 @@ impl Expansion {
     /// Returns an error if the text cannot be expanded, including input that would crash Debezium's
     /// task. In every case, the payload is sent as a string instead.
     pub fn expand(&self, text: &str) -> Result<(Schema, Data), ExpansionError> {
-        self.expand_with_root(Some(ROOT_SCHEMA_NAME), text)
+        self.expand_named(ROOT_SCHEMA_NAME, text)
+    }
+
+    /// Like [`Self::expand`], for the payload in the column or field `name`, after which Debezium
+    /// names the outermost struct.
+    pub(crate) fn expand_named(
+        &self,
+        name: &str,
+        text: &str,
+    ) -> Result<(Schema, Data), ExpansionError> {
+        self.expand_with_root(Some(name), text)
     }
 
     /// Expands the content of a logical decoding message, whose members are the fields of an event
@@ -300,14 +295,14 @@ fn data(schema: &Schema, value: &Value) -> Result<Data, ExpansionError> {
 
 /// A JSON number, typed as Jackson parses it.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum JsonNumber {
+pub(super) enum JsonNumber {
     Int32(i64),
     Int64(i64),
     Float64(f64),
 }
 
 impl JsonNumber {
-    fn parse(text: &str) -> Result<Self, ExpansionError> {
+    pub(super) fn parse(text: &str) -> Result<Self, ExpansionError> {
         if text.len() > MAX_NUMBER_LENGTH {
             return Err(ExpansionError::NoJson);
         }
@@ -338,45 +333,6 @@ impl JsonNumber {
             Self::Int32(_) => Self::Int32(0),
             Self::Int64(_) => Self::Int64(0),
             Self::Float64(_) => Self::Float64(0.0),
-        }
-    }
-}
-
-impl FieldNames {
-    /// Adjusts a name like Debezium's `SchemaNameAdjuster`.
-    fn adjust(self, name: &str) -> Cow<'_, str> {
-        let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
-        match self {
-            Self::AsTheyAre => name.into(),
-            Self::Avro => {
-                let sanitized_chars = name.encode_utf16().map(|unit| {
-                    let c = char::from_u32(unit.into()).unwrap_or('\u{fffd}');
-                    if is_letter(c) || c.is_ascii_digit() {
-                        c
-                    } else {
-                        '_'
-                    }
-                });
-                let starts_with_digit = name.starts_with(|c: char| c.is_ascii_digit());
-                let prefix = starts_with_digit.then_some('_');
-                prefix
-                    .into_iter()
-                    .chain(sanitized_chars)
-                    .collect::<String>()
-                    .into()
-            }
-            Self::AvroUnicode => {
-                let mut adjusted_name = String::new();
-                for (index, unit) in name.encode_utf16().enumerate() {
-                    match char::from_u32(unit.into()) {
-                        Some(c) if c.is_ascii_alphabetic() || index > 0 && c.is_ascii_digit() => {
-                            adjusted_name.push(c);
-                        }
-                        _ => adjusted_name.push_str(&format!("_u{unit:04x}")),
-                    }
-                }
-                adjusted_name.into()
-            }
         }
     }
 }

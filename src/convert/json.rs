@@ -87,7 +87,7 @@ fn push_schema(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: J
     out.push(b'}');
 }
 
-fn push_separator(out: &mut Vec<u8>, index: usize) {
+pub(super) fn push_separator(out: &mut Vec<u8>, index: usize) {
     if index > 0 {
         out.push(b',');
     }
@@ -156,7 +156,7 @@ pub(super) fn push_data(
 }
 
 /// Appends a float, quoting NaN and infinities (Jackson's `QUOTE_NON_NUMERIC_NUMBERS`).
-fn push_float(out: &mut Vec<u8>, text: &str) {
+pub(super) fn push_float(out: &mut Vec<u8>, text: &str) {
     let is_number = text.ends_with(|c: char| c.is_ascii_digit());
     let quote: &[u8] = if is_number { b"" } else { b"\"" };
     for part in [quote, text.as_bytes(), quote] {
@@ -200,9 +200,18 @@ pub(super) fn push_text_map(out: &mut Vec<u8>, entries: &[(String, Data)]) {
 /// the Basic Multilingual Plane use surrogate pairs such as `\uD83D\uDE00`. Apart from `"` and `\`,
 /// all other characters are written unchanged.
 pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
+    push_string_escaping(out, text, |byte| is_escaped_ascii(byte) || byte >= 0xf0);
+}
+
+/// Appends `text` as a JSON string, escaping the characters whose first byte satisfies the predicate.
+pub(super) fn push_string_escaping(
+    out: &mut Vec<u8>,
+    text: &str,
+    needs_escape: impl Fn(u8) -> bool,
+) {
     out.push(b'"');
     let mut rest = text;
-    while let Some(index) = rest.bytes().position(needs_escape) {
+    while let Some(index) = rest.bytes().position(&needs_escape) {
         // `at` is on a character boundary, so the split cannot panic.
         let (run, remainder) = rest.split_at(index);
         out.extend_from_slice(run.as_bytes());
@@ -216,9 +225,9 @@ pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Returns `true` if a character that starts with `byte` must be escaped.
-fn needs_escape(byte: u8) -> bool {
-    byte < 0x20 || byte == b'"' || byte == b'\\' || byte >= 0xf0
+/// Returns `true` if JSON requires an escape for this byte.
+pub(super) fn is_escaped_ascii(byte: u8) -> bool {
+    byte < 0x20 || byte == b'"' || byte == b'\\'
 }
 
 fn push_escaped(out: &mut Vec<u8>, c: char) {

@@ -5,6 +5,8 @@
 //! A [`Converter`] is selected by the configuration. An [`Encoder`] binds a converter to one column
 //! and precomputes the output that is the same for every event.
 
+#[allow(dead_code, unused_imports, reason = "not yet used by the translator")]
+pub(crate) mod avro;
 mod bytes;
 mod calendar;
 mod column;
@@ -17,6 +19,7 @@ mod java_float;
 mod java_hash;
 mod json;
 mod literal;
+mod names;
 mod schema;
 mod text;
 
@@ -31,8 +34,9 @@ pub use data::Data;
 pub use decimal::Decimal;
 pub use encoder::{ConvertError, Encoder, Piece};
 pub(crate) use expand::STACK_BYTES;
-pub use expand::{EmptyArrays, Expansion, ExpansionError, FieldNames, NullMembers};
+pub use expand::{EmptyArrays, Expansion, ExpansionError, NullMembers};
 pub use literal::literal;
+pub use names::FieldNames;
 pub use schema::{Field, Kind, Schema};
 
 // Aliases for names from earlier releases.

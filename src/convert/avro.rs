@@ -1,0 +1,37 @@
+//! Avro schemas and binary encoding, as in Confluent's and Apicurio's `AvroConverter`.
+//!
+//! An encoder appends the body of a key or value to a buffer, and returns the [`AvroSchema`] that
+//! the converter would register for it. It writes no schema ID and knows no registry. Equal schemas
+//! are usually the same `Arc`, and are cheap to hash and compare in any case.
+//!
+//! | Input | Encoder |
+//! |---|---|
+//! | A column, such as the key | [`ColumnEncoder`] |
+//! | A row's payload, possibly expanded or in an envelope | [`PayloadEncoder`] |
+//! | Any other value, such as a heartbeat or a logical message | [`DataEncoder`] |
+//!
+//! If the converter uses a schema from the registry instead of its own, a [`Transcoder`] rewrites
+//! the body for that schema. [`ParsedSchema`] decodes a body for display.
+
+mod binary;
+mod cache;
+mod compatibility;
+mod decode;
+mod derive;
+mod encoder;
+mod error;
+mod names;
+mod options;
+mod parsed;
+mod payload;
+mod schema;
+mod shape;
+mod transcode;
+
+pub(crate) use encoder::{ColumnEncoder, DataEncoder};
+pub(crate) use error::AvroError;
+pub(crate) use options::{Flavour, Options};
+pub(crate) use parsed::ParsedSchema;
+pub(crate) use payload::{EncodedPayload, EnvelopeColumn, PayloadEncoder};
+pub(crate) use schema::AvroSchema;
+pub(crate) use transcode::Transcoder;
