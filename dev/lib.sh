@@ -20,6 +20,10 @@ AIOHTTP_VERSION=3.14.5
 # Microsoft's T-SQL parsers are part of mssql-cli. The other packages run .NET code from Python.
 TSQL_PACKAGES=(mssql-cli==1.0.0 dotnetcore2==3.1.23 pythonnet==3.2.1 clr-loader==0.3.1 cffi==2.1.1 pycparser==3.12)
 ARTEMIS_VERSION=2.40.0
+# Apicurio Registry and its Avro converter. Maven Central has no executable build of version 3.
+APICURIO_VERSION=2.6.13.Final
+# Confluent's Python client, whose deserializer reads outboxd's Avro records.
+CONFLUENT_KAFKA_VERSION=2.16.1
 # dev/install has the checksums of these three.
 HELM_VERSION=4.2.0
 KUSTOMIZE_VERSION=5.8.1
@@ -46,6 +50,9 @@ SERVICE_BUS="$CACHE/servicebus-$AZURE_SERVICEBUS_VERSION"
 COSMOS="$CACHE/cosmos-$AZURE_COSMOS_VERSION"
 TSQL_PARSERS="$CACHE/tsql-parsers-$(cksum <<<"${TSQL_PACKAGES[*]}" | cut -d ' ' -f 1)"
 ARTEMIS_JARS="$CACHE/artemis-$ARTEMIS_VERSION"
+REGISTRY="$CACHE/apicurio-registry-$APICURIO_VERSION"
+AVRO_PLUGINS="$CACHE/apicurio-converter-$APICURIO_VERSION"
+AVRO_CLIENT="$CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION"
 HELM="$CACHE/helm-$HELM_VERSION"
 KUSTOMIZE="$CACHE/kustomize-$KUSTOMIZE_VERSION"
 ACTIONLINT="$CACHE/actionlint-$ACTIONLINT_VERSION"

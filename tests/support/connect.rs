@@ -16,9 +16,18 @@ pub struct ConnectWorker {
 impl ConnectWorker {
     /// Starts a worker that stores its internal topics on `kafka`. Downloads Debezium if needed.
     pub fn start(kafka: &DedicatedKafka) -> Self {
+        Self::start_with(kafka, &[])
+    }
+
+    /// Starts a worker that also has Apicurio's Avro converter.
+    pub fn start_with_avro(kafka: &DedicatedKafka) -> Self {
+        Self::start_with(kafka, &["avro"])
+    }
+
+    fn start_with(kafka: &DedicatedKafka, arguments: &[&str]) -> Self {
         let dir = scratch_dir("connect");
         let start = ["start", dir.to_str().unwrap(), &kafka.address()];
-        let port = run_dev_script("connect", &start);
+        let port = run_dev_script("connect", &[&start, arguments].concat());
         Self {
             dir,
             address: format!("127.0.0.1:{port}"),

@@ -19,6 +19,7 @@ pub mod polled;
 mod printed_tsql;
 pub mod prometheus;
 pub mod proxy;
+pub mod registry;
 pub mod runbook;
 pub mod second_slot;
 pub mod service_bus;

@@ -58,7 +58,7 @@ pub fn postgres_version() -> u32 {
     version.parse().expect("parse the major version")
 }
 
-fn required_env(name: &str) -> String {
+pub(super) fn required_env(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| {
         panic!("{name} is not set: these tests need services; run them with `make it T=name`, or prefix the command with `dev/with-services`")
     })
