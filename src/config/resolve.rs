@@ -100,7 +100,7 @@ pub(super) fn resolve(
     }
     let expansion = router::expansion(reader, transforms.router_alias());
     let convert = converters::options(reader);
-    schemas::check(reader, convert.as_ref(), router.as_ref());
+    schemas::check(reader, convert.as_ref());
     let heartbeat =
         heartbeat::options(reader, topic_prefix.as_deref(), is_server, convert.as_ref());
     let topic_map = topic_map(reader);

@@ -19,12 +19,12 @@ mod java_float;
 mod java_hash;
 mod json;
 mod literal;
-mod names;
 mod schema;
 mod text;
 
 use std::fmt;
 
+pub use crate::model::name_adjustment::FieldNames;
 pub use calendar::unix_micros;
 pub(crate) use column::DefaultExpression;
 pub use column::{
@@ -36,7 +36,6 @@ pub use encoder::{ConvertError, Encoder, Piece};
 pub(crate) use expand::STACK_BYTES;
 pub use expand::{EmptyArrays, Expansion, ExpansionError, NullMembers};
 pub use literal::literal;
-pub use names::FieldNames;
 pub use schema::{Field, Kind, Schema};
 
 // Aliases for names from earlier releases.

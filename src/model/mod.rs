@@ -14,6 +14,7 @@ mod json_path;
 mod key_source;
 mod lsn;
 mod name;
+pub(crate) mod name_adjustment;
 mod name_list;
 mod outbox;
 mod pattern_list;

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Options, Place, Placement};
+use crate::model::name_adjustment::FieldNames;
 use crate::model::{Column, Relation, find_common_name};
 
 /// Flags indicating which columns are unconfigured and should be detected by name in each table.
@@ -70,11 +71,13 @@ impl Options {
     /// Returns the options with unconfigured columns detected from `table`. If the table has no key
     /// column, the event id is used as the key.
     pub(crate) fn with_detected_columns(&self, table: &Relation) -> Cow<'_, Self> {
-        if self.unnamed == AutoDetect::default() {
+        let adjustment = self.message().adjustments.columns;
+        if self.unnamed == AutoDetect::default() && adjustment == FieldNames::AsTheyAre {
             return Cow::Borrowed(self);
         }
         let detected = CommonColumns::detect(&table.columns);
         let mut options = self.clone();
+        options.restore_column_names(&table.columns, adjustment);
         let event_type = detected.event_type;
         let set = |should_detect: bool, detected: Option<String>, column: &mut String| {
             if let (true, Some(name)) = (should_detect, detected) {
@@ -99,5 +102,29 @@ impl Options {
             });
         }
         Cow::Owned(options)
+    }
+
+    /// Replaces adjusted column names, by which Debezium's router knows the columns, with the
+    /// table's own.
+    fn restore_column_names(&mut self, columns: &[Column], adjustment: FieldNames) {
+        let required = [
+            &mut self.id_column,
+            &mut self.key_column,
+            &mut self.payload_column,
+            &mut self.route_column,
+        ];
+        let optional = (self.timestamp_column.iter_mut()).chain(&mut self.version_column);
+        let placed = self.placements.iter_mut().map(|it| &mut it.column);
+        for name in required.into_iter().chain(optional).chain(placed) {
+            let exact = columns.iter().find(|it| it.name == *name);
+            let adjusted = || {
+                columns
+                    .iter()
+                    .find(|it| adjustment.adjust(&it.name) == *name)
+            };
+            if let Some(column) = exact.or_else(adjusted) {
+                name.clone_from(&column.name);
+            }
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The `outboxd.message.*` options, which override parts of the event router's options.
 
 use super::{Options, Selector, TopicTemplate};
+use crate::model::name_adjustment::NameAdjustments;
 use crate::model::{KeySource, Naming};
 
 /// The message options. `None` leaves that part of the record to the event router.
@@ -10,6 +11,7 @@ pub(crate) struct MessageOptions {
     pub(crate) key: Option<MessageKey>,
     pub(crate) value: Option<Selector>,
     pub(crate) headers: Option<Selector>,
+    pub(crate) adjustments: NameAdjustments,
     /// The rules for routed topic names.
     pub(crate) naming: Naming,
     /// The source of message IDs, if the sink has them.

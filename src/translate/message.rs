@@ -243,7 +243,7 @@ impl MessageOutbox {
             return None;
         }
         if let (Some(expansion), Some(text)) = (&self.expansion, text) {
-            match expansion.expand(text) {
+            match expansion.expand_named(self.router.part_columns().payload.0, text) {
                 Ok(expanded_payload) => return Some(expanded_payload),
                 Err(reason) => warn_expansion_failed(
                     || message.outbox(),

@@ -95,7 +95,10 @@ impl OutboxTableBuilder<'_> {
         let plan = self.router.plan(relation)?;
         let converters = self.converters;
         let column = |index| self.columns(relation, facts).column(index);
+        let adjustments = self.router.options().message().adjustments;
         let source = self.source_topics.topic(self.topic_prefix, &relation.table);
+        let source = adjustments.adjust_schema(&source);
+        let field_name = |index| (adjustments.columns.adjust(&column_name(relation, index))).into();
         let headers = plan.headers().iter();
         let envelope = self.envelope(relation, facts, &plan, &source)?;
         if envelope.is_some() {
@@ -133,6 +136,7 @@ impl OutboxTableBuilder<'_> {
                 &converters.value,
                 payload,
                 PayloadOptions {
+                    name: field_name(plan.payload_column()),
                     tombstone_on_empty: self.router.options().tombstone_on_empty,
                     expansion: self.expansion,
                     envelope,
@@ -150,7 +154,7 @@ impl OutboxTableBuilder<'_> {
                 headers.map(|header| header.name.clone()).collect(),
             )?,
             without_defaults: None,
-            old_key: OldKey::new(relation, key_fields.collect(), &source),
+            old_key: OldKey::new(key_fields.collect(), field_name, &source),
             partition: plan
                 .partition_column()
                 .map(|index| partition(relation, index, column(index)?))
@@ -324,9 +328,13 @@ impl OutboxTable {
 }
 
 impl OldKey {
-    fn new(relation: &Relation, columns: Vec<(usize, Column)>, source: &str) -> Self {
+    fn new(
+        columns: Vec<(usize, Column)>,
+        field_name: impl Fn(usize) -> Arc<str>,
+        source: &str,
+    ) -> Self {
         let fields = columns.iter().map(|(index, column)| Field {
-            name: column_name(relation, *index).into(),
+            name: field_name(*index),
             schema: column.schema().clone(),
         });
         let mut schema = Schema::required(Kind::Struct(fields.collect()));

@@ -1,6 +1,7 @@
 //! Encodes event payloads, with optional JSON expansion, envelopes and tombstones.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::envelope::{Envelope, EnvelopeNames};
@@ -22,6 +23,7 @@ pub(crate) struct PayloadEncoder {
 struct PayloadProcessing {
     converter: Converter,
     column: Column,
+    name: Arc<str>,
     tombstone_on_empty: bool,
     expansion: Option<Expansion>,
     envelope: Option<Envelope>,
@@ -29,6 +31,8 @@ struct PayloadProcessing {
 
 /// Options for payload processing.
 pub(crate) struct PayloadOptions {
+    /// The name of the payload column, which an expanded payload's schema takes.
+    pub(crate) name: Arc<str>,
     pub(crate) tombstone_on_empty: bool,
     pub(crate) expansion: Option<Expansion>,
     pub(crate) envelope: Option<Envelope>,
@@ -50,6 +54,7 @@ impl PayloadEncoder {
         options: PayloadOptions,
     ) -> Self {
         let PayloadOptions {
+            name,
             tombstone_on_empty,
             expansion,
             envelope,
@@ -59,6 +64,7 @@ impl PayloadEncoder {
         let processing = (!is_plain).then(|| PayloadProcessing {
             converter: converter.clone(),
             column,
+            name,
             tombstone_on_empty,
             expansion,
             envelope,
@@ -149,7 +155,7 @@ impl PayloadProcessing {
             _ => return None,
         };
         let reason = if self.column.schema().kind == Kind::String {
-            match expansion.expand(text) {
+            match expansion.expand_named(&self.name, text) {
                 Ok(expanded_payload) => return Some(expanded_payload),
                 Err(reason) => reason.to_string(),
             }

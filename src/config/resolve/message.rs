@@ -45,6 +45,7 @@ pub(super) fn options(
     });
     let id = super::servicebus::message_id(reader);
     Some(MessageOptions {
+        adjustments: super::schemas::adjustments(reader)?,
         topic: topic?,
         key: key?,
         value: value?,

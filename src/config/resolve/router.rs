@@ -4,7 +4,7 @@ use super::ConfigReader;
 use super::lists::name_filter;
 use super::message::is_router_optional;
 use super::polling::MODE;
-use crate::convert::{EmptyArrays, Expansion, FieldNames, NullMembers};
+use crate::convert::{EmptyArrays, Expansion, NullMembers};
 use crate::router::{
     AutoDetect, MissingColumn, OnUpdate, Options, Place, TopicRoute, TopicRouteError,
     parse_placements,
@@ -137,14 +137,7 @@ pub(super) fn expansion(
             ("optional_string", Ok(EmptyArrays::OptionalString)),
         ],
     );
-    let field_names = reader.choice(
-        &key("field.name.adjustment.mode"),
-        &[
-            ("none", Ok(FieldNames::AsTheyAre)),
-            ("avro", Ok(FieldNames::Avro)),
-            ("avro_unicode", Ok(FieldNames::AvroUnicode)),
-        ],
-    );
+    let field_names = super::schemas::adjustment(reader, &key("field.name.adjustment.mode"));
     let expansion = Expansion {
         null_members: null_members?,
         empty_arrays: empty_arrays?,

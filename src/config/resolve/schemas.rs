@@ -1,15 +1,30 @@
-//! Rejects unsupported options that would change the emitted schemas.
+//! Resolves the options that change the emitted schemas, and rejects the unsupported ones.
 
 use super::ConfigReader;
-use crate::convert::{self, Converter};
-use crate::router::{self, Place};
+use crate::convert::{self, Converter, FieldNames};
+use crate::model::name_adjustment::NameAdjustments;
+
+/// Resolves the connector's name adjustment modes.
+pub(super) fn adjustments(reader: &mut ConfigReader<'_>) -> Option<NameAdjustments> {
+    let schemas = adjustment(reader, "schema.name.adjustment.mode");
+    let columns = adjustment(reader, "field.name.adjustment.mode");
+    Some(NameAdjustments {
+        schemas: schemas?,
+        columns: columns?,
+    })
+}
+
+pub(super) fn adjustment(reader: &mut ConfigReader<'_>, key: &str) -> Option<FieldNames> {
+    let modes = [
+        ("none", Ok(FieldNames::AsTheyAre)),
+        ("avro", Ok(FieldNames::Avro)),
+        ("avro_unicode", Ok(FieldNames::AvroUnicode)),
+    ];
+    reader.choice(key, &modes)
+}
 
 /// Rejects schema-changing options if a converter writes schemas. Otherwise they have no effect.
-pub(super) fn check(
-    reader: &mut ConfigReader<'_>,
-    converters: Option<&convert::Options>,
-    router: Option<&router::Options>,
-) {
+pub(super) fn check(reader: &mut ConfigReader<'_>, converters: Option<&convert::Options>) {
     let Some(convert::Options {
         key, value, header, ..
     }) = converters
@@ -23,10 +38,6 @@ pub(super) fn check(
             ("datatype.propagate.source.type", ""),
             ("include.schema.comments", "false"),
         ]);
-    }
-    let mut placements = router.iter().flat_map(|router| &router.placements);
-    if writes_schemas(value) && placements.any(|placement| placement.place == Place::Envelope) {
-        keys.push(("schema.name.adjustment.mode", "none"));
     }
     for (key, default) in keys {
         let configured = reader.configured_value(key).filter(|text| !text.is_empty());

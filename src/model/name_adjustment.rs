@@ -16,9 +16,25 @@ pub enum FieldNames {
     AvroUnicode,
 }
 
+/// The connector's adjustments, which apply to the names of tables and columns.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct NameAdjustments {
+    /// `schema.name.adjustment.mode`
+    pub(crate) schemas: FieldNames,
+    /// `field.name.adjustment.mode`
+    pub(crate) columns: FieldNames,
+}
+
+impl NameAdjustments {
+    /// Adjusts the name of a schema, whose parts are separated by dots.
+    pub(crate) fn adjust_schema(self, name: &str) -> Cow<'_, str> {
+        (self.schemas).adjust_keeping(name, |c| c.is_ascii_digit() || c == '.')
+    }
+}
+
 impl FieldNames {
     /// Adjusts the name of a field.
-    pub(super) fn adjust(self, name: &str) -> Cow<'_, str> {
+    pub(crate) fn adjust(self, name: &str) -> Cow<'_, str> {
         self.adjust_keeping(name, |c| c.is_ascii_digit())
     }
 
@@ -44,5 +60,29 @@ impl FieldNames {
             }
         }
         adjusted.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schema_names_keep_their_dots() {
+        for (schemas, expected) in [
+            (FieldNames::AsTheyAre, "1my-shop.out_box.2"),
+            (FieldNames::Avro, "_1my_shop.out_box.2"),
+            (FieldNames::AvroUnicode, "_u0031my_u002dshop.out_u005fbox.2"),
+        ] {
+            let columns = FieldNames::AsTheyAre;
+            let adjustments = NameAdjustments { schemas, columns };
+            assert_eq!(adjustments.adjust_schema("1my-shop.out_box.2"), expected);
+        }
+    }
+
+    #[test]
+    fn unicode_escapes_have_as_many_digits_as_in_debezium() {
+        let adjusted = FieldNames::AvroUnicode.adjust("\té č日");
+        assert_eq!(adjusted, "_u009_u00e9_u0020_u10d_u65e5");
     }
 }
