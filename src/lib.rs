@@ -29,6 +29,7 @@ pub mod config;
 pub mod convert;
 pub mod model;
 pub mod ops;
+mod registry;
 pub mod relay;
 pub mod router;
 pub mod sink;

@@ -126,10 +126,11 @@ async fn check_with_sink(
     };
     let ((mut findings, route_values), brokers) = tokio::join!(database, brokers);
     let has_topics = brokers.is_some() || matches!(config.sink, SinkOptions::ServiceBus(_));
+    let (topics, routing_findings) = findings::topics(&config.router, &route_values);
+    findings.extend(findings::check_registries(config, &topics).await);
     if !has_topics {
         return findings;
     }
-    let (topics, routing_findings) = findings::topics(&config.router, &route_values);
     findings.extend(routing_findings);
     if let Some(inspection) = brokers {
         findings.extend(findings::check_broker(&inspection, &topics));

@@ -41,10 +41,11 @@ fn check_known_option(
     option: &OptionRow,
     report: &mut ConfigReport,
 ) {
+    let effect = option.effect_in(raw, key);
     let key = &raw.display_key(key);
     let is_set = !entry.text().trim().is_empty();
     let is_non_default = is_set && !option.is_default(entry.text());
-    let status = match option.effect(raw.source()) {
+    let status = match effect {
         Effect::Status(status) => status,
         Effect::Ignored {
             reason,
@@ -148,8 +149,13 @@ fn report_unknown_key(
             Some((cause, fix)) => format!("{cause}; {fix}"),
             None => format!("did you mean {}?", raw.dialect().spell_key(&suggestion)),
         };
-        let suggestion = options::find(&suggestion, layer, alias).map(|option| option.status);
-        match suggestion {
+        let status = options::find(&suggestion, layer, alias).map(|option| {
+            match option.effect_in(raw, &suggestion) {
+                Effect::Ignored { .. } if option.is_avro() => Status::NoEffect(""),
+                _ => option.status,
+            }
+        });
+        match status {
             // The correctly spelt key would have no effect either.
             Some(Status::NoEffect(_) | Status::Better(_) | Status::Renamed(_)) => {
                 let message = "unknown option, which has no effect";

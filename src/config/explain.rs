@@ -185,7 +185,7 @@ fn explain_entry(
             (PropertyStatus::NoEffect, "this key is a comment".to_owned())
         }
         (None, None) => (PropertyStatus::Unknown, "this option is ignored".to_owned()),
-        (None, Some(row)) => match (row.effect(raw.source()), overriding) {
+        (None, Some(row)) => match (row.effect_in(raw, key), overriding) {
             (_, Some(option)) => (PropertyStatus::NoEffect, format!("{option} is set")),
             (effect, None) if is_supported_default(row, &effect, entry) => {
                 (PropertyStatus::Honoured, String::new())

@@ -58,7 +58,7 @@ pub(crate) use load_all::check_conflicts;
 pub use load_all::load_all;
 pub use report::ConfigFinding as Finding;
 
-use crate::model::{TableName, TopicName};
+use crate::model::{AvroConverter, AvroConverters, TableName, TopicName};
 use crate::sink::SinkOptions;
 use crate::source::cosmos::CosmosOptions;
 use crate::source::postgres::SourceOptions;
@@ -145,7 +145,8 @@ pub struct Common {
     /// The settings for decoding logical decoding messages into event fields
     /// (`DecodeLogicalDecodingMessageContent`).
     pub decoding: convert::Expansion,
-    /// The converters that serialise records.
+    /// The converters that serialise records. An Avro converter appears as JSON with schemas;
+    /// [`Self::converters`] names the actual ones.
     pub convert: convert::Options,
     /// The values of Debezium's context headers, or `None` to omit them
     /// (`extended.headers.enabled`).
@@ -411,7 +412,19 @@ impl Common {
         let convert::Options {
             key, value, header, ..
         } = &self.convert;
+        let describe = |converter, avro: Option<&AvroConverter>| match avro {
+            None => format!("{converter}"),
+            Some(avro) if avro.is_delegate => format!("BinaryDataConverter (delegate: {avro})"),
+            Some(avro) => avro.to_string(),
+        };
+        let key = describe(key, self.avro().key.as_deref());
+        let value = describe(value, self.avro().value.as_deref());
         format!("key: {key}; value: {value}; headers: {header}")
+    }
+
+    /// Returns the Avro converters, which take precedence over those in [`Self::convert`].
+    pub(crate) fn avro(&self) -> &AvroConverters {
+        &self.transforms.avro
     }
 }
 

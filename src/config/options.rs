@@ -1,10 +1,13 @@
 //! The table of known options, and lookup by key.
 
+pub(super) mod avro;
 mod row;
+mod rows;
 mod table;
 
 pub(super) use row::{Effect, OptionRow, source_names};
-pub(super) use table::{MESSAGE_DECODER, ROWS};
+pub(super) use rows::ROWS;
+pub(super) use table::MESSAGE_DECODER;
 
 use serde::Serialize;
 
@@ -102,9 +105,14 @@ pub(super) fn find(key: &str, layer: Layer, alias: Option<&str>) -> Option<&'sta
         ],
     };
     let rows_in = |section| ROWS.iter().filter(move |option| option.section == section);
-    sections.into_iter().find_map(|section| {
-        let exact_match = rows_in(section).find(|option| option.key == rest);
-        exact_match.or_else(|| rows_in(section).find(|option| option.matches_wildcard(rest)))
+    let find_in = |section, name: &str| {
+        let exact_match = rows_in(section).find(|option| option.key == name);
+        exact_match.or_else(|| rows_in(section).find(|option| option.matches_wildcard(name)))
+    };
+    let row = sections.into_iter().find_map(|it| find_in(it, rest));
+    row.or_else(|| {
+        let name = rest.strip_prefix(avro::DELEGATE)?;
+        find_in(section?, name).filter(|row| row.is_avro())
     })
 }
 
@@ -190,7 +198,7 @@ pub(super) fn candidates(layer: Layer, alias: Option<&str>) -> impl Iterator<Ite
 
 /// Returns whether the key's value may be a secret, such as a password, token or key material.
 pub(super) fn is_secret(key: &str) -> bool {
-    const SECRET_MARKERS: [&str; 15] = [
+    const SECRET_MARKERS: [&str; 17] = [
         "pass",
         "pwd",
         "secret",
@@ -206,6 +214,8 @@ pub(super) fn is_secret(key: &str) -> bool {
         "oauthbearer.config",
         "user.info",
         "login.command",
+        "request.header",
+        "client-key",
     ];
     let key = key.to_ascii_lowercase();
     SECRET_MARKERS.iter().any(|marker| key.contains(marker))
@@ -307,12 +317,13 @@ mod tests {
                 option.key
             );
             assert!(option.meaning.ends_with('.'), "{}", option.key);
-            // A misspelt key would count as honoured if it matched a wildcard. The two exceptions
-            // are topic settings, which only the broker can validate, and user-named providers.
+            // A misspelt key would count as honoured if it matched a wildcard. The exceptions are
+            // topic settings, which only the broker can validate, and names that the user chooses.
             assert!(
                 !option.key.ends_with(".*")
                     || option.status != Status::Honoured
-                    || ["topic.creation.*", "config.providers.*"].contains(&option.key),
+                    || ["topic.creation.*", "config.providers.*"].contains(&option.key)
+                    || option.key.contains(".request.header"),
                 "{}",
                 option.key
             );

@@ -40,7 +40,15 @@ pub(super) fn resolve(raw: &mut RawConfig, environment: &Environment, report: &m
     }
     // Debezium Server expressions are already expanded, so any remaining ones are literal.
     let has_variables = raw.dialect() == Dialect::Connect;
+    let unused_keys: Vec<String> = (raw.iter().filter(|(_, entry)| entry.text().contains('$')))
+        .filter(|(key, _)| options::avro::is_unused_option(raw, key))
+        .map(|(key, _)| key.to_owned())
+        .collect();
     for (key, entry) in raw.iter_mut().filter(|(_, entry)| entry.is_usable()) {
+        if unused_keys.iter().any(|unused| unused == key) {
+            entry.hide();
+            continue;
+        }
         if has_variables && may_contain_placeholder(key, entry) {
             expand_placeholder(key, entry, environment, report);
         }

@@ -136,7 +136,10 @@ impl RawConfig {
     /// options that have an effect.
     pub(super) fn report_invalid(&self, report: &mut ConfigReport) {
         for (key, entry) in &self.entries {
-            let is_needed = || options::has_effect(key, entry.origin().layer());
+            let is_needed = || {
+                options::has_effect(key, entry.origin().layer())
+                    && !options::avro::is_unused_option(self, key)
+            };
             if let Some((message, remedy)) = &entry.error
                 && (!entry.is_unknown() || key.starts_with("outboxd.") || is_needed())
             {

@@ -1,5 +1,6 @@
 //! The second configuration stage, which resolves raw keys to typed options for each module.
 
+mod avro;
 mod cleanup;
 mod connection_string;
 mod converters;
@@ -100,6 +101,7 @@ pub(super) fn resolve(
     }
     let expansion = router::expansion(reader, transforms.router_alias());
     let convert = converters::options(reader);
+    let avro = avro::converters(reader);
     schemas::check(reader, convert.as_ref());
     let heartbeat =
         heartbeat::options(reader, topic_prefix.as_deref(), is_server, convert.as_ref());
@@ -144,6 +146,7 @@ pub(super) fn resolve(
         chain = Arc::new(chain.with_topic_map(map));
     }
     Arc::make_mut(&mut chain).set_naming(naming(reader));
+    Arc::make_mut(&mut chain).avro = avro?;
     let topic_prefix = topic_prefix?;
     let logical_name = topic_prefix.clone();
     let common = Common {

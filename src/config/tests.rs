@@ -1,6 +1,7 @@
 //! Tests for loading configurations, and their shared fixtures.
 
 mod advice;
+mod avro;
 mod azure;
 mod containers;
 mod cosmos;

@@ -32,6 +32,6 @@ pub(crate) use encoder::{ColumnEncoder, DataEncoder};
 pub(crate) use error::AvroError;
 pub(crate) use options::{Flavour, Options};
 pub(crate) use parsed::ParsedSchema;
-pub(crate) use payload::{EncodedPayload, EnvelopeColumn, PayloadEncoder};
+pub(crate) use payload::{EnvelopeColumn, PayloadEncoder};
 pub(crate) use schema::AvroSchema;
 pub(crate) use transcode::Transcoder;

@@ -12,6 +12,7 @@ mod time;
 pub(crate) use default::DefaultExpression;
 pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMode};
 
+use super::avro::AvroError;
 use super::bytes::decode_bytea;
 use super::{ConvertError, Converter, Data, Kind, Schema};
 use crate::model::{ColumnType, TypeName, TypeOid, UserType};
@@ -55,6 +56,13 @@ pub(super) enum ValueParser {
 #[error(transparent)]
 pub struct UnsupportedType(TypeProblem);
 
+impl UnsupportedType {
+    /// Creates the error for a column that has no Avro schema.
+    pub(crate) fn in_avro(error: AvroError) -> Self {
+        Self(TypeProblem::Avro(error))
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 enum TypeProblem {
     #[error(
@@ -62,6 +70,8 @@ enum TypeProblem {
          or jsonb on insert"
     )]
     NoSchema(String),
+    #[error(transparent)]
+    Avro(AvroError),
     #[error("{option} requires a column of type {types}")]
     Unsuitable {
         option: &'static str,

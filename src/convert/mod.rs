@@ -5,7 +5,6 @@
 //! A [`Converter`] is selected by the configuration. An [`Encoder`] binds a converter to one column
 //! and precomputes the output that is the same for every event.
 
-#[allow(dead_code, unused_imports, reason = "not yet used by the translator")]
 pub(crate) mod avro;
 mod bytes;
 mod calendar;
@@ -19,6 +18,7 @@ mod java_float;
 mod java_hash;
 mod json;
 mod literal;
+mod registered;
 mod schema;
 mod text;
 

@@ -1,5 +1,6 @@
 //! Types shared by all other modules, with no dependency on I/O, tokio or rdkafka.
 
+mod avro;
 mod capture;
 mod class;
 mod client_statistics;
@@ -35,6 +36,11 @@ mod transaction;
 mod type_oid;
 mod uuid_text;
 
+pub(crate) use avro::{
+    AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
+    RegistryOptions, SchemaDefinition, SchemaRejection, SchemaRequest, SchemaSelection, Subject,
+    SubjectNaming, SubjectStrategy,
+};
 pub use capture::CaptureView;
 pub use class::ErrorClass;
 pub use client_statistics::{BrokerStatistics, ClientStatistics};

@@ -6,7 +6,7 @@ mod substitution;
 use std::collections::BTreeMap;
 
 use super::health::ConnectorHealthState;
-use crate::model::shell_word;
+use crate::model::{RegistryOptions, shell_word};
 
 pub(super) use page::routes;
 
@@ -42,6 +42,8 @@ pub struct Runbook {
 }
 
 impl Runbook {
+    pub(crate) const SCHEMA_REGISTRY: &str = "schema-registry";
+
     /// Looks up a page by name or alias, ignoring any `.md` suffix. Returns the index if `name` is
     /// `None`.
     pub fn find(name: Option<&str>) -> Option<Self> {
@@ -118,6 +120,9 @@ impl Runbook {
     pub fn select_for_reason(reason: &str) -> &'static str {
         if reason.contains(Self::TABLE_LOCKED) {
             return "polling-behind";
+        }
+        if reason.contains(RegistryOptions::NOUN) {
+            return Self::SCHEMA_REGISTRY;
         }
         if reason.contains("PostgreSQL is not responding") {
             return "database-unavailable";

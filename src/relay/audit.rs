@@ -23,6 +23,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use find::{Absence, Whereabouts, WrittenRow};
 pub(super) use rows::id_column;
+pub(crate) use trace::AvroValues;
 pub use trace::Place;
 pub(super) use verdict::Assumptions;
 

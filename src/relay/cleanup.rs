@@ -186,10 +186,11 @@ impl CleanupTask {
             .map(|topic| (topic.clone(), self.progress.with(topic, next_span)))
             .collect();
         let (sender, mut batches) = mpsc::channel(1);
+        let batcher = Batcher::new(connector_name(&self.config), deleter.decoder(), sender);
         let read_records = async {
-            let batcher = Batcher::new(connector_name(&self.config), sender);
             let read = reader.read(spans.clone(), batcher, Batcher::push).await;
             let (batcher, states) = read.map_err(read_error)?;
+            batcher.decoder.check()?;
             batcher.flush().await;
             Ok::<_, RelayError>(states)
         };

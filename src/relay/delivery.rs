@@ -9,7 +9,7 @@
 //! - `standby_check` probes them for an instance that has no producer yet.
 //! - `producer` opens and replaces the producer.
 //! - `health` reports whether events can be delivered, and `stuck` remembers a rejected event.
-//! - `wait` waits for the broker.
+//! - `wait` waits for the broker, and `schemas` requests schema IDs.
 
 pub mod ack;
 pub(super) mod batches;
@@ -22,6 +22,7 @@ pub(super) mod heartbeat;
 pub(super) mod poison;
 mod producer;
 pub(super) mod resume;
+pub(super) mod schemas;
 pub(super) mod send;
 pub(super) mod standby_check;
 mod stuck;
@@ -46,6 +47,7 @@ use broker_health::BrokerHealth;
 use broker_watch::watch_brokers;
 use poison::{RowPosition, Suspects};
 use resume::{Continuity, ResumeHistory};
+use schemas::SchemaWait;
 use send::limit_batch_size;
 use stuck::StuckEvent;
 
@@ -76,6 +78,8 @@ pub(super) struct Delivery {
     resume: ResumeHistory,
     /// A record waiting to be retried because the sink's queue was full.
     pending: Option<DeferredRecord>,
+    /// The wait of the current event for the schema registry.
+    schema_wait: Option<SchemaWait>,
     /// The time at which the sink's client was last polled.
     last_polled: Instant,
     /// The number of consecutive waits that produced no report.
@@ -130,6 +134,7 @@ impl Delivery {
             }),
             resume: ResumeHistory::new(limits.resume_transactions),
             pending: None,
+            schema_wait: None,
             last_polled: Instant::now(),
             empty_waits: 0,
             report_buffer: Vec::new(),
@@ -172,6 +177,7 @@ impl Delivery {
         if self.pending.take().is_some() {
             self.window.withdraw_last();
         }
+        self.schema_wait = None;
         self.resume.on_disconnected();
         self.window.abandon_open_transaction();
     }
@@ -277,7 +283,10 @@ impl Delivery {
     /// Returns the reason delivery is stalled, if known.
     pub(super) fn stall_reason(&self) -> Option<String> {
         let stuck_reason = || Some(self.stuck.as_ref()?.reason.clone());
-        self.stall_reason.reason().or_else(stuck_reason)
+        let registry_reason = || self.schema_wait.as_ref()?.reason.clone();
+        (self.stall_reason.reason())
+            .or_else(registry_reason)
+            .or_else(stuck_reason)
     }
 
     /// Records that the current row's event ends this attempt. Later attempts report the reason
@@ -297,9 +306,11 @@ impl Delivery {
         self.window.confirmed()
     }
 
-    /// Returns the time at which the oldest unacknowledged record was enqueued.
+    /// Returns the time at which the oldest unacknowledged record was enqueued, or else the time
+    /// since which an event has been waiting for its schema ID.
     pub(super) fn oldest(&self) -> Option<Instant> {
-        self.batches.oldest().map(|(_, since)| since)
+        let enqueued_at = self.batches.oldest().map(|(_, since)| since);
+        enqueued_at.or(self.schema_wait.as_ref().map(|wait| wait.since))
     }
 
     /// Returns the topic of the oldest unacknowledged record, and the time at which it was enqueued.

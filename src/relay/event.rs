@@ -3,16 +3,20 @@
 //! - `translation` builds the translator.
 //! - `sender` sends an event.
 //! - `unsent` handles a rejected event.
+//! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
 //! - `preview` shows an event without sending it.
 //! - `scan` reads whole tables.
 
+mod decoder;
 pub(super) mod ids;
 mod preview;
+mod registry;
 pub(super) mod scan;
 mod sender;
 pub(super) mod translation;
 pub(super) mod unsent;
 
+pub(crate) use decoder::RecordDecoder;
 pub use preview::PeekedRecord;
 pub(super) use sender::EventSender;
 

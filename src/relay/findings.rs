@@ -5,10 +5,12 @@
 
 mod broker;
 mod read_permissions;
+mod registry;
 mod service_bus;
 
 pub use broker::{check_broker, topics};
 pub(crate) use read_permissions::check_read_permissions;
+pub(crate) use registry::check_registries;
 pub use service_bus::check_service_bus;
 
 pub use super::error::PreflightError;

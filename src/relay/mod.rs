@@ -37,6 +37,8 @@ pub use crate::compat::polling::{
     of_polled_database, peek_polled,
 };
 pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
+pub(crate) use crate::translate::avro::readable_text;
+pub(crate) use audit::AvroValues;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
 pub use changes::{
     ChangeOffset, ChangeTableStatus, ChangesAdoption, check_change_tables, peek_changes,
@@ -47,6 +49,7 @@ pub use cleanup::check_cleanup;
 pub use delivery::ack;
 pub use error::{EventError, RelayError, RunError, SkipError};
 pub use event::PeekedRecord;
+pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapAudit, GapList, Progress, close_gap, dismiss_gap, find_gap};
 pub(crate) use log::gaps::Gap;
 pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag, peek, skip};

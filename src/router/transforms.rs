@@ -5,7 +5,7 @@ mod source_topic;
 use std::sync::Arc;
 
 use super::{RouteError, TopicMap, TopicRoute};
-use crate::model::{JavaPattern, MatchError, Naming, TopicName};
+use crate::model::{AvroConverters, JavaPattern, MatchError, Naming, TopicName};
 
 /// The transforms around the event router, in the order they are applied (`transforms`). See
 /// "Transformations" in the Kafka Connect documentation.
@@ -17,6 +17,8 @@ pub struct Chain {
     after: Vec<Step>,
     /// The rules for the final topic name.
     naming: Naming,
+    /// The Avro converters, which follow the last transform because they need the final topic.
+    pub(crate) avro: AvroConverters,
 }
 
 /// A transform with an optional condition.
@@ -174,6 +176,7 @@ impl Chain {
             router,
             after,
             naming: Naming::default(),
+            avro: AvroConverters::default(),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::problem::EventProblem;
+use crate::convert::avro::EnvelopeColumn;
 use crate::convert::{Column, Data, Field, Kind, Schema};
 use crate::model::{Row, Value};
 
@@ -84,20 +85,8 @@ impl Envelope {
         (schema, data): (Schema, Data),
         names: &mut EnvelopeNames,
     ) -> Result<(Schema, Data), EventProblem> {
-        let version = match &self.version {
-            Some((index, column)) => match read(row, *index, column)? {
-                Data::Integer(version) => Some(version),
-                _ => None,
-            },
-            None => None,
-        };
-        let name = names.get_or_insert(version, &schema, || {
-            let route = match route {
-                Value::Text(text) => String::from_utf8_lossy(text),
-                _ => "".into(),
-            };
-            format!("{}.{route}.Value", self.source)
-        });
+        let version = self.version(row)?;
+        let name = self.name(version, &schema, route, names);
         let mut members = Vec::with_capacity(self.fields.len());
         for field in &self.fields {
             let data = match read(row, field.index, &field.column)? {
@@ -107,6 +96,43 @@ impl Envelope {
             members.push((Arc::clone(&field.name), field.column.schema().clone(), data));
         }
         Ok(build_envelope(name, version, (schema, data), members))
+    }
+
+    /// Returns the schema version that a row specifies.
+    pub(super) fn version(&self, row: &Row<'_>) -> Result<Option<i64>, EventProblem> {
+        let Some((index, column)) = &self.version else {
+            return Ok(None);
+        };
+        Ok(match read(row, *index, column)? {
+            Data::Integer(version) => Some(version),
+            _ => None,
+        })
+    }
+
+    /// Returns the name of the envelope's schema.
+    pub(super) fn name(
+        &self,
+        version: Option<i64>,
+        payload: &Schema,
+        route: Value<'_>,
+        names: &mut EnvelopeNames,
+    ) -> Arc<str> {
+        names.get_or_insert(version, payload, || {
+            let route = match route {
+                Value::Text(text) => String::from_utf8_lossy(text),
+                _ => "".into(),
+            };
+            format!("{}.{route}.Value", self.source)
+        })
+    }
+
+    pub(super) fn avro_columns(&self) -> Vec<EnvelopeColumn> {
+        let columns = self.fields.iter().map(|field| EnvelopeColumn {
+            name: Arc::clone(&field.name),
+            index: field.index,
+            column: field.column.clone(),
+        });
+        columns.collect()
     }
 }
 

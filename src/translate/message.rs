@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::envelope::{EnvelopeMember, build_envelope};
 use super::numeric::validate_partition;
-use super::payload::{TranslationState, is_blank, warn_expansion_failed, write};
+use super::payload::{TranslationState, is_blank, warn_expansion_failed, write, write_part};
 use super::problem::{EventProblem, MessageProblem, TranslationFailure};
 use super::record::{EncodedRecord, Headers};
 use super::transform::{TransformResult, transform};
@@ -110,7 +110,8 @@ impl MessageOutbox {
             let selected = &mut state.selected_headers;
             selected.select(source, &headers, &self.converters.header, arena)?;
         }
-        let key = key.map(|key| write(&self.converters.key, key, arena));
+        let key_converter = (&self.converters.key, state.avro.key.as_deref_mut());
+        let key = key.map(|key| write_part(key_converter, key, arena));
         let key = key.transpose()?.unwrap_or(Piece::Null);
         let topic = router.resolve_topic(&route)?;
         let payload = self.payload(message, payload, state);
@@ -119,6 +120,7 @@ impl MessageOutbox {
             None => true,
             Some((_, data)) => data.is_null() && !has_envelope,
         };
+        let converter = (&self.converters.value, state.avro.value.as_deref_mut());
         let value = match payload {
             None => Piece::Null,
             Some(payload) if has_envelope => {
@@ -127,9 +129,9 @@ impl MessageOutbox {
                     .names
                     .get_or_insert(version, &payload.0, || route.into_owned());
                 let (schema, data) = build_envelope(name, version, payload, members);
-                write(&self.converters.value, (&schema, &data), arena)?
+                write_part(converter, (&schema, &data), arena)?
             }
-            Some((schema, data)) => write(&self.converters.value, (&schema, &data), arena)?,
+            Some((schema, data)) => write_part(converter, (&schema, &data), arena)?,
         };
         let added_headers = headers.iter().map(|(name, _)| *name);
         let added_headers = added_headers.chain(state.selected_headers.names());

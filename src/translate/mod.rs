@@ -3,6 +3,7 @@
 //! The router determines the topic and field placement, and the converters serialise the values.
 //! This module is independent of both the source and the sink.
 
+pub(crate) mod avro;
 mod columns;
 mod envelope;
 mod event;
@@ -30,6 +31,7 @@ use crate::model::{
     TopicName, TypeName, TypeNames, TypeOid,
 };
 use crate::router::{self, Chain, Plan, Router};
+use avro::{AvroSerializers, Form};
 use message::MessageOutbox;
 use message_id::MessageIds;
 use outbox_table::{OutboxTable, OutboxTableBuilder};
@@ -41,6 +43,7 @@ use transform::TransformResult;
 
 pub(crate) use event::Event;
 pub(crate) use message::EventMessage;
+pub(crate) use payload::write_part;
 pub(crate) use position::Position;
 pub(crate) use problem::TranslationFailure;
 pub use problem::{
@@ -160,7 +163,6 @@ impl EventTranslator {
             router: Router::new(config.router),
             converters: config.converters,
             expansion: config.expansion,
-            chain: config.chain,
             topic_prefix: config.topic_prefix,
             selection: config.selection,
             context_headers,
@@ -176,7 +178,9 @@ impl EventTranslator {
                 names: Default::default(),
                 expansion_warnings: Default::default(),
                 selected_headers: SelectedHeaders::new(config.is_same_header),
+                avro: AvroSerializers::new(&config.chain.avro),
             },
+            chain: config.chain,
             arena: Vec::new(),
             last_transform: None,
             position: config.position_headers.then(PositionHeaders::default),
@@ -341,19 +345,33 @@ impl EventTranslator {
     /// Translates an event into a record. Returns `None` if the event is ignored or dropped.
     ///
     /// # Errors
-    /// Fails if the event is invalid, its table may be a renamed outbox, or the stream has not
-    /// described the table.
+    /// Fails if the event is invalid, its table may be a renamed outbox, the stream has not
+    /// described the table, or a schema ID has yet to be requested.
     pub(crate) fn translate<'a>(
         &'a mut self,
         event: &'a Event<'_>,
         position: Position,
     ) -> Result<Option<TranslatedRecord<'a>>, TranslationFailure> {
+        self.translate_as(Form::Wire, event, position)
+    }
+
+    /// Like [`Self::translate`], with Avro keys and values in the given form.
+    pub(crate) fn translate_as<'a>(
+        &'a mut self,
+        form: Form,
+        event: &'a Event<'_>,
+        position: Position,
+    ) -> Result<Option<TranslatedRecord<'a>>, TranslationFailure> {
+        let has_avro = self.state.avro.is_enabled();
+        if has_avro {
+            self.state.avro.clear();
+        }
         self.arena.clear();
         if self.arena.capacity() > MAX_RETAINED_ARENA_BYTES {
             self.arena = Vec::new();
         }
         self.set_digest(event);
-        let encoded_record = match event {
+        let mut encoded_record = match event {
             Event::Row(event) => {
                 let table = match self.tables.get_mut(&event.relation) {
                     Some(StreamTable::Outbox(table)) => table,
@@ -380,6 +398,15 @@ impl EventTranslator {
                 messages.encode(message, &mut self.router, state, arena)?
             }
         };
+        let transformed = encoded_record.transform_result.as_ref();
+        if has_avro && !transformed.is_some_and(|transformed| transformed.is_dropped) {
+            let topic = self
+                .topic_override
+                .as_ref()
+                .unwrap_or(&encoded_record.topic);
+            let parts = [&mut encoded_record.key, &mut encoded_record.value];
+            (self.state.avro).finish((topic, form), parts, &mut self.arena)?;
+        }
         if let Some(headers) = &mut self.position {
             headers.set(position);
         }
@@ -411,6 +438,9 @@ impl EventTranslator {
         }
         if !self.null_headers {
             headers.retain(|header| header.value.is_some());
+        }
+        if has_avro {
+            headers.extend(self.state.avro.headers());
         }
         headers.extend(positions);
         let value = encoded_record.value.bytes(arena);
@@ -454,6 +484,7 @@ impl EventTranslator {
         OutboxTableBuilder {
             router: &self.router,
             converters: &self.converters,
+            avro: &self.state.avro,
             expansion: self.expansion,
             chain: &self.chain,
             topic_prefix: &self.topic_prefix,

@@ -1,12 +1,15 @@
 //! Builds the per-table state needed to translate outbox rows.
 
+mod parts;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::avro::AvroSerializers;
 use super::columns::TableColumns;
 use super::envelope::{Envelope, EnvelopeField, read};
 use super::numeric::{NumericColumn, partition, timestamp, validate_partition};
-use super::payload::{PayloadEncoder, PayloadOptions};
+use super::payload::Payload;
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
 use super::selected::KeyEncoder;
 use super::transform::TransformCache;
@@ -21,7 +24,7 @@ pub(crate) struct OutboxTable {
     pub(super) key: KeyEncoder,
     /// The selector of the payload, if it is a JSON field.
     pub(super) value_field: Option<Selector>,
-    pub(crate) payload: PayloadEncoder,
+    pub(crate) payload: Payload,
     /// One encoder per header, in plan order: the ID first, then the additional fields.
     pub(crate) headers: Vec<Encoder>,
     /// The column index and selector of `outboxd.message.headers`.
@@ -44,6 +47,7 @@ struct OldKey {
 pub(crate) struct OutboxTableBuilder<'m> {
     pub(crate) router: &'m Router,
     pub(crate) converters: &'m convert::Options,
+    pub(crate) avro: &'m AvroSerializers,
     pub(crate) expansion: Option<Expansion>,
     pub(crate) chain: &'m Arc<Chain>,
     /// The connector's `topic.prefix`.
@@ -131,17 +135,12 @@ impl OutboxTableBuilder<'_> {
             key,
             value_field: message.value_field().cloned(),
             selected_headers: selected_headers.zip(message.headers.clone()),
-            payload: PayloadEncoder::new(
-                bind(&converters.value, &payload, relation, plan.payload_column())?,
-                &converters.value,
-                payload,
-                PayloadOptions {
-                    name: field_name(plan.payload_column()),
-                    tombstone_on_empty: self.router.options().tombstone_on_empty,
-                    expansion: self.expansion,
-                    envelope,
-                },
-            ),
+            payload: self.payload_encoder(
+                relation,
+                &plan,
+                (payload, field_name(plan.payload_column())),
+                envelope,
+            )?,
             headers: plan
                 .headers()
                 .iter()
@@ -170,24 +169,6 @@ impl OutboxTableBuilder<'_> {
     /// Returns the topic with which a table's changes enter the transforms.
     pub(crate) fn source_topic(&self, table: &TableName) -> String {
         (self.chain).source_topic(self.source_topics, self.topic_prefix, table)
-    }
-
-    fn key_encoder(
-        &self,
-        relation: &Relation,
-        facts: &TableFacts,
-        plan: &Plan,
-    ) -> Result<KeyEncoder, TableProblem> {
-        let (converter, index) = (&self.converters.key, plan.key_column());
-        let message = self.router.options().message();
-        Ok(match message.key_field() {
-            Some(selector) => KeyEncoder::Field(
-                Box::new(selector.clone()),
-                bind(converter, &Column::text(), relation, index)?,
-            ),
-            None if message.key_source() == KeySource::None => KeyEncoder::None,
-            None => KeyEncoder::Column(self.encoder(converter, relation, index, facts)?),
-        })
     }
 
     fn envelope(

@@ -4,12 +4,20 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::avro::{AvroSerializer, AvroSerializers};
 use super::envelope::{Envelope, EnvelopeNames};
-use super::problem::EventProblem;
+use super::problem::{EventProblem, TranslationFailure};
 use super::selected::SelectedHeaders;
+use crate::convert::avro::{self, AvroError};
 use crate::convert::{Column, Converter, Data, Encoder, Expansion, Kind, Piece, Schema};
 use crate::model::RateLimit;
 use crate::model::{Outbox, Row, TableName, Value};
+
+/// The way in which a table's record values are written.
+pub(crate) enum Payload {
+    Converted(PayloadEncoder),
+    Avro(Box<AvroPayload>),
+}
 
 /// The encoder for an event's payload.
 pub(crate) struct PayloadEncoder {
@@ -29,6 +37,12 @@ struct PayloadProcessing {
     envelope: Option<Envelope>,
 }
 
+/// The encoder for a payload that is written in Avro.
+pub(crate) struct AvroPayload {
+    encoder: avro::PayloadEncoder,
+    processing: PayloadProcessing,
+}
+
 /// Options for payload processing.
 pub(crate) struct PayloadOptions {
     /// The name of the payload column, which an expanded payload's schema takes.
@@ -44,6 +58,7 @@ pub(crate) struct TranslationState {
     pub(crate) names: EnvelopeNames,
     pub(crate) expansion_warnings: RateLimit,
     pub(crate) selected_headers: SelectedHeaders,
+    pub(crate) avro: AvroSerializers,
 }
 
 impl PayloadEncoder {
@@ -120,6 +135,66 @@ impl PayloadEncoder {
     }
 }
 
+impl AvroPayload {
+    pub(super) fn new(
+        column: Column,
+        (converter, avro): (&Converter, &AvroSerializer),
+        options: PayloadOptions,
+    ) -> Result<Self, AvroError> {
+        let (expansion, fields) = (options.expansion, options.envelope.as_ref());
+        let fields = fields.map(Envelope::avro_columns);
+        Ok(Self {
+            encoder: avro::PayloadEncoder::new(
+                (&column, &options.name),
+                expansion,
+                fields,
+                avro.options(),
+            )?,
+            processing: PayloadProcessing {
+                converter: converter.clone(),
+                column,
+                name: options.name,
+                tombstone_on_empty: options.tombstone_on_empty,
+                expansion,
+                envelope: options.envelope,
+            },
+        })
+    }
+
+    /// Passes the record's value to the serialiser. Returns whether it is a tombstone.
+    pub(super) fn write(
+        &mut self,
+        table: &TableName,
+        row: &Row<'_>,
+        (route, payload): (Value<'_>, Value<'_>),
+        state: &mut TranslationState,
+    ) -> Result<bool, TranslationFailure> {
+        let (processing, names) = (&self.processing, &mut state.names);
+        if processing.tombstone_on_empty && processing.is_empty(payload)? {
+            return Ok(true);
+        }
+        let envelope = processing.envelope.as_ref();
+        let version = envelope.map_or(Ok(None), |envelope| envelope.version(row))?;
+        let mut name = |schema: &Schema| {
+            envelope.map_or("".into(), |it| it.name(version, schema, route, names))
+        };
+        let version = version.and_then(|version| i32::try_from(version).ok());
+        let (mut is_null, mut expansion_error) = (true, None);
+        if let Some(avro) = &mut state.avro.value {
+            avro.set_body(|body| {
+                let encoded = (self.encoder).encode(payload, row, version, &mut name, body)?;
+                (is_null, expansion_error) = (encoded.schema.is_none(), encoded.expansion_error);
+                Ok(encoded.schema)
+            })?;
+        }
+        if let Some(reason) = expansion_error {
+            let outbox = || Outbox::Table(table.clone());
+            warn_expansion_failed(outbox, &reason, &mut state.expansion_warnings);
+        }
+        Ok(is_null)
+    }
+}
+
 impl PayloadProcessing {
     /// Returns whether the payload is null or a blank string
     /// (`EventRouterDelegate.eventValueIsEmpty`).
@@ -180,6 +255,18 @@ pub(crate) fn write<'a>(
         true => Piece::Arena(start..arena.len()),
         false => Piece::Null,
     })
+}
+
+/// Like [`write`], for a key or value. If it is Avro, the serialiser completes it later.
+pub(crate) fn write_part<'a>(
+    (converter, avro): (&Converter, Option<&mut AvroSerializer>),
+    (schema, data): (&Schema, &Data),
+    arena: &mut Vec<u8>,
+) -> Result<Piece<'a>, TranslationFailure> {
+    match avro.filter(|avro| avro.accepts(schema)) {
+        Some(avro) => Ok(avro.set_data(schema, data).map(|()| Piece::Null)?),
+        None => Ok(write(converter, (schema, data), arena)?),
+    }
 }
 
 /// Returns whether Java's `trim` would reduce the text to an empty string.

@@ -1,7 +1,9 @@
 //! Errors that prevent a table or an event from being translated.
 
+use super::avro::UnresolvedSchema;
+use crate::convert::avro::AvroError;
 use crate::convert::{ConvertError, ExpansionError, UnsupportedType};
-use crate::model::{MatchError, RelationId, TableName};
+use crate::model::{MatchError, RelationId, SchemaRejection, TableName};
 use crate::router::{PlanError, RouteError, SelectorError};
 
 /// The reason why an event could not be translated into a record.
@@ -23,6 +25,25 @@ pub(crate) enum TranslationFailure {
     Selector(SelectorError),
     /// The event's document lacks this payload property.
     MissingPayload(String),
+    /// The key or value has no usable Avro schema.
+    Schema(SchemaRejection),
+    /// The record needs a schema ID that is not known yet.
+    Unresolved(Box<UnresolvedSchema>),
+}
+
+impl From<SchemaRejection> for TranslationFailure {
+    fn from(rejection: SchemaRejection) -> Self {
+        Self::Schema(rejection)
+    }
+}
+
+impl From<AvroError> for TranslationFailure {
+    fn from(error: AvroError) -> Self {
+        match error {
+            AvroError::Value(error) => error.into(),
+            error => Self::Schema(error.into()),
+        }
+    }
 }
 
 impl<T: Into<EventProblem>> From<T> for TranslationFailure {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::outbox_table::OutboxTable;
-use super::payload::{TranslationState, write};
+use super::payload::{Payload, TranslationState, write};
 use super::problem::TranslationFailure;
 use super::selected::column_text;
 use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
@@ -81,7 +81,7 @@ pub(crate) fn encode<'a>(
     // Borrow only this field, because `transforms` is mutated below.
     let plan = &table.plan;
     let routing = router.route(plan, row)?;
-    let key = table.key.encode(routing.key, arena)?;
+    let key = (table.key).encode(routing.key, state.avro.key.as_deref_mut(), arena)?;
     let payload = match &table.value_field {
         None => routing.value,
         Some(selector) => {
@@ -94,9 +94,10 @@ pub(crate) fn encode<'a>(
         true => (Value::Text(routing.topic.as_str().as_bytes()), payload),
         false => (routing.route, payload),
     };
-    let (value, is_tombstone) = table
-        .payload
-        .write(&table.name, row, values, state, arena)?;
+    let (value, is_tombstone) = match &mut table.payload {
+        Payload::Converted(encoder) => encoder.write(&table.name, row, values, state, arena)?,
+        Payload::Avro(encoder) => (Piece::Null, encoder.write(&table.name, row, values, state)?),
+    };
     let mut headers = Headers::new();
     if let Some(old_key_row) = &event.old_key_row {
         let (schema, data) = table.old_key(old_key_row)?;

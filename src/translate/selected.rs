@@ -3,9 +3,11 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use super::avro::AvroSerializer;
 use super::payload::write;
 use super::problem::TranslationFailure;
 use super::record::Headers;
+use crate::convert::avro::ColumnEncoder;
 use crate::convert::{ConvertError, Converter, Data, Encoder, Piece, Schema};
 use crate::model::{Header, Value};
 use crate::router::Selector;
@@ -23,6 +25,8 @@ pub(super) enum KeyEncoder {
     Column(Encoder),
     /// A JSON field, which is encoded as a string.
     Field(Box<Selector>, Encoder),
+    /// A column, or a JSON field in it, whose encoding the Avro serialiser completes.
+    Avro(Option<Box<Selector>>, Box<ColumnEncoder>),
     None,
 }
 
@@ -32,11 +36,18 @@ impl KeyEncoder {
     pub(super) fn encode<'a>(
         &self,
         column: Value<'a>,
+        avro: Option<&mut AvroSerializer>,
         arena: &mut Vec<u8>,
     ) -> Result<Piece<'a>, TranslationFailure> {
         let (key, encoder) = match self {
             Self::Column(encoder) => return Ok(encoder.encode(column, arena)?),
             Self::Field(selector, encoder) => (selector.key(column_text(column)?)?, encoder),
+            Self::Avro(selector, encoder) => {
+                if let Some(avro) = avro {
+                    encode_avro_key(selector.as_deref(), encoder, column, avro)?;
+                }
+                return Ok(Piece::Null);
+            }
             Self::None => return Ok(Piece::Null),
         };
         Ok(match key {
@@ -55,14 +66,31 @@ impl KeyEncoder {
     /// Returns the key before conversion, or `None` if there is none or it cannot be extracted.
     pub(super) fn raw_key<'a>(&self, column: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
         match self {
-            Self::Column(_) => column.map(Cow::Borrowed),
-            Self::Field(selector, _) => Some(match selector.key(column).ok()?? {
-                Cow::Borrowed(key) => Cow::Borrowed(key.as_bytes()),
-                Cow::Owned(key) => Cow::Owned(key.into_bytes()),
-            }),
+            Self::Column(_) | Self::Avro(None, _) => column.map(Cow::Borrowed),
+            Self::Field(selector, _) | Self::Avro(Some(selector), _) => {
+                Some(match selector.key(column).ok()?? {
+                    Cow::Borrowed(key) => Cow::Borrowed(key.as_bytes()),
+                    Cow::Owned(key) => Cow::Owned(key.into_bytes()),
+                })
+            }
             Self::None => None,
         }
     }
+}
+
+fn encode_avro_key(
+    selector: Option<&Selector>,
+    encoder: &ColumnEncoder,
+    column: Value<'_>,
+    avro: &mut AvroSerializer,
+) -> Result<(), TranslationFailure> {
+    let Some(selector) = selector else {
+        return Ok(avro.set_body(|body| encoder.encode(column, body))?);
+    };
+    if let Some(key) = selector.key(column_text(column)?)? {
+        avro.set_body(|body| encoder.encode(Value::Text(key.as_bytes()), body))?;
+    }
+    Ok(())
 }
 
 /// The current event's headers from `outboxd.message.headers`. Their values are in the arena.

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::records::escape_line;
 use super::timestamp::{self, timestamp_parser};
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::AnyConfig;
 use crate::model::quantity;
-use crate::relay::{Absence, RelayError, Selection, Whereabouts, WrittenRow};
+use crate::relay::{Absence, AvroValues, RelayError, Selection, Whereabouts, WrittenRow};
 
 /// `outboxd find`
 #[derive(Debug, Args)]
@@ -60,7 +61,9 @@ impl FindArgs {
             since: self.since.clone(),
             ..Selection::default()
         };
-        let events = Box::pin(Whereabouts::find(config, &selection, &self.topics)).await?;
+        let values = Some(AvroValues::new());
+        let found = Whereabouts::find_with_values(config, &selection, &self.topics, values);
+        let (events, values) = Box::pin(found).await?;
         if events.is_empty() {
             let message = "no matching row or record found (rows excluded by the publication's row filter are \
                            ignored); if the rows have been deleted, use --topic to specify a topic to search";
@@ -74,7 +77,7 @@ impl FindArgs {
             ));
         }
         for event in events.iter().skip(omitted_count) {
-            print_line(&format_event(event));
+            print_line(&format_event(event, &values));
         }
         let is_undelivered = |event: &Whereabouts| {
             event
@@ -88,7 +91,7 @@ impl FindArgs {
     }
 }
 
-fn format_event(event: &Whereabouts) -> String {
+fn format_event(event: &Whereabouts, values: &AvroValues) -> String {
     let row = match &event.row {
         Some(WrittenRow {
             table,
@@ -114,6 +117,10 @@ fn format_event(event: &Whereabouts) -> String {
             "{kind}{}, partition {}, offset {}{sent_at}",
             location.topic, location.partition, location.offset
         ));
+        let parts = values.get(&(location.topic.clone(), location.partition, location.offset));
+        for (name, text) in ["key  ", "value"].iter().zip(parts.into_iter().flatten()) {
+            lines.extend((text.as_deref()).map(|it| format!("      {name} {}", escape_line(it))));
+        }
     }
     let reason = event.absence.map(|absence| match absence {
         Absence::Waiting => "is pending",

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::records::PartitionCounts;
+use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, block_on, print_error, print_line};
 use crate::config::{AnyConfig, RelayMode};
@@ -56,13 +56,13 @@ impl PeekArgs {
     }
 
     async fn print_events(&self, config: &AnyConfig) -> Result<usize, RelayError> {
-        let partitions = PartitionCounts::fetch(config).await;
+        let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
         let mut on_record = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
             number += 1;
             match self.json {
-                true => print_line(&record_to_json(record, lsn, &partitions)),
-                false => print_line(&format_record(number, record, lsn, &partitions)),
+                true => print_line(&record_to_json(record, lsn, &formatter)),
+                false => print_line(&format_record(number, record, lsn, &formatter)),
             }
             match number == self.limit.get() {
                 true => ControlFlow::Break(()),
@@ -91,12 +91,12 @@ fn format_record(
     number: usize,
     record: &Result<PeekedRecord, String>,
     lsn: Option<&dyn Display>,
-    partitions: &PartitionCounts,
+    formatter: &RecordFormatter,
 ) -> String {
     match record {
         Ok(record) => {
             let suffix = lsn.map_or(String::new(), |lsn| format!(", committed at {lsn}"));
-            partitions.format_record(number, record, &suffix)
+            formatter.format_record(number, record, &suffix)
         }
         Err(reason) => format!("{number}. cannot be sent: {reason}\n"),
     }
@@ -105,10 +105,10 @@ fn format_record(
 fn record_to_json(
     record: &Result<PeekedRecord, String>,
     lsn: Option<&dyn Display>,
-    partitions: &PartitionCounts,
+    formatter: &RecordFormatter,
 ) -> Value {
     let mut fields = match record {
-        Ok(record) => partitions.record_to_json(record),
+        Ok(record) => formatter.record_to_json(record),
         Err(reason) => Map::from_iter([("problem".to_owned(), reason.as_str().into())]),
     };
     fields.extend(lsn.map(|lsn| ("lsn".to_owned(), lsn.to_string().into())));

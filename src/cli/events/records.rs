@@ -1,5 +1,6 @@
 //! Text and JSON output of records for `peek` and `replay`.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use crate::config::Common;
-use crate::relay::PeekedRecord;
+use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
 use crate::sink::{self, SinkOptions};
 
 /// Timeout for fetching partition counts from the brokers.
@@ -20,22 +21,36 @@ pub(in crate::cli) fn escape_line(text: &str) -> String {
     escaped.replace("\\\"", "\"").replace("\\'", "'")
 }
 
-/// The partition count of each topic, used to predict a record's partition.
-pub(in crate::cli) struct PartitionCounts(BTreeMap<String, usize>);
+/// A formatter that predicts a record's partition and decodes Avro.
+pub(in crate::cli) struct RecordFormatter {
+    partition_counts: BTreeMap<String, usize>,
+    decoder: RefCell<RecordDecoder>,
+}
 
-impl PartitionCounts {
-    /// Fetches the partition counts. The result is empty if no broker responds.
-    pub(in crate::cli) async fn fetch(config: &Common) -> Self {
-        let SinkOptions::Kafka(kafka) = &config.sink else {
-            return Self(BTreeMap::new());
-        };
-        match sink::inspect_kafka(kafka, METADATA_TIMEOUT).await {
-            Ok(metadata) => Self(metadata.topics),
-            Err(error) => {
-                tracing::warn!("Could not fetch partition counts from the brokers: {error}.");
-                Self(BTreeMap::new())
+impl RecordFormatter {
+    /// Creates the formatter. Partitions are unknown if no broker responds.
+    pub(in crate::cli) async fn new(config: &Common) -> Self {
+        let mut partition_counts = BTreeMap::new();
+        if let SinkOptions::Kafka(kafka) = &config.sink {
+            match sink::inspect_kafka(kafka, METADATA_TIMEOUT).await {
+                Ok(metadata) => partition_counts = metadata.topics,
+                Err(error) => {
+                    tracing::warn!("Could not fetch partition counts from the brokers: {error}.");
+                }
             }
         }
+        Self {
+            partition_counts,
+            decoder: RefCell::new(RecordDecoder::new(config.avro())),
+        }
+    }
+
+    /// Returns the key and value, as JSON text if they are Avro.
+    fn decode(&self, record: &PeekedRecord) -> [Option<Vec<u8>>; 2] {
+        let parts = [record.key.as_deref(), record.value.as_deref()];
+        let headers = || (record.headers.iter()).map(|(name, it)| (name.as_str(), it.as_deref()));
+        let parts = self.decoder.borrow_mut().decode(parts, headers);
+        parts.map(|part| part.map(|it| readable_text(&it).unwrap_or(&it).to_vec()))
     }
 
     /// Returns the partition that the record would be sent to, if known.
@@ -43,8 +58,10 @@ impl PartitionCounts {
         if let Some(partition) = record.partition {
             return Some(partition.into());
         }
-        let count = u32::try_from(*self.0.get(&record.topic)?).ok()?;
-        let partition = sink::partition_of(record.key.as_deref()?, count);
+        let count = u32::try_from(*self.partition_counts.get(&record.topic)?).ok()?;
+        // A key without a schema ID does not have its final bytes.
+        let key = (record.key.as_deref()).filter(|key| readable_text(key).is_none())?;
+        let partition = sink::partition_of(key, count);
         partition.map(i64::from)
     }
 
@@ -59,6 +76,7 @@ impl PartitionCounts {
             None => "(null)".to_owned(),
             Some(bytes) => escape_line(&String::from_utf8_lossy(bytes)),
         };
+        let [key, value] = self.decode(record);
         let headers = record.headers.iter();
         let headers = headers.map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
         format!(
@@ -66,9 +84,9 @@ impl PartitionCounts {
             record.topic,
             self.partition(record)
                 .map_or("any".to_owned(), |value| value.to_string()),
-            text(&record.key),
+            text(&key),
             headers.collect::<Vec<_>>().join(", "),
-            text(&record.value),
+            text(&value),
             record
                 .timestamp
                 .map_or("set when sent".to_owned(), |value| format!(
@@ -86,15 +104,16 @@ impl PartitionCounts {
                 json!({ "base64": bytes.as_deref().map(|bytes| STANDARD.encode(bytes)) })
             }
         };
+        let [key, body] = self.decode(record);
         let headers = record.headers.iter();
         let headers = headers.map(|(name, bytes)| json!({ "name": name, "value": value(bytes) }));
         [
             ("topic", record.topic.as_str().into()),
             ("partition", self.partition(record).into()),
             ("timestamp", record.timestamp.into()),
-            ("key", value(&record.key)),
+            ("key", value(&key)),
             ("headers", headers.collect()),
-            ("value", value(&record.value)),
+            ("value", value(&body)),
         ]
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value))

@@ -6,7 +6,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::filter::{EventFilterArgs, FilterOptions};
-use super::records::PartitionCounts;
+use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{
     Exit, connector_info, new_monitor, print_error, print_line, stop_on_ctrl_c, try_block_on,
@@ -96,12 +96,12 @@ impl ReplayArgs {
             return Box::pin(send(config, replay, "sent again")).await;
         }
         print_order_note(&replay);
-        let partitions = PartitionCounts::fetch(config).await;
+        let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
         let mut on_record = |record: Result<PeekedRecord, String>| {
             number += 1;
             match record {
-                Ok(record) => print_line(&partitions.format_record(number, &record, "")),
+                Ok(record) => print_line(&formatter.format_record(number, &record, "")),
                 Err(reason) => print_line(&format_args!("{number}. cannot be sent: {reason}\n")),
             }
         };

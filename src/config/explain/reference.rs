@@ -35,7 +35,7 @@ pub fn reference() -> String {
         (
             Section::Converter,
             "Converters",
-            "Prefix these options with `key.converter`, `value.converter` or `header.converter`.",
+            "Prefix these options with `key.converter`, `value.converter` or `header.converter`. Those marked Avro, Confluent or Apicurio belong to the [Avro converters](avro.md).",
         ),
         (
             Section::Client,

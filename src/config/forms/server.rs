@@ -11,6 +11,7 @@ use super::variables::server_key;
 use super::worker::JSON_CONVERTER;
 use crate::config::environment::Environment;
 use crate::config::limits::{self, Expansions};
+use crate::config::options::avro::is_avro_class;
 use crate::config::options::{self, ROLES, Section};
 use crate::config::origin::{Layer, Origin};
 use crate::config::raw::entry::{Entries, Entry};
@@ -26,6 +27,7 @@ const SINK_TYPE: &str = "debezium.sink.type";
 /// The key prefixes that are read as settings. Other keys are only available to expressions.
 const KNOWN_PREFIXES: [&str; 3] = ["debezium.", "quarkus.", "outboxd."];
 const APPLICATION: &str = "application.";
+const APICURIO_JSON_CONVERTER: &str = "io.apicurio.registry.utils.converter.ExtJsonConverter";
 
 /// The naming convention for the keys in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -244,14 +246,38 @@ fn converters(formats: Vec<(String, String, Entry)>) -> Entries {
             (false, default)
         });
     }
+    assign_registry_settings(&mut settings);
     settings
         .into_iter()
         .map(|(key, (_, entry))| (key, entry))
         .collect()
 }
 
-/// Returns the converter class for a format name, or `None` for an unsupported format, so that
-/// messages show the name itself.
+/// Removes the shared registry settings from the converters that do not use them. With Apicurio's
+/// URL, the JSON format means Apicurio's JSON converter.
+fn assign_registry_settings(settings: &mut BTreeMap<String, (bool, Entry)>) {
+    for key in ["key.converter", "value.converter"] {
+        if settings.contains_key(&format!("{key}.apicurio.registry.url"))
+            && let Some((false, class)) = settings.get_mut(key)
+            && class.text() == JSON_CONVERTER
+        {
+            *class = class.clone().with_text(APICURIO_JSON_CONVERTER);
+        }
+    }
+    let is_avro = |role: &&str| {
+        let class = settings.get(&format!("{role}.converter"));
+        class.is_some_and(|(_, class)| is_avro_class(class.text().trim()))
+    };
+    let avro_roles: Vec<&str> = ROLES.into_iter().filter(is_avro).collect();
+    settings.retain(|key, (is_specific, _)| {
+        let is_used = avro_roles.is_empty() || avro_roles.iter().any(|role| key.starts_with(role));
+        let is_avro_option = || options::find(key, Layer::Set, None).is_some_and(|it| it.is_avro());
+        *is_specific || is_used || !is_avro_option()
+    });
+}
+
+/// Returns the converter class for a format name, or `None` to keep the name: for Avro, whose class
+/// depends on other settings, and for an unsupported format.
 fn converter_class(name: &str) -> Option<&'static str> {
     match name.trim().to_ascii_lowercase().as_str() {
         "json" | "jsonbytearray" => Some(JSON_CONVERTER),

@@ -164,7 +164,7 @@ const fn router(
     row(Section::Router, key, default, sources, status, description)
 }
 
-const fn converter(
+pub(super) const fn converter(
     key: StaticStr,
     default: StaticStr,
     sources: SourceSet,
@@ -235,9 +235,9 @@ pub(in crate::config) static MESSAGE_DECODER: OptionRow = connector(
     "Option for the transform that parses logical decoding messages.",
 );
 
-/// All known options.
+/// All known options except those of the Avro converters.
 #[rustfmt::skip] // Keep one row per line, so that the list reads as a table.
-pub(in crate::config) static ROWS: &[OptionRow] = &[
+pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     // General connector settings.
     connector("name", "", ALL, Honoured, "Name of the connector. Defaults to the name of the configuration file."),
     connector("connector.class", "", ALL, Honoured, "Connector class: io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.sqlserver.SqlServerConnector, or com.azure.cosmos.kafka.connect.CosmosSourceConnector for Azure Cosmos DB."),
@@ -507,7 +507,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &[
     converter(".replace.null.with.default", "true", POSTGRES, Honoured, "Whether a null value is replaced with the column's default.").with_exceptions(COLUMN_DEFAULTS),
     converter(".converter.type", "", ALL, NoEffect("the type is implied by the option's prefix"), "Specifies whether the converter handles keys, values or headers."),
     converter(".converter.encoding", "UTF-8", ALL, Honoured, "Character encoding used by StringConverter."),
-    converter(".delegate.converter.type", "", ALL, Honoured, "Converter to which a binary converter delegates."),
+    converter(".delegate.converter.type", "", ALL, Honoured, "Converter to which a binary converter delegates. This key is also the prefix of that converter's options."),
     converter(".delegate.converter.type.schemas.enable", "", ALL, Honoured, "Whether the delegate converter's JSON output includes the schema."),
 
     // Kafka client options (librdkafka names).
@@ -840,6 +840,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &[
     outboxd_option("outboxd.trusted.security.policies", "", SQL_SERVER, Honoured, "Comma-separated list of row-level security policies, in the form schema.policy, whose predicates accept every row for outboxd's user. outboxd cannot verify this. It refuses to query a table that has any other policy."),
     outboxd_option("outboxd.tables.passed.over", "", SQL, Honoured, "Alias for outboxd.tables.ignored. Set only one of the two."),
     outboxd_option("outboxd.memory.budget.bytes", "75497472", ALL, Honoured, "Memory for events in flight and read buffers, divided equally among the connectors of a process (OUTBOXD_MEMORY_BUDGET). The default is 72 MiB. If set, it also caps max.queue.size.in.bytes. If connectors set different values, the lowest applies."),
+    outboxd_option("outboxd.apicurio.converter.version", "", ALL, Honoured, "Version of Apicurio's Avro converter whose defaults apply, 2 or 3. If not set, it is the version of the API in the registry's URL."),
     outboxd_option("outboxd.shutdown.timeout.ms", "10000", ALL, Honoured, "Maximum time to wait for events in flight during shutdown."),
     outboxd_option("outboxd.http.host", "127.0.0.1", ALL, Honoured, "Listen address for metrics and health checks (OUTBOXD_HTTP_HOST)."),
     outboxd_option("outboxd.http.verbs", "false", ALL, Honoured, "Whether remote clients may search for events and pause, resume and restart connectors over HTTP. By default, only local clients are allowed to do so. Ignored if OUTBOXD_HTTP_TOKEN is set."),

@@ -1,12 +1,21 @@
 //! Resolves the key, value and header converters and the type handling modes.
 
-use super::ConfigReader;
+use super::{ConfigReader, avro};
+use crate::config::options::avro::Vendor;
 use crate::convert::{
-    BinaryMode, Converter, ConverterError, DecimalMode, HstoreMode, IntervalMode, Modes, Options,
-    Role, TimeMode,
+    BinaryMode, Converter, ConverterError, DecimalFormat, DecimalMode, HstoreMode, IntervalMode,
+    Modes, Options, Role, TimeMode,
 };
 
 const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
+
+/// The [`Converter`] in place of an Avro converter, for which that released enum has no variant. It
+/// serialises nothing, but depends on the same column metadata and schema options.
+const AVRO_STAND_IN: Converter = Converter::Json {
+    schemas: true,
+    decimal: DecimalFormat::Base64,
+    replace_nulls: true,
+};
 
 /// Resolves the converters. A role without a converter sends text unchanged. If a worker or a
 /// Connect converter is configured, headers use Connect's default converter
@@ -97,27 +106,60 @@ fn converter(
         }
         class => class,
     };
-    let property_key = |name: &str| format!("{key}.{name}");
+    let class_key = avro::effective_key(reader, key);
+    if Vendor::of_converter(reader.raw(), &class_key).is_some() {
+        return Some(match class_key == key {
+            true => AVRO_STAND_IN,
+            false => Converter::BinaryData {
+                delegate: Some(Box::new(AVRO_STAND_IN)),
+            },
+        });
+    }
     let property = |name: &str| {
-        reader
-            .configured_value(&property_key(name))
-            .map(str::to_owned)
+        let value = reader.configured_value(&format!("{key}.{name}"));
+        value.map(str::to_owned)
     };
-    match Converter::from_class(role, class, &property) {
-        Ok(converter) => Some(converter),
-        Err(error @ ConverterError::Property { property, .. }) => {
-            reader.report_invalid(&property_key(property), &error, "or remove this option");
-            None
+    let error = match Converter::from_class(role, class, &property) {
+        Ok(converter) => return Some(converter),
+        Err(error) => error,
+    };
+    match &error {
+        ConverterError::Property { property, .. } => {
+            let key = format!("{class_key}.{property}");
+            reader.report_invalid(&key, &error, "or remove this option");
         }
-        Err(error @ ConverterError::UnknownClass { .. }) => {
+        ConverterError::UnknownClass { class } => {
+            let message = format!(
+                "the converter '{class}' is not supported: {}",
+                consequence(role, class)
+            );
             let remedy = "another converter writes different bytes, which today's consumers cannot read: \
                  change them first, or keep this connector on Debezium";
-            reader.report_invalid(key, &error, remedy);
-            None
+            reader.report_invalid(&class_key, &message, remedy);
         }
-        Err(error) => {
-            reader.report_invalid(key, &error, "or remove this option");
-            None
+        ConverterError::HeadersOnly => {
+            reader.report_invalid(&class_key, &error, "or remove this option");
         }
+    }
+    None
+}
+
+/// Describes what would happen to consumers if a supported converter replaced this one.
+fn consequence(role: Role, class: &str) -> &'static str {
+    let name = class.to_ascii_lowercase();
+    if role == Role::Header && name.contains("avro") {
+        "headers cannot be Avro; use SimpleHeaderConverter, StringConverter or JsonConverter for them"
+    } else if name.contains("protobuf") {
+        "without it, consumers that expect a Protobuf message with a schema ID would fail to \
+         deserialise every record; if the payload column already holds those bytes, BinaryDataConverter sends them \
+         unchanged"
+    } else if name.contains("cloudevents") {
+        "without it, consumers would receive the bare payload, without the CloudEvents envelope and its \
+         id, source and type attributes"
+    } else if name.contains("jsonschema") || name.contains("extjson") {
+        "without it, consumers that expect JSON with the ID of a registered JSON Schema would fail to \
+         deserialise every record"
+    } else {
+        "outboxd has StringConverter, JsonConverter, ByteArrayConverter, BinaryDataConverter and AvroConverter"
     }
 }

@@ -10,7 +10,7 @@ mod jaas;
 mod java;
 mod namespace;
 mod oauth;
-mod stores;
+pub(super) mod stores;
 #[cfg(test)]
 mod tests;
 mod values;

@@ -42,8 +42,8 @@ pub(super) fn check(reader: &mut ConfigReader<'_>, converters: Option<&convert::
     for (key, default) in keys {
         let configured = reader.configured_value(key).filter(|text| !text.is_empty());
         if configured.is_some_and(|text| !text.eq_ignore_ascii_case(default)) {
-            let message = "this option changes the schemas that JsonConverter writes and is not supported by this version";
-            let fix = "remove it, or set schemas.enable=false for that converter";
+            let message = "this option changes the schemas that JsonConverter and AvroConverter write, and is not supported by this version";
+            let fix = "remove it, or set schemas.enable=false for JsonConverter";
             reader.problem(key, message, fix);
         }
     }

@@ -166,8 +166,8 @@ fn invalid_values_are_rejected() {
         ),
         (
             "key.converter",
-            "io.confluent.connect.avro.AvroConverter",
-            "io.confluent.connect.avro.AvroConverter",
+            "io.confluent.connect.protobuf.ProtobufConverter",
+            "io.confluent.connect.protobuf.ProtobufConverter",
         ),
         (
             "producer.override.sasl.jaas.config",

@@ -51,6 +51,25 @@ const SCENARIOS: &[&[(&str, &str)]] = &[
         ),
         ("value.converter.delegate.converter.type", JSON),
     ],
+    &[
+        ("value.converter", "io.confluent.connect.avro.AvroConverter"),
+        ("value.converter.schema.registry.url", "http://r"),
+        ("value.converter.request.header.default.partitions", "1"),
+    ],
+    &[
+        (
+            "value.converter",
+            "io.apicurio.registry.utils.converter.AvroConverter",
+        ),
+        (
+            "value.converter.apicurio.registry.url",
+            "http://r/apis/registry/v2",
+        ),
+        (
+            "value.converter.apicurio.registry.request.headers.default.partitions",
+            "1",
+        ),
+    ],
     &[("azure.cosmos.auth.type", "ServicePrincipal")],
     &[("outboxd.sink.type", "eventhubs")],
     &[

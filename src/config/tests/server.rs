@@ -26,7 +26,7 @@ quarkus.http.port=8099
 quarkus.log.level=INFO
 ";
 
-fn server_fixture(extra: &str) -> ConfigFixture {
+pub(super) fn server_fixture(extra: &str) -> ConfigFixture {
     ConfigFixture::new_key(
         "application.properties",
         &format!("{SERVER_PROPERTIES}{extra}"),
@@ -74,7 +74,7 @@ fn specific_format_setting_overrides_general_one() {
 #[test]
 fn findings_use_the_original_key_names() {
     let problems = server_fixture(
-        "debezium.transforms.outbox.route.by.feild=s\ndebezium.source.database.port=x\ndebezium.sink.type=pulsar\ndebezium.format.value=avro\n",
+        "debezium.transforms.outbox.route.by.feild=s\ndebezium.source.database.port=x\ndebezium.sink.type=pulsar\ndebezium.format.value=protobuf\n",
     )
     .load()
     .unwrap_err()
@@ -83,7 +83,7 @@ fn findings_use_the_original_key_names() {
         "debezium.transforms.outbox.route.by.feild: unknown option; did you mean debezium.transforms.outbox.route.by.field?",
         "debezium.source.database.port: 'x' is not a valid port",
         "debezium.sink.type: \"pulsar\" is not a valid value",
-        "debezium.format.value: the converter 'avro' is not supported",
+        "debezium.format.value: the converter 'protobuf' is not supported",
     ] {
         assert!(problems.contains(expected), "{expected}: {problems}");
     }

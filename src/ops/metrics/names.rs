@@ -63,6 +63,8 @@ handles! {
     reconnects = counter("outboxd_reconnects_total", Unit::Count, "Reconnections after the replication stream was lost");
     request_units = counter("outboxd_request_units_total", Unit::Count, "Request units charged by Cosmos DB");
     throttled_requests = counter("outboxd_throttled_requests_total", Unit::Count, "Requests throttled by Cosmos DB for lack of request units, and then retried");
+    schema_requests = counter("outboxd_schema_requests_total", Unit::Count, "Attempts to obtain a schema ID from the schema registry");
+    schema_registry_errors = counter("outboxd_schema_registry_errors_total", Unit::Count, "Attempts that failed because the schema registry was unavailable or denied access");
     snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows that predate the slot and were enqueued by a snapshot");
     snapshot_running = gauge("outboxd_snapshot_running", Unit::Count, "1 while a snapshot is in progress");
 

@@ -13,6 +13,7 @@ use super::verdict::Judge;
 use super::{read_error, unix_millis};
 use crate::config::AnyConfig;
 use crate::relay::error::RelayError;
+use crate::relay::event::RecordDecoder;
 use crate::relay::replay::{Replay, Selection};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
 
@@ -70,13 +71,16 @@ pub(super) async fn find_superseded(
     let whole_topic = |topic| (topic, Span::Time(TimeWindow::default()));
     let spans = topics.into_iter().map(whole_topic).collect();
     let latest: HashMap<_, _> = candidates.iter().map(|row| (row.key, None)).collect();
-    let read = reader.read(spans, latest, |latest, record| {
-        if let Some(entry) = latest.get_mut(&hash((record.topic(), record.key()))) {
-            *entry = Some(LatestRecord::new(record));
+    let decoder = RecordDecoder::new(&rows.translator.avro_in_use());
+    let read = reader.read(spans, (latest, decoder), |(latest, decoder), record| {
+        let [key, _] = decoder.decode([record.key(), None], || record.headers());
+        if let Some(entry) = latest.get_mut(&hash((record.topic(), key.as_deref()))) {
+            *entry = Some(LatestRecord::new(record, decoder));
         }
         Continue(())
     });
-    let (latest, _) = read.await.map_err(read_error)?;
+    let ((latest, decoder), _) = read.await.map_err(read_error)?;
+    decoder.check()?;
     let latest_of = |row: &Candidate| latest.get(&row.key).and_then(Option::as_ref);
 
     let tombstones_since = unix_millis(SystemTime::now()) - TOMBSTONE_RETENTION_MS;
@@ -117,8 +121,8 @@ pub(super) async fn find_superseded(
 }
 
 impl LatestRecord {
-    fn new(record: &ConsumedRecord<'_>) -> Self {
-        let event = Evidence::of_record(record, "").map(|event| {
+    fn new(record: &ConsumedRecord<'_>, decoder: &mut RecordDecoder) -> Self {
+        let event = Evidence::of_record(record, "", decoder).map(|event| {
             (
                 event.digest,
                 String::from_utf8_lossy(&event.id).into_owned(),

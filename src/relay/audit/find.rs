@@ -5,12 +5,13 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use super::proof::{Digest, Evidence, connector_name};
 use super::rows::{AuditedRow, Order, Output, for_each_row};
-use super::trace::{MAX_EVENTS, Place, Trace, TracedRecord};
+use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
 use super::verdict::{Assumptions, Verdict};
 use super::{Audit, open_topics, read_error};
 use crate::config::{AnyConfig, Common};
 use crate::model::{TableName, canonical_uuid};
 use crate::relay::error::RelayError;
+use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::replay::{Replay, Selection};
 use crate::sink::{Span, TimeWindow};
@@ -63,10 +64,22 @@ impl Whereabouts {
         selection: &Selection,
         topics: &[String],
     ) -> Result<Vec<Self>, RelayError> {
+        let found = Self::find_with_values(config, selection, topics, None);
+        Ok(Box::pin(found).await?.0)
+    }
+
+    /// Like [`Self::find`], and adds the records' Avro keys and values to `values`.
+    pub(crate) async fn find_with_values(
+        config: &AnyConfig,
+        selection: &Selection,
+        topics: &[String],
+        values: Option<AvroValues>,
+    ) -> Result<(Vec<Self>, AvroValues), RelayError> {
         let mut rows = Replay::open(config, selection).await?;
         let mut trace = Trace {
             keys: selection.aggregates.clone(),
             topics: topics.iter().cloned().collect(),
+            values,
             ..Trace::default()
         };
         let (mut events, mut digests) = (Vec::new(), Vec::new());
@@ -106,7 +119,9 @@ impl Whereabouts {
         let mut on_missing = drop;
         let audit = Audit::compare(config, rows, &assumptions, Some(trace), &mut on_missing);
         let mut audit = Box::pin(audit).await?;
-        let records = audit.trace.take().unwrap_or_default().records;
+        let Trace {
+            records, values, ..
+        } = audit.trace.take().unwrap_or_default();
         assign_records(&mut events, &digests, records);
         for (event, digest) in events.iter_mut().zip(&digests) {
             let absence = match audit.verdicts.get(digest) {
@@ -118,7 +133,7 @@ impl Whereabouts {
             };
             event.absence = event.absence.or(absence);
         }
-        Ok(events)
+        Ok((events, values.unwrap_or_default()))
     }
 
     /// Returns the latest events in these topics, newest first.
@@ -142,7 +157,9 @@ impl Whereabouts {
         let reader = open_topics(config).await?;
         let state = (trace, connector_name(config));
         let read = reader.read(spans.collect(), state, |(trace, connector), record| {
-            if let Some(evidence) = Evidence::of_record(record, connector) {
+            if let Some(evidence) =
+                Evidence::of_record(record, connector, &mut RecordDecoder::default())
+            {
                 trace.add(record, &evidence);
             }
             Continue(())

@@ -234,6 +234,7 @@ mod tests {
         let mut ledger = Ledger::new(entries.collect(), Shard::ALL);
         for record in records {
             ledger.add_record(Some(&Evidence {
+                parts: [None, None],
                 id: record.split('=').next().unwrap().as_bytes().into(),
                 digest: digest(record.trim_end_matches(['!', '?'])),
                 is_dead_letter: record.ends_with('!'),

@@ -1,7 +1,8 @@
 //! Decides whether a record proves that a row was delivered.
 //!
 //! It does if it has the same connector, topic, id, key and value. `audit`, `find`, gap resolution
-//! and cleanup all use this definition.
+//! and cleanup all use this definition. Avro keys and values are compared as decoded values, so a
+//! record whose schema is unknown proves nothing.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};
@@ -11,6 +12,7 @@ use foldhash::quality::FixedState;
 use crate::config::{Common, ContextHeaders};
 use crate::model::OutgoingRecord;
 use crate::relay::delivery::DEAD_LETTER_ID;
+use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, decode_id};
 use crate::router::ID_HEADER;
 use crate::sink::ConsumedRecord;
@@ -56,6 +58,8 @@ pub(in crate::relay) enum Origin {
 pub(in crate::relay) struct Evidence<'r> {
     pub(in crate::relay) id: Cow<'r, [u8]>,
     pub(in crate::relay) digest: Digest,
+    /// The key and value as they are compared.
+    pub(in crate::relay) parts: [Option<Cow<'r, [u8]>>; 2],
     pub(in crate::relay) is_dead_letter: bool,
     pub(in crate::relay) origin: Origin,
 }
@@ -65,6 +69,7 @@ impl<'r> Evidence<'r> {
     pub(in crate::relay) fn of_record(
         record: &'r ConsumedRecord<'_>,
         connector: &str,
+        decoder: &mut RecordDecoder,
     ) -> Option<Self> {
         let [connector_header, ..] = ContextHeaders::NAMES;
         let (mut id, mut dead_letter_id, mut sender) = (None, None, None);
@@ -83,8 +88,14 @@ impl<'r> Evidence<'r> {
             Some(_) => Origin::Other,
             None => Origin::Unnamed,
         };
+        let parts = [record.key(), record.value()];
+        let [key, value] = match dead_letter_id.is_some() {
+            true => parts.map(|part| part.map(Cow::Borrowed)),
+            false => decoder.decode(parts, || record.headers()),
+        };
         Some(Self {
-            digest: Digest::new(&id, record.topic(), record.key(), record.value()),
+            digest: Digest::new(&id, record.topic(), key.as_deref(), value.as_deref()),
+            parts: [key, value],
             id,
             is_dead_letter: dead_letter_id.is_some(),
             origin,

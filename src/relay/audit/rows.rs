@@ -18,6 +18,7 @@ use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
 use crate::source::postgres::SourceError;
 use crate::source::table::{RowSelection, StoredRow};
+use crate::translate::avro::Form;
 use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
 
 /// A row and its record.
@@ -155,7 +156,11 @@ fn visit_event<T>(
             output,
         })
     };
-    let result = translator.translate(event, Position::from_table_row(Lsn::ZERO, 0));
+    let result = translator.translate_as(
+        Form::Readable,
+        event,
+        Position::from_table_row(Lsn::ZERO, 0),
+    );
     let result = result.map(|translated| match translated {
         Some(translated) => {
             let record = translated.record();
@@ -196,7 +201,11 @@ fn describe_rejection(
 /// Returns an event's digest, or `None` if the configuration drops it.
 pub(super) fn digest_of(translator: &mut EventTranslator, event: &Event<'_>) -> Option<Digest> {
     let id = translator.row_id(event).unwrap_or_default();
-    match translator.translate(event, Position::from_table_row(Lsn::ZERO, 0)) {
+    match translator.translate_as(
+        Form::Readable,
+        event,
+        Position::from_table_row(Lsn::ZERO, 0),
+    ) {
         Ok(translated) => Some(Digest::of_row(id, &translated?.record())),
         Err(_) => Some(Digest::of_unsendable_row(id)),
     }

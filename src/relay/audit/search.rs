@@ -1,7 +1,7 @@
 //! Searches the topics for the records of the selected rows.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::ops::ControlFlow::{self, Continue};
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use super::ledger::{Ledger, NearMatch, Shard};
 use super::pending::Bookmark;
@@ -11,8 +11,9 @@ use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
 use crate::config::{AnyConfig, PoisonPolicy};
-use crate::model::ErrorChain;
+use crate::model::{AvroConverters, ErrorChain};
 use crate::relay::error::RelayError;
+use crate::relay::event::RecordDecoder;
 use crate::relay::replay::{Replay, Selection};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader, TopicState};
 use crate::source::postgres::SourceError;
@@ -36,18 +37,24 @@ pub(super) struct Search {
     /// Whether a row's record turned out to be older than its time column allows.
     pub(super) has_early_records: bool,
     pub(super) trace: Option<Trace>,
+    /// The converters whose records must be decoded.
+    avro: AvroConverters,
 }
 
 /// The state of a read, which runs on another thread.
 struct Matcher {
     ledger: Ledger,
     connector: String,
+    decoder: RecordDecoder,
     trace: Option<Trace>,
 }
 
 impl Matcher {
     fn visit(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
-        let evidence = Evidence::of_record(record, &self.connector);
+        let evidence = Evidence::of_record(record, &self.connector, &mut self.decoder);
+        if self.decoder.check().is_err() {
+            return Break(());
+        }
         self.ledger.add_record(evidence.as_ref());
         if let (Some(trace), Some(evidence)) = (&mut self.trace, &evidence) {
             trace.add(record, evidence);
@@ -65,6 +72,7 @@ impl Search {
     ) -> Result<Self, RelayError> {
         let mut search = Self {
             trace,
+            avro: rows.translator.avro_in_use(),
             ..Self::default()
         };
         let mut shard = Shard::ALL;
@@ -210,12 +218,14 @@ impl Search {
         let matcher = Matcher {
             ledger,
             connector: connector_name(config),
+            decoder: RecordDecoder::new(&self.avro),
             trace: self.trace.take(),
         };
         let spans = self.names.iter();
         let spans = spans.map(|topic| (topic.clone(), Span::Time(window)));
         let read = reader.read(spans.collect(), matcher, Matcher::visit);
         let (matcher, topics) = read.await.map_err(read_error)?;
+        matcher.decoder.check()?;
         for (name, topic) in topics {
             let known = self.topics.entry(name).or_insert_with(|| topic.clone());
             for (id, state) in topic.partitions {

@@ -1,13 +1,16 @@
 //! Collects the locations of records while the topics are searched.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use super::proof::{Digest, Evidence, Origin};
 use crate::relay::event::ids::{IdSet, decode_id};
 use crate::sink::ConsumedRecord;
+use crate::translate::avro::readable_text;
 
 /// The maximum number of events that can be traced at once.
 pub(super) const MAX_EVENTS: usize = 10_000;
+/// The length at which a decoded key or value is cut off.
+const MAX_EXCERPT_BYTES: usize = 2000;
 
 /// The location of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +23,9 @@ pub struct Place {
     /// Whether the record is the dead letter of an event that could not be sent.
     pub is_dead_letter: bool,
 }
+
+/// The decoded Avro key and value of records, by topic, partition and offset.
+pub(crate) type AvroValues = HashMap<(String, i32, i64), [Option<String>; 2]>;
 
 pub(super) struct TracedRecord {
     pub(super) id: String,
@@ -38,15 +44,28 @@ pub(super) struct Trace {
     /// Whether records of deleted rows are wanted, which can be older than any selected row.
     pub(super) is_unbounded: bool,
     pub(super) records: Vec<TracedRecord>,
+    /// The Avro keys and values of the records, if they are wanted.
+    pub(super) values: Option<AvroValues>,
 }
 
 impl Trace {
     pub(super) fn add(&mut self, record: &ConsumedRecord<'_>, evidence: &Evidence<'_>) {
-        let has_key = |key: &String| record.key().map(decode_id).as_deref() == Some(key.as_bytes());
+        let [key, _] = &evidence.parts;
+        let key = key.as_deref().map(|key| readable_text(key).unwrap_or(key));
+        let has_key = |wanted: &String| key.map(decode_id).as_deref() == Some(wanted.as_bytes());
         let is_wanted = self.matches_all
             || self.ids.contains(evidence.digest.id)
             || self.keys.iter().any(has_key);
         if is_wanted && evidence.origin != Origin::Other && self.records.len() < MAX_EVENTS {
+            if let Some(values) = &mut self.values {
+                let location = (
+                    record.topic().to_owned(),
+                    record.partition(),
+                    record.offset(),
+                );
+                let parts = evidence.parts.each_ref();
+                values.insert(location, parts.map(|part| excerpt(part.as_deref()?)));
+            }
             self.records.push(TracedRecord {
                 id: String::from_utf8_lossy(&evidence.id).into_owned(),
                 digest: evidence.digest,
@@ -60,4 +79,13 @@ impl Trace {
             });
         }
     }
+}
+
+/// Returns the start of a key or value in the readable form.
+fn excerpt(bytes: &[u8]) -> Option<String> {
+    let text = readable_text(bytes)?;
+    Some(match text.split_at_checked(MAX_EXCERPT_BYTES) {
+        Some((start, [_, ..])) => format!("{}...", String::from_utf8_lossy(start)),
+        _ => String::from_utf8_lossy(text).into_owned(),
+    })
 }

@@ -9,6 +9,7 @@ use super::rows::{AuditedRow, Output};
 use crate::model::OutgoingRecord;
 use crate::relay::event::ids::IdSet;
 use crate::sink::{self, FixedPartition, SinkOptions, TopicState};
+use crate::translate::avro::readable_text;
 
 /// The result for a row that has no record and is not pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +52,7 @@ impl Doubt {
             }
             Self::OtherContent => {
                 "a record has the same id but another key or value; audit with the configuration that sent it \
-                 (the converter may have changed), or compare it with the row"
+                 (the converter or the schema registry may have changed), or compare it with the row"
             }
             Self::SharedId => {
                 "identical rows share an id, and there are fewer records than rows; unique ids decide it"
@@ -176,7 +177,8 @@ fn partition(record: &OutgoingRecord<'_>, topic: &TopicState, sink: &SinkOptions
     let key = match placement {
         Some(FixedPartition::Partition(partition)) => return Some(*partition),
         Some(FixedPartition::Key(key)) => key.as_bytes(),
-        None => record.key?,
+        // The partition of an Avro key depends on its schema ID.
+        None => record.key.filter(|key| readable_text(key).is_none())?,
     };
     let count = u32::try_from(topic.partitions.len()).ok()?;
     i32::try_from(sink::partition_of(key, count)?).ok()

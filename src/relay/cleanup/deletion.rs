@@ -9,9 +9,10 @@ use super::proof::{Fingerprint, is_proof, verify_rows};
 use super::survey::CleanupTable;
 use crate::model::{Lsn, RelationId};
 use crate::relay::audit::proof::{Digest, Evidence};
-use crate::relay::event::event_from_row;
+use crate::relay::event::{RecordDecoder, event_from_row};
 use crate::sink::ConsumedRecord;
 use crate::source::postgres::{Database, RowVersion, SourceError, StoredRow};
+use crate::translate::avro::Form;
 use crate::translate::{EventTranslator, Position};
 
 /// The number of rows deleted per transaction.
@@ -27,6 +28,7 @@ pub(super) struct RecordBatch {
 /// A collector that forwards records in batches.
 pub(super) struct Batcher {
     connector: String,
+    pub(super) decoder: RecordDecoder,
     batch: RecordBatch,
     sender: mpsc::Sender<RecordBatch>,
 }
@@ -51,16 +53,25 @@ struct Candidate {
 }
 
 impl Batcher {
-    pub(super) fn new(connector: String, sender: mpsc::Sender<RecordBatch>) -> Self {
+    pub(super) fn new(
+        connector: String,
+        decoder: RecordDecoder,
+        sender: mpsc::Sender<RecordBatch>,
+    ) -> Self {
         Self {
             connector,
+            decoder,
             batch: RecordBatch::default(),
             sender,
         }
     }
 
     pub(super) fn push(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
-        if let Some(evidence) = Evidence::of_record(record, &self.connector).filter(is_proof)
+        let evidence = Evidence::of_record(record, &self.connector, &mut self.decoder);
+        if self.decoder.check().is_err() {
+            return ControlFlow::Break(());
+        }
+        if let Some(evidence) = evidence.filter(is_proof)
             && let Ok(id) = str::from_utf8(&evidence.id)
         {
             let ids = self.batch.ids_by_topic.entry(record.topic().to_owned());
@@ -98,6 +109,11 @@ impl<'a> Deleter<'a> {
             until,
             unverified_rows: BTreeMap::new(),
         }
+    }
+
+    /// Creates a decoder for the records of the tables.
+    pub(super) fn decoder(&self) -> RecordDecoder {
+        RecordDecoder::new(&self.translator.avro_in_use())
     }
 
     /// Deletes the rows whose delivery is verified by `records`, and returns their number.
@@ -182,7 +198,11 @@ fn to_candidate(
     let event = event_from_row(table, row).ok()?;
     let (id, _) = translator.identify(&event)?;
     let translated = translator
-        .translate(&event, Position::from_table_row(Lsn::ZERO, 0))
+        .translate_as(
+            Form::Readable,
+            &event,
+            Position::from_table_row(Lsn::ZERO, 0),
+        )
         .ok()??;
     let record = translated.record();
     records.ids_by_topic.get(record.topic)?.get(&id)?;

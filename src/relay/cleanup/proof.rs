@@ -134,6 +134,7 @@ mod tests {
             let evidence = Evidence {
                 id: id.as_bytes().into(),
                 digest: digest("a", "1"),
+                parts: [None, None],
                 is_dead_letter,
                 origin,
             };

@@ -1,19 +1,20 @@
 //! Heartbeat records and statements.
 
+mod record;
+
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::{self, Common};
-use crate::convert::{self, ConvertError, Converter, Schema};
-use crate::model::{ErrorChain, Header, OutgoingRecord, RepeatLimiter, Sequence, TopicName};
+use crate::model::{ErrorChain, Header, OutgoingRecord, RepeatLimiter, Sequence};
 use crate::relay::delivery;
-use crate::relay::error::{HeartbeatError, RelayError};
-use crate::router::{ChainError, HeaderSource, PreRouteOutcome, RouteError, TransformRecord};
+use crate::relay::error::RelayError;
 use crate::sink::{Reports, Sink, SinkError, SinkOptions};
 use crate::source::HeartbeatTarget;
+use record::HeartbeatRecord;
 
 /// A task that emits heartbeats while a source is read: a record on a dedicated topic and a
 /// statement in the database (`heartbeat.interval.ms`, Debezium's `HeartbeatImpl`). Dropping it
@@ -116,9 +117,10 @@ impl HeartbeatTask {
     }
 
     async fn send(&mut self) -> Result<(), RelayError> {
-        let Some(heartbeat) = &self.record else {
+        let Some(heartbeat) = &mut self.record else {
             return Ok(());
         };
+        let [key, value] = heartbeat.serialize().await?;
         let producer = match &mut self.producer {
             Some(producer) => producer,
             None => {
@@ -126,13 +128,12 @@ impl HeartbeatTask {
                 self.producer.insert(HeartbeatProducer::open(&self.sink)?)
             }
         };
-        let value = heartbeat.current_value().map_err(HeartbeatError::Part)?;
         let headers: Vec<Header<'_>> = heartbeat.headers().collect();
         let record = OutgoingRecord {
             topic: heartbeat.topic.as_str(),
             partition: heartbeat.partition,
             timestamp: None,
-            key: heartbeat.key.as_deref(),
+            key: key.as_deref(),
             value: value.as_deref(),
             headers: &headers,
         };
@@ -181,74 +182,5 @@ impl HeartbeatProducer {
                 (None, None) => sleep(Self::POLL_INTERVAL).await,
             }
         }
-    }
-}
-
-/// The parts of a heartbeat record other than its timestamp.
-struct HeartbeatRecord {
-    topic: TopicName,
-    partition: Option<i32>,
-    key: Option<Vec<u8>>,
-    headers: Vec<(String, Option<Vec<u8>>)>,
-    converter: Converter,
-    schema: Schema,
-}
-
-impl HeartbeatRecord {
-    /// Builds the record. The transforms apply as usual, but the router leaves it unchanged.
-    fn new(heartbeat: &config::Heartbeat, config: &Common) -> Result<Option<Self>, HeartbeatError> {
-        let chain = &config.transforms;
-        let mut record = TransformRecord::bare(heartbeat.topic.as_str().to_owned());
-        let is_sent = match chain.apply_before_router(&mut record) {
-            Ok(PreRouteOutcome::Dropped) => Ok(false),
-            Ok(PreRouteOutcome::Router | PreRouteOutcome::PassedOver) => {
-                chain.apply_after_router(&mut record)
-            }
-            Err(error) => Err(error),
-        };
-        match is_sent {
-            Ok(true) => {}
-            Ok(false) => return Ok(None),
-            Err(ChainError::Unknown(transform)) => {
-                tracing::warn!(
-                    "Heartbeats will not be sent to {}: they match the predicate of {transform}, which is not supported.",
-                    heartbeat.topic
-                );
-                return Ok(None);
-            }
-            Err(error) => return Err(RouteError::Transforms(error).into()),
-        }
-        let converters = &config.convert;
-        let mut headers = Vec::new();
-        for header in record.headers {
-            if let HeaderSource::Literal(literal) = header.source {
-                let (schema, data) = convert::literal(literal);
-                let value = converters.header.bytes(&schema, &data)?;
-                headers.push((header.name.to_owned(), value));
-            }
-        }
-        let key = convert::heartbeat::key_of(&config.topic_prefix);
-        Ok(Some(Self {
-            topic: chain.destination(record.topic)?,
-            partition: heartbeat.partition,
-            key: converters.key.bytes(&convert::heartbeat::key(), &key)?,
-            headers,
-            converter: converters.value.clone(),
-            schema: convert::heartbeat::value(),
-        }))
-    }
-
-    fn headers(&self) -> impl Iterator<Item = Header<'_>> {
-        self.headers.iter().map(|(name, value)| Header {
-            name,
-            value: value.as_deref(),
-        })
-    }
-
-    fn current_value(&self) -> Result<Option<Vec<u8>>, ConvertError> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let millis = now.unwrap_or_default().as_millis();
-        let value = convert::heartbeat::value_at(i64::try_from(millis).unwrap_or_default());
-        self.converter.bytes(&self.schema, &value)
     }
 }

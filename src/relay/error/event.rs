@@ -1,6 +1,6 @@
 //! Errors for events that block delivery, including their location and cause.
 
-use crate::model::{Lsn, Outbox};
+use crate::model::{Lsn, Outbox, SchemaRejection};
 use crate::router::SelectorError;
 use crate::sink::DeliveryFailure;
 use crate::translate::{EventProblem, Position};
@@ -26,6 +26,7 @@ impl EventError {
             EventRejection::Event(_)
             | EventRejection::Selector(_)
             | EventRejection::MissingPayload(_) => true,
+            EventRejection::Schema(rejection) => rejection.is_event_specific,
             EventRejection::Record(failure) => failure.is_event_specific(),
             EventRejection::DeadLetter { letter, .. } => letter.is_event_specific(),
         }
@@ -100,6 +101,9 @@ pub enum EventRejection {
         "the document has no property '{0}' for the payload; name the right one in outboxd.cosmos.payload, or write it as null to send an empty message"
     )]
     MissingPayload(String),
+    /// The key or value has no usable Avro schema.
+    #[error(transparent)]
+    Schema(SchemaRejection),
     /// The broker or the client library rejected this event's record specifically.
     #[error(transparent)]
     Record(DeliveryFailure),

@@ -2,7 +2,7 @@
 
 use crate::model::ErrorChain;
 use crate::ops::Runbook;
-use crate::relay::error::{RelayError, RunError};
+use crate::relay::error::{EventRejection, RelayError, RunError};
 use crate::sink::{DeliveryFailure, SinkError};
 use crate::source::cosmos::CosmosError;
 use crate::source::postgres::SourceError;
@@ -26,6 +26,9 @@ impl RelayError {
             Self::Source(
                 SourceError::PublicationIsYoung { .. } | SourceError::RowFilter { .. },
             ) => "publish-again",
+            Self::Event(error) if matches!(error.why, EventRejection::Schema(_)) => {
+                Runbook::SCHEMA_REGISTRY
+            }
             Self::Event(_) | Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
                 "poison-event"
             }

@@ -1,9 +1,11 @@
 //! Record previews, for commands that show an event instead of sending it.
 
 use super::unsent;
-use crate::model::OutgoingRecord;
+use crate::model::{OutgoingRecord, SchemaSelection};
+use crate::registry::{Access, RegistryClient};
 use crate::relay::error::{EventLocation, RelayError};
-use crate::translate::{Event, EventTranslator, Position};
+use crate::translate::avro::{AvroSerializers, UnresolvedSchema};
+use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
 
 /// A record that would be sent.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,7 +24,7 @@ pub struct PeekedRecord {
 
 impl PeekedRecord {
     /// Returns the record that would be sent for an event, or the reason it cannot be sent. Returns
-    /// `None` if the event is skipped.
+    /// `None` if the event is skipped. Avro is in the readable form if it has no schema ID yet.
     ///
     /// # Errors
     /// Fails on errors that are not caused by the event.
@@ -32,10 +34,18 @@ impl PeekedRecord {
         position: Position,
         location: EventLocation,
     ) -> Result<Option<Result<Self, String>>, RelayError> {
-        let cause = match translator.translate(event, position) {
-            Ok(None) => return Ok(None),
-            Ok(Some(translated)) => return Ok(Some(Ok(Self::from_record(&translated.record())))),
-            Err(cause) => cause.into(),
+        let cause = loop {
+            let cause = match translator.translate(event, position) {
+                Ok(None) => return Ok(None),
+                Ok(Some(translated)) => {
+                    return Ok(Some(Ok(Self::from_record(&translated.record()))));
+                }
+                Err(cause) => cause,
+            };
+            let TranslationFailure::Unresolved(schema) = cause else {
+                break cause.into();
+            };
+            look_up(translator.avro(), *schema);
         };
         match unsent::to_event_error(translator, event, location, cause) {
             error @ RelayError::Event(_) => Ok(Some(Err(error.to_string()))),
@@ -56,6 +66,32 @@ impl PeekedRecord {
                 .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
                 .collect(),
         }
+    }
+}
+
+/// Asks the registry for a schema's ID without registering it, and prints a schema that it lacks.
+fn look_up(avro: &mut AvroSerializers, schema: UnresolvedSchema) {
+    if avro.is_offline {
+        return avro.leave_unresolved(schema);
+    }
+    let (request, converter) = (&schema.request, &schema.request.converter);
+    let error = match RegistryClient::new(converter).resolve(request, Access::ReadOnly) {
+        Ok(registered) => return avro.resolve(schema, Ok(registered)),
+        Err(error) => error,
+    };
+    let Some(rejection) = error.to_rejection() else {
+        tracing::warn!("Could not look up schema IDs: {error}.");
+        avro.is_offline = true;
+        return avro.leave_unresolved(schema);
+    };
+    tracing::warn!(
+        "This schema is not yet registered in {}: {}",
+        request.subject,
+        request.standalone_schema
+    );
+    match converter.selection {
+        SchemaSelection::Register => avro.leave_unresolved(schema),
+        _ => avro.resolve(schema, Err(rejection)),
     }
 }
 

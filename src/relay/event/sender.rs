@@ -5,6 +5,7 @@ use crate::model::TopicName;
 use crate::ops;
 use crate::relay::delivery::{Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
+use crate::relay::event::registry::wait_for_schema;
 use crate::relay::event::unsent::{self, SendFailure};
 use crate::relay::failpoint;
 use crate::translate::{Event, EventTranslator, Position};
@@ -43,7 +44,9 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         // Box the slow paths: they are rare, and their state would enlarge every event's future.
         match result {
             Ok(true) => Ok(()),
-            Ok(false) => Box::pin(self.wait_and_send(event, position, location)).await,
+            Ok(false) | Err(SendFailure::Unresolved(_)) => {
+                Box::pin(self.wait_and_send(event, position, location)).await
+            }
             Err(failure) => {
                 Box::pin(self.handle_rejection(event, position, location, failure)).await
             }
@@ -56,20 +59,27 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         location: EventLocation,
     ) -> Result<(), RelayError> {
-        let result = match self.translator.translate(event, position) {
-            Ok(None) => return Ok(()),
-            Ok(Some(translated)) => {
-                let record = translated.record();
-                let result = self.delivery.send(&record, &mut self.waiter).await;
-                result.map_err(SendFailure::from)
-            }
-            Err(cause) => Err(cause.into()),
-        };
-        match result {
-            Ok(()) => Ok(()),
-            Err(failure) => {
-                self.handle_rejection(event, position, location, failure)
-                    .await
+        loop {
+            let result = match self.translator.translate(event, position) {
+                Ok(None) => return Ok(()),
+                Ok(Some(translated)) => {
+                    let record = translated.record();
+                    let result = self.delivery.send(&record, &mut self.waiter).await;
+                    result.map_err(SendFailure::from)
+                }
+                Err(cause) => Err(cause.into()),
+            };
+            match result {
+                Ok(()) => return Ok(()),
+                Err(SendFailure::Unresolved(schema)) => {
+                    let (request, waiter) = (&schema.request, &mut self.waiter);
+                    let response = wait_for_schema(request, self.delivery, waiter, self.status);
+                    let response = response.await?;
+                    self.translator.avro().resolve(*schema, response);
+                }
+                Err(failure) => {
+                    return (self.handle_rejection(event, position, location, failure)).await;
+                }
             }
         }
     }

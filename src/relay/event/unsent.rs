@@ -2,12 +2,16 @@
 
 use crate::relay::delivery::dead_letter::DeadLetter;
 use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
+use crate::source::postgres::SourceError;
+use crate::translate::avro::UnresolvedSchema;
 use crate::translate::{Event, EventTranslator, Position, RecordError, TranslationFailure};
 
 /// The reason an event was not sent.
 pub(crate) enum SendFailure {
     /// The event itself cannot be sent. [`to_event_error`] builds the error that identifies it.
     Event(EventRejection),
+    /// The event can be sent once its schema's ID is known.
+    Unresolved(Box<UnresolvedSchema>),
     /// The failure is unrelated to the event.
     Other(RelayError),
 }
@@ -21,6 +25,8 @@ impl From<TranslationFailure> for SendFailure {
             TranslationFailure::MissingPayload(property) => {
                 Self::Event(EventRejection::MissingPayload(property))
             }
+            TranslationFailure::Schema(cause) => Self::Event(EventRejection::Schema(cause)),
+            TranslationFailure::Unresolved(schema) => Self::Unresolved(schema),
         }
     }
 }
@@ -43,6 +49,10 @@ pub(crate) fn to_event_error(
 ) -> RelayError {
     let cause = match failure {
         SendFailure::Event(cause) => cause,
+        SendFailure::Unresolved(schema) => {
+            let message = format!("the schema ID for {} is not known", schema.request.subject);
+            return SourceError::NotYet(message).into();
+        }
         SendFailure::Other(error) => return error,
     };
     match translator.try_identify(event) {

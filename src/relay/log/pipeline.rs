@@ -77,6 +77,8 @@ impl Pipeline<'_> {
     pub(crate) async fn run(mut self, mut inbound: Inbound) -> Result<(), RelayError> {
         match self.relay(&mut inbound).await {
             Ok(()) => self.finish(inbound).await,
+            // An unsent event was abandoned. If the timeout has expired too, this fails at once.
+            Err(RelayError::Overdue) if self.can_stop() => self.finish(inbound).await,
             Err(error) if error.recurs_at_position() => {
                 // The earlier events are valid. Confirming them lets the server release their WAL.
                 // It also keeps the next run from rereading them with a configuration that may

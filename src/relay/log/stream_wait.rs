@@ -19,6 +19,13 @@ pub(super) struct StreamWait<'w, 'c> {
 
 impl WaitStrategy for StreamWait<'_, '_> {
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+        // The event has not been sent, so a stop need not wait for the registry.
+        if delivery.is_waiting_for_schema()
+            && self.stop.is_requested()
+            && !delivery.is_inside_sent_transaction()
+        {
+            return Err(RelayError::Overdue);
+        }
         wait_for_reports(self.upstream, delivery, self.stop, self.disconnect).await?;
         self.upstream.reset_idle_timer();
         self.health.report(delivery.stall_reason());

@@ -4,10 +4,11 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// The modules that each top-level module may import.
-const ALLOWED_IMPORTS: [(&str, &[&str]); 13] = [
+const ALLOWED_IMPORTS: [(&str, &[&str]); 14] = [
     ("model", &[]),
     ("tls", &[]),
     ("token", &["model", "tls"]),
+    ("registry", &["model", "tls"]),
     ("source", &["model", "tls", "token"]),
     ("router", &["model"]),
     ("convert", &["model"]),
@@ -23,6 +24,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 13] = [
         &[
             "model",
             "token",
+            "registry",
             "source",
             "router",
             "convert",

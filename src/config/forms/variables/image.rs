@@ -4,6 +4,7 @@ use super::{Container, ContainerVariable};
 use crate::config::forms::document::{Diagnostic, RawProperty, Value};
 use crate::config::forms::properties;
 use crate::config::forms::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER, Settings};
+use crate::model::AvroConverter;
 
 /// The variables that only Debezium's Connect image reads.
 const DEBEZIUM_VARIABLES: [&str; 4] = [
@@ -161,11 +162,19 @@ fn read_debezium(container: &Container, warnings: &mut Vec<Diagnostic>) -> Setti
     settings.extend(worker::by_key(unprefixed_properties(container)));
     let registry = container.find("APICURIO_REGISTRY");
     if let Some(registry) = registry.filter(|registry| registry.value.text() != Some("")) {
-        let class = "io.apicurio.registry.utils.converter.AvroConverter";
-        settings.extend(worker::by_key(CONVERTERS.map(|key| RawProperty {
-            value: Value::Text(class.to_owned()),
-            ..registry.to_property(key.to_owned())
-        })));
+        for key in CONVERTERS {
+            let url = registry.to_property(format!("{key}.apicurio.registry.url"));
+            let fixed = [
+                ("", AvroConverter::APICURIO_CLASS),
+                (".apicurio.registry.auto-register", "true"),
+                (".apicurio.registry.find-latest", "true"),
+            ];
+            let fixed = fixed.map(|(name, text)| RawProperty {
+                value: Value::Text(text.to_owned()),
+                ..registry.to_property(format!("{key}{name}"))
+            });
+            settings.extend(worker::by_key(fixed.into_iter().chain([url])));
+        }
     }
     settings
 }

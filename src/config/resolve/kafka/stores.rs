@@ -8,15 +8,15 @@ use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 
 /// The contents of a key store or trust store, in PEM format.
 #[derive(Default)]
-pub(super) struct Store {
-    pub(super) certificates: String,
+pub(in crate::config::resolve) struct Store {
+    pub(in crate::config::resolve) certificates: String,
     /// The private key. Its certificate chain comes first in `certificates`.
-    pub(super) key: Option<String>,
+    pub(in crate::config::resolve) key: Option<String>,
 }
 
 /// An error reading a store. It never includes a password.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum StoreError {
+pub(in crate::config::resolve) enum StoreError {
     #[error("could not read the file: {0}")]
     Unreadable(std::io::ErrorKind),
     /// The store uses Java's proprietary format.
@@ -31,23 +31,31 @@ pub(super) enum StoreError {
 }
 
 /// Reads a store, detecting its format from the contents.
-pub(super) fn read(file: &Path, password: &str) -> Result<Store, StoreError> {
-    let content = crate::config::limits::read_file(file)
-        .map_err(|error| StoreError::Unreadable(error.kind()))?;
-    let store = match content.as_slice() {
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => return Err(StoreError::Jks),
-        // An ASN.1 sequence.
-        [0x30, ..] => pkcs12(&content, password)?,
-        text => pem(std::str::from_utf8(text).map_err(|_| StoreError::Unknown)?)?,
-    };
+pub(in crate::config::resolve) fn read(file: &Path, password: &str) -> Result<Store, StoreError> {
+    let store = read_any(file, password)?;
     match store.certificates.is_empty() {
         true => Err(StoreError::Empty),
         false => Ok(store),
     }
 }
 
+/// Like [`read`], but also accepts a file that contains only a key.
+pub(in crate::config::resolve) fn read_any(
+    file: &Path,
+    password: &str,
+) -> Result<Store, StoreError> {
+    let content = crate::config::limits::read_file(file)
+        .map_err(|error| StoreError::Unreadable(error.kind()))?;
+    match content.as_slice() {
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jks),
+        // An ASN.1 sequence.
+        [0x30, ..] => pkcs12(&content, password),
+        text => parse_pem(std::str::from_utf8(text).map_err(|_| StoreError::Unknown)?),
+    }
+}
+
 /// Parses a PEM file, which may contain a key and certificates in any order.
-fn pem(text: &str) -> Result<Store, StoreError> {
+pub(in crate::config::resolve) fn parse_pem(text: &str) -> Result<Store, StoreError> {
     if !text.contains("-----BEGIN ") {
         return Err(StoreError::Unknown);
     }
@@ -137,7 +145,7 @@ mod tests {
         let text = "x\n-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n\
                     -----BEGIN PRIVATE KEY-----\nBB==\n-----END PRIVATE KEY-----\n\
                     -----BEGIN CERTIFICATE-----\nCC==\n-----END CERTIFICATE-----\n";
-        let store = pem(text).unwrap();
+        let store = parse_pem(text).unwrap();
         assert_eq!(
             store.certificates,
             "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n\

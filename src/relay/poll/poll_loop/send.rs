@@ -14,7 +14,7 @@ use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
 use crate::sink::SinkError;
 use crate::source::poll::PolledRow;
-use crate::translate::Position;
+use crate::translate::{Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
 const SENT_LOG_TARGET: &str = "outboxd::sent";
@@ -68,10 +68,12 @@ impl PollLoop<'_, '_> {
         let event = event_from_row(table.id(), &row.values)?;
         let position = Position::from_table_row(Lsn::ZERO, 0);
         // A row that cannot be translated is rejected when it is sent.
-        let Ok(Some(translated)) = self.translator.translate(&event, position) else {
-            return Ok(None);
+        let topic = match self.translator.translate(&event, position) {
+            Ok(Some(translated)) => translated.topic,
+            Err(TranslationFailure::Unresolved(schema)) => schema.topic,
+            Ok(None) | Err(_) => return Ok(None),
         };
-        let (topic, route) = (translated.record().topic, table.route(row)?);
+        let (topic, route) = (topic.as_str(), table.route(row)?);
         let is_held = self.held_topics.contains(topic);
         Ok(is_held.then(|| self.held_topics.admit(topic, route, table.id(), row.id())))
     }

@@ -1,0 +1,134 @@
+//! Sends requests to the first of a registry's servers that responds.
+
+use std::time::Duration;
+
+use secrecy::ExposeSecret;
+use serde_json::Value;
+use ureq::tls::{
+    Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, TlsProvider, parse_pem,
+};
+use ureq::{Agent, Proxy};
+
+use super::Failure;
+use crate::model::RegistryOptions;
+use crate::tls;
+
+/// The timeout for a complete request to one server.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_RESPONSE_BYTES: u64 = 8 * 1024 * 1024;
+
+pub(super) struct Http {
+    agent: Agent,
+    options: RegistryOptions,
+}
+
+/// The body of a POST request, and the headers that describe it.
+type Body<'b> = (&'b [(&'b str, &'b str)], &'b str);
+
+impl Http {
+    pub(super) fn new(options: &RegistryOptions) -> Self {
+        let mut config = Agent::config_builder()
+            .timeout_global(Some(REQUEST_TIMEOUT))
+            .http_status_as_error(false)
+            // A redirect could take the credentials to another server.
+            .max_redirects(0)
+            .tls_config(tls_config(options));
+        if let Some(proxy) = &options.proxy {
+            config = config.proxy(Proxy::new(proxy).ok());
+        }
+        Self {
+            agent: config.build().into(),
+            options: options.clone(),
+        }
+    }
+
+    pub(super) fn get_text(&self, path: &str) -> Result<String, Failure> {
+        self.send(path, None)
+    }
+
+    pub(super) fn get(&self, path: &str) -> Result<Value, Failure> {
+        parse(&self.send(path, None)?)
+    }
+
+    pub(super) fn post(&self, path: &str, body: Body<'_>) -> Result<Value, Failure> {
+        parse(&self.send(path, Some(body))?)
+    }
+
+    fn send(&self, path: &str, body: Option<Body<'_>>) -> Result<String, Failure> {
+        let mut result = Err(Failure::Unavailable("no URL is configured".to_owned()));
+        for url in &self.options.urls {
+            result = match self.send_to(&format!("{url}{path}"), body) {
+                Ok((200..300, text)) => Ok(text),
+                Ok((status, text)) => Err(Failure::from_response(status, &text)),
+                Err(error) if tls::is_untrusted(&error) => {
+                    Err(Failure::Untrusted(error.to_string()))
+                }
+                Err(error) => Err(Failure::Unavailable(error.to_string())),
+            };
+            if !matches!(result, Err(Failure::Unavailable(_) | Failure::Untrusted(_))) {
+                break;
+            }
+        }
+        result
+    }
+
+    fn send_to(&self, url: &str, body: Option<Body<'_>>) -> Result<(u16, String), ureq::Error> {
+        let mut request = ureq::http::Request::builder().uri(url);
+        for (name, value) in &self.options.headers {
+            request = request.header(name, value.expose_secret());
+        }
+        let mut response = match body {
+            None => self.agent.run(request.body(())?)?,
+            Some((headers, text)) => {
+                for (name, value) in headers {
+                    request = request.header(*name, *value);
+                }
+                self.agent.run(request.method("POST").body(text)?)?
+            }
+        };
+        let status = response.status().as_u16();
+        let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
+        Ok((status, body.lossy_utf8(true).read_to_string()?))
+    }
+}
+
+fn tls_config(options: &RegistryOptions) -> TlsConfig {
+    let certificates = |pem: &str| -> Vec<Certificate<'static>> {
+        let certificates = parse_pem(pem.as_bytes()).filter_map(|item| match item {
+            Ok(PemItem::Certificate(certificate)) => Some(certificate),
+            _ => None,
+        });
+        certificates.collect()
+    };
+    let uses_tls = options.urls.iter().any(|url| url.starts_with("https:"));
+    let roots = match &options.trusted {
+        None if uses_tls => tls::http_config().root_certs().clone(),
+        trusted => RootCerts::from(certificates(trusted.as_deref().unwrap_or_default())),
+    };
+    let identity = options.identity.as_ref().and_then(|identity| {
+        let key = PrivateKey::from_pem(identity.key.expose_secret().as_bytes()).ok()?;
+        Some(ClientCert::new_with_certs(
+            &certificates(&identity.certificates),
+            key,
+        ))
+    });
+    TlsConfig::builder()
+        .provider(TlsProvider::NativeTls)
+        .root_certs(roots)
+        .client_cert(identity)
+        .build()
+}
+
+fn parse(text: &str) -> Result<Value, Failure> {
+    expect(serde_json::from_str(text).ok())
+}
+
+/// Requires a part of a successful response.
+pub(super) fn expect<T>(part: Option<T>) -> Result<T, Failure> {
+    part.ok_or(Failure::NotARegistry(200))
+}
+
+/// Percent-encodes a path segment or a query parameter.
+pub(super) fn escape(text: &str) -> String {
+    String::from_iter(form_urlencoded::byte_serialize(text.as_bytes())).replace('+', "%20")
+}

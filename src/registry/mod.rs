@@ -1,0 +1,200 @@
+//! A blocking client for schema registries.
+//!
+//! - `http` sends requests, and `error` classifies their failures.
+//! - `confluent` and `apicurio` implement the REST APIs.
+
+mod apicurio;
+mod confluent;
+mod error;
+mod http;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use crate::model::{
+    AvroConverter, RegisteredSchema, SchemaDefinition, SchemaRequest, SchemaSelection, Subject,
+};
+use apicurio::Apicurio;
+use confluent::Confluent;
+pub(crate) use error::{Failure, RegistryError};
+use http::Http;
+
+/// The maximum number of references that are followed for one schema.
+const MAX_REFERENCES: usize = 256;
+
+/// The operations that the registries have in common.
+trait Api: Send {
+    /// Registers a schema unless the subject has it, and returns its ID.
+    fn register(&self, request: &SchemaRequest) -> Result<i64, Failure>;
+
+    /// Returns the ID of a schema in a subject.
+    fn look_up(&self, subject: &Subject, schema: &str) -> Result<i64, Failure>;
+
+    /// Returns the ID of a subject's version, or of its latest one.
+    fn find_version(&self, subject: &Subject, version: Option<&str>) -> Result<i64, Failure>;
+
+    /// Returns the text of a schema, and the versions that it refers to.
+    fn fetch(&self, id: i64) -> Result<(String, Vec<(Subject, String)>), Failure>;
+
+    /// Makes a small request that needs read permission.
+    fn probe(&self) -> Result<(), Failure>;
+}
+
+/// A client for the registry of one converter.
+pub(crate) struct RegistryClient {
+    converter: Arc<AvroConverter>,
+    api: Box<dyn Api>,
+}
+
+/// Whether a request may change the registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    ReadOnly,
+    ReadWrite,
+}
+
+impl RegistryClient {
+    pub(crate) fn new(converter: &Arc<AvroConverter>) -> Self {
+        let http = Http::new(&converter.registry);
+        Self {
+            api: match converter.is_confluent() {
+                true => Box::new(Confluent::new(http, converter)),
+                false => Box::new(Apicurio::new(http, converter)),
+            },
+            converter: Arc::clone(converter),
+        }
+    }
+
+    /// Returns the schema with which to write a value, as the converter's settings select it.
+    ///
+    /// # Errors
+    /// Fails if the registry cannot be used, lacks the schema or rejects it.
+    pub(crate) fn resolve(
+        &self,
+        request: &SchemaRequest,
+        access: Access,
+    ) -> Result<RegisteredSchema, RegistryError> {
+        (self.select(request, access)).map_err(|it| self.error(Some(&request.subject), it))
+    }
+
+    /// Returns the schema with this ID, or `None` if the registry has none.
+    ///
+    /// # Errors
+    /// Fails if the registry cannot be used.
+    pub(crate) fn definition(&self, id: i64) -> Result<Option<SchemaDefinition>, RegistryError> {
+        match self.fetch_definition(id) {
+            Ok(definition) => Ok(Some(definition)),
+            Err(Failure::NotFound | Failure::Rejected(_)) => Ok(None),
+            Err(failure) => Err(self.error(None, failure)),
+        }
+    }
+
+    /// Checks that the registry responds and accepts the credentials.
+    ///
+    /// # Errors
+    /// Fails if it does not.
+    pub(crate) fn probe(&self) -> Result<(), RegistryError> {
+        self.api.probe().map_err(|it| self.error(None, it))
+    }
+
+    /// Checks that a schema has this ID.
+    ///
+    /// # Errors
+    /// Fails if none has, or the registry cannot be used.
+    pub(crate) fn require_id(&self, id: i64) -> Result<(), RegistryError> {
+        let result = self.api.fetch(id).map(drop);
+        result.map_err(|it| self.error(None, it))
+    }
+
+    /// Checks that a subject has a version.
+    ///
+    /// # Errors
+    /// Fails if it has none, or the registry cannot be used.
+    pub(crate) fn require_subject(&self, subject: &Subject) -> Result<(), RegistryError> {
+        let version = match &self.converter.selection {
+            SchemaSelection::Version(version) => Some(version.as_str()),
+            _ => None,
+        };
+        let result = self.find_version(subject, version).map(drop);
+        result.map_err(|it| self.error(Some(subject), it))
+    }
+
+    fn select(&self, request: &SchemaRequest, access: Access) -> Result<RegisteredSchema, Failure> {
+        let (subject, schema) = (&request.subject, request.schema.as_str());
+        let selection = &self.converter.selection;
+        let id = match selection {
+            SchemaSelection::Register if access == Access::ReadWrite => {
+                match self.api.register(request) {
+                    Err(Failure::NotFound) => return Err(Failure::NotARegistry(404)),
+                    result => result?,
+                }
+            }
+            SchemaSelection::Register | SchemaSelection::LookUp => {
+                let result = match self.api.look_up(subject, schema) {
+                    Err(Failure::NotFound) if !request.references.is_empty() => {
+                        self.api.look_up(subject, &request.standalone_schema)
+                    }
+                    result => result,
+                };
+                match result {
+                    // Apicurio reports a missing subject and a missing schema alike.
+                    Err(Failure::NotFound) => {
+                        self.find_version(subject, None)?;
+                        return Err(Failure::UnknownSchema);
+                    }
+                    result => result?,
+                }
+            }
+            SchemaSelection::Latest(_) => self.find_version(subject, None)?,
+            SchemaSelection::Version(version) => self.find_version(subject, Some(version))?,
+            SchemaSelection::Id(id) => *id,
+        };
+        let definition = (!selection.uses_own_schema()).then(|| self.fetch_definition(id));
+        Ok(RegisteredSchema {
+            id,
+            definition: definition.transpose()?,
+        })
+    }
+
+    fn find_version(&self, subject: &Subject, version: Option<&str>) -> Result<i64, Failure> {
+        let result = self.api.find_version(subject, version);
+        if result == Err(Failure::NotFound) {
+            // A wrong path gives the same status.
+            self.api.probe()?;
+        }
+        result
+    }
+
+    fn fetch_definition(&self, id: i64) -> Result<SchemaDefinition, Failure> {
+        let (mut references, mut visited) = (Vec::new(), Vec::new());
+        let text = self.fetch_with_references(id, &mut references, &mut visited)?;
+        Ok(SchemaDefinition { text, references })
+    }
+
+    fn fetch_with_references(
+        &self,
+        id: i64,
+        texts: &mut Vec<String>,
+        visited: &mut Vec<(Subject, String)>,
+    ) -> Result<String, Failure> {
+        let (text, references) = self.api.fetch(id)?;
+        for reference in references {
+            if visited.len() < MAX_REFERENCES && !visited.contains(&reference) {
+                let id = self.api.find_version(&reference.0, Some(&reference.1))?;
+                visited.push(reference);
+                let text = self.fetch_with_references(id, texts, visited)?;
+                texts.push(text);
+            }
+        }
+        Ok(text)
+    }
+
+    fn error(&self, subject: Option<&Subject>, failure: Failure) -> RegistryError {
+        RegistryError {
+            converter: Arc::clone(&self.converter),
+            subject: subject.cloned(),
+            failure,
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Decodes the Avro keys and values of records, so that they can be shown or compared with rows.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::convert::avro::{Flavour, ParsedSchema};
+use crate::model::{AvroConverter, AvroConverters};
+use crate::registry::{RegistryClient, RegistryError};
+use crate::relay::error::RelayError;
+use crate::source::postgres::SourceError;
+use crate::translate::avro::{split_frame, to_readable};
+
+/// The cache of a decoder is cleared when the texts of its schemas exceed this size.
+const MAX_CACHE_BYTES: usize = 4 * 1024 * 1024;
+const ENTRY_BYTES: usize = 128;
+
+/// A decoder that fetches schemas by their IDs. It blocks while it does, and registers nothing.
+///
+/// A key or value that it cannot decode is returned unchanged, and so never equals the readable
+/// form of a row.
+#[derive(Default)]
+pub(crate) struct RecordDecoder {
+    key: Option<PartDecoder>,
+    value: Option<PartDecoder>,
+}
+
+struct PartDecoder {
+    converter: Arc<AvroConverter>,
+    client: Option<RegistryClient>,
+    /// `None` for an ID that is unknown, or not that of an Avro schema.
+    schemas: HashMap<i64, Option<ParsedSchema>>,
+    cache_bytes: usize,
+    /// The first failed request, after which no other is made.
+    failure: Option<RegistryError>,
+}
+
+impl RecordDecoder {
+    pub(crate) fn new(converters: &AvroConverters) -> Self {
+        let build = |converter: &Arc<_>| PartDecoder {
+            converter: Arc::clone(converter),
+            client: None,
+            schemas: HashMap::new(),
+            cache_bytes: 0,
+            failure: None,
+        };
+        Self {
+            key: converters.key.as_ref().map(build),
+            value: converters.value.as_ref().map(build),
+        }
+    }
+
+    /// Returns a record's key and value, in the readable form if they are Avro.
+    pub(crate) fn decode<'b, 'h, H>(
+        &mut self,
+        [key, value]: [Option<&'b [u8]>; 2],
+        headers: impl Fn() -> H,
+    ) -> [Option<Cow<'b, [u8]>>; 2]
+    where
+        H: Iterator<Item = (&'h str, Option<&'h [u8]>)>,
+    {
+        [(&mut self.key, key), (&mut self.value, value)].map(|(decoder, bytes)| {
+            let bytes = bytes?;
+            let readable = decoder.as_mut().and_then(|it| it.decode(bytes, headers()));
+            Some(readable.map_or(Cow::Borrowed(bytes), Cow::Owned))
+        })
+    }
+
+    /// Checks that every schema could be requested.
+    ///
+    /// # Errors
+    /// Fails if the registry could not be used, so that records may have been left undecoded.
+    pub(in crate::relay) fn check(&self) -> Result<(), RelayError> {
+        let mut parts = self.key.iter().chain(&self.value);
+        match parts.find_map(|part| part.failure.as_ref()) {
+            Some(error) => {
+                let message = format!("cannot compare the records with their rows: {error}");
+                Err(SourceError::NotYet(message).into())
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl PartDecoder {
+    fn decode<'h>(
+        &mut self,
+        bytes: &[u8],
+        headers: impl Iterator<Item = (&'h str, Option<&'h [u8]>)>,
+    ) -> Option<Vec<u8>> {
+        let (id, body) = split_frame(&self.converter, bytes, headers)?;
+        if !self.schemas.contains_key(&id) && self.failure.is_none() {
+            self.failure = self.fetch(id).err();
+        }
+        let schema = self.schemas.get(&id)?.as_ref()?;
+        let value = schema.decode(body, Flavour::of(&self.converter)).ok()?;
+        Some(to_readable(&value))
+    }
+
+    fn fetch(&mut self, id: i64) -> Result<(), RegistryError> {
+        let client = (self.client).get_or_insert_with(|| RegistryClient::new(&self.converter));
+        let definition = client.definition(id)?;
+        if self.cache_bytes > MAX_CACHE_BYTES {
+            (self.schemas, self.cache_bytes) = (HashMap::new(), 0);
+        }
+        self.cache_bytes += ENTRY_BYTES + definition.as_ref().map_or(0, |it| it.size());
+        let schema = definition.and_then(|definition| ParsedSchema::of(&definition).ok());
+        self.schemas.insert(id, schema);
+        Ok(())
+    }
+}

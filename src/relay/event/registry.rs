@@ -1,0 +1,71 @@
+//! Requests for schema IDs, which are retried for as long as the registry gives no verdict.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+
+use crate::model::{ErrorClass, RegisteredSchema, SchemaRejection, SchemaRequest};
+use crate::ops::{ConnectorStatus, Runbook};
+use crate::relay::backoff::Backoff;
+use crate::relay::delivery::schemas::request_schema;
+use crate::relay::delivery::{Delivery, WaitStrategy};
+use crate::relay::error::RelayError;
+use crate::sink::RetryDelay;
+
+/// The longest pause between attempts. It is short because an attempt costs one small request.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Returns the registry's verdict on a schema. Meanwhile `waiter` does all that it does while the
+/// broker is unavailable, so earlier events are confirmed and later ones are not read.
+///
+/// # Errors
+/// Fails only if `waiter` does.
+pub(super) async fn wait_for_schema(
+    request: &SchemaRequest,
+    delivery: &mut Delivery,
+    waiter: &mut impl WaitStrategy,
+    status: &ConnectorStatus,
+) -> Result<Result<RegisteredSchema, SchemaRejection>, RelayError> {
+    delivery.begin_schema_wait();
+    let result = retry(request, delivery, waiter, status).await;
+    delivery.end_schema_wait();
+    result
+}
+
+async fn retry(
+    request: &SchemaRequest,
+    delivery: &mut Delivery,
+    waiter: &mut impl WaitStrategy,
+    status: &ConnectorStatus,
+) -> Result<Result<RegisteredSchema, SchemaRejection>, RelayError> {
+    let (mut backoff, mut last_reason) = (Backoff::new(), None);
+    loop {
+        status.metrics().schema_requests.increment(1);
+        let mut pending = pin!(request_schema(request));
+        let response = loop {
+            match pending.as_mut().now_or_never() {
+                Some(response) => break response,
+                None => waiter.wait(delivery).await?,
+            }
+        };
+        let error = match response {
+            Ok(schema) => return Ok(Ok(schema)),
+            Err(error) => error,
+        };
+        if let Some(rejection) = error.to_rejection() {
+            return Ok(Err(rejection));
+        }
+        status.metrics().schema_registry_errors.increment(1);
+        let reason = error.to_string();
+        if last_reason.replace(reason.clone()).as_ref() != Some(&reason) {
+            let message = Runbook::append_reference(&reason, Runbook::select_for_reason(&reason));
+            status.record_error(ErrorClass::Retry, &message);
+        }
+        delivery.on_registry_failure(reason);
+        let retry_at = Instant::now() + backoff.next(RetryDelay::Short).min(MAX_RETRY_DELAY);
+        while Instant::now() < retry_at {
+            waiter.wait(delivery).await?;
+        }
+    }
+}
