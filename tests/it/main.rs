@@ -14,6 +14,7 @@ mod sqlserver_mock;
 mod support;
 
 mod architecture;
+mod avro;
 mod commands;
 mod compatibility;
 mod config;

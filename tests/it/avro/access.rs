@@ -1,0 +1,154 @@
+//! Basic authentication and TLS, which a gateway adds to the real registry.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use openssl::ssl::{Ssl, SslAcceptor, SslFiletype, SslMethod, SslVerifyMode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_openssl::SslStream;
+
+use super::{claim_records, use_avro};
+use crate::support::database::TestDatabase;
+use crate::support::outboxd::Setup;
+use crate::support::registry::{APICURIO_CONVERTER, APICURIO_PATH, CONFLUENT_PATH, SchemaRegistry};
+use crate::support::services::Services;
+
+const PASSWORD: &str = "s3cr:et";
+/// `relay:s3cr:et` in base64.
+const AUTHORIZATION: &str = "Basic cmVsYXk6czNjcjpldA==";
+
+fn certificate_file(name: &str) -> String {
+    Services::shared()
+        .pg_ca
+        .with_file_name(name)
+        .display()
+        .to_string()
+}
+
+/// Starts a gateway that requires a client certificate and a user, once that user exists.
+async fn start_gateway(has_user: Arc<AtomicBool>) -> String {
+    let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
+    acceptor
+        .set_certificate_chain_file(certificate_file("server.pem"))
+        .unwrap();
+    acceptor
+        .set_private_key_file(certificate_file("server.key"), SslFiletype::PEM)
+        .unwrap();
+    acceptor.set_ca_file(certificate_file("ca.pem")).unwrap();
+    acceptor.set_verify(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT);
+    let acceptor = acceptor.build();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let target = SchemaRegistry::shared().address().to_owned();
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let client = SslStream::new(Ssl::new(acceptor.context()).unwrap(), socket).unwrap();
+            tokio::spawn(forward(
+                client,
+                target.clone(),
+                has_user.load(Ordering::Relaxed),
+            ));
+        }
+    });
+    url
+}
+
+async fn forward(
+    mut client: SslStream<TcpStream>,
+    target: String,
+    has_user: bool,
+) -> std::io::Result<()> {
+    Pin::new(&mut client)
+        .accept()
+        .await
+        .map_err(std::io::Error::other)?;
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(client.read_u8().await?);
+    }
+    if !has_user || !String::from_utf8_lossy(&head).contains(AUTHORIZATION) {
+        client
+            .write_all(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
+            .await?;
+        return client.read_to_end(&mut head).await.map(drop);
+    }
+    let mut server = TcpStream::connect(target).await?;
+    server.write_all(&head).await?;
+    tokio::io::copy_bidirectional(&mut client, &mut server)
+        .await
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_verified_and_denied_access_is_not_poison() {
+    let has_user = Arc::new(AtomicBool::new(false));
+    let url = start_gateway(Arc::clone(&has_user)).await;
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.poison.policy", "dead-letter");
+    use_avro(&mut setup, &format!("{url}{CONFLUENT_PATH}"));
+    setup.connector.remove("key.converter.schema.registry.url");
+    setup.set("key.converter", APICURIO_CONVERTER);
+    let read = |name| std::fs::read_to_string(certificate_file(name)).unwrap();
+    for (name, value) in [
+        ("url", format!("{url}{APICURIO_PATH}")),
+        ("auto-register", "true".to_owned()),
+        ("auth.username", "relay".to_owned()),
+        ("auth.password", PASSWORD.to_owned()),
+        ("tls.truststore.location", certificate_file("ca.pem")),
+        ("tls.client-certificate", certificate_file("client.pem")),
+        ("tls.client-key", certificate_file("client.key")),
+    ] {
+        setup.set(&format!("key.converter.apicurio.registry.{name}"), &value);
+    }
+    for (name, value) in [
+        ("basic.auth.credentials.source", "USER_INFO".to_owned()),
+        ("basic.auth.user.info", format!("relay:{PASSWORD}")),
+        (
+            "schema.registry.ssl.truststore.location",
+            certificate_file("other-ca.pem"),
+        ),
+        (
+            "schema.registry.ssl.keystore.certificate.chain",
+            read("client.pem"),
+        ),
+        (
+            "schema.registry.ssl.keystore.key",
+            read("client.key").replace('\n', " "),
+        ),
+    ] {
+        setup.set(&format!("value.converter.{name}"), &value);
+    }
+    let findings = [
+        "denied access (HTTP 401)",
+        "For values, TLS with the schema registry",
+    ];
+    setup.run_command("check", &[]).assert_exit(1, &findings);
+
+    setup.set(
+        "value.converter.schema.registry.ssl.truststore.location",
+        &certificate_file("ca.pem"),
+    );
+    let mut outboxd = setup.start().await;
+    database.insert_event("CLM-1", r#"{"n":1}"#).await;
+    outboxd.wait_for_log("denied access (HTTP 401)").await;
+    has_user.store(true, Ordering::Relaxed);
+    database.wait_until_confirmed().await;
+    assert_eq!(claim_records(&database).len(), 1);
+    assert_eq!(
+        outboxd.metric("outboxd_dead_letters_total").await,
+        Some(0.0)
+    );
+    let (_, config) = outboxd.get("/connectors?expand=info").await;
+    let output = format!(
+        "{config}{}{}",
+        outboxd.log(),
+        setup.run_command("explain", &[])
+    );
+    assert!(
+        !output.contains(PASSWORD) && !output.contains("PRIVATE KEY"),
+        "{output}"
+    );
+}
