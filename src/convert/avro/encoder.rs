@@ -30,11 +30,6 @@ impl ColumnEncoder {
         })
     }
 
-    /// Returns the schema of all values that are not null.
-    pub(crate) fn schema(&self) -> &Arc<AvroSchema> {
-        &self.schema
-    }
-
     /// Appends the body and returns its schema. NULL is encoded as the column's default. Without
     /// one it is a Kafka null, for which nothing is appended and `None` is returned.
     ///
