@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::{claim_records, use_avro_behind_proxy};
+use crate::sqlserver::cdc::CdcFixture;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::PolledOutbox;
@@ -156,4 +157,19 @@ async fn outage_marks_no_polled_row_and_counts_no_attempt() {
     assert_eq!(records.iter().map(Record::id).collect::<Vec<_>>(), ids);
     assert_eq!(polled.count("attempts > 0").await, 0);
     assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn change_tables_resume_at_the_waiting_event_after_a_restart() {
+    let mut fixture = CdcFixture::with_changes();
+    let proxy = use_avro_behind_proxy(&mut fixture.setup).await;
+    proxy.set_fault(Fault::Cut);
+    let mut outboxd = fixture.setup.start().await;
+    fixture.submit(0..3);
+    wait_for_retries(&outboxd).await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    proxy.set_fault(Fault::None);
+    let _outboxd = fixture.setup.start().await;
+    assert_eq!(fixture.wait_for_ids(), fixture.written);
 }
