@@ -232,7 +232,11 @@ fn debezium_server_selects_the_converter_by_its_url() {
         ("schema.registry.url=http://r", RegistryApi::Confluent),
         (V3_URL, RegistryApi::ApicurioV3),
     ] {
-        let config = server_fixture(&format!("{formats}{url}\n")).config();
+        let fixture = server_fixture(&format!("{formats}{url}\n"));
+        let mut warnings = fixture.warnings();
+        warnings.retain(|warning| !warning.contains("duplicate key"));
+        assert_eq!(warnings, [""; 0]);
+        let config = fixture.config_ignoring_warnings();
         let apis: Vec<_> = config.avro().iter().map(|it| it.registry.api).collect();
         assert_eq!(apis, [api, api]);
     }

@@ -11,6 +11,16 @@ use crate::support::registry::SchemaRegistry;
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
+/// Runs a command, and checks its exit code and its output on both streams.
+fn run(setup: &Setup, command: &str, arguments: &[&str], code: i32, fragments: &[&str]) {
+    let output = setup.run_command(command, arguments);
+    let text = output.to_string();
+    assert_eq!(output.code, code, "{text}");
+    for fragment in fragments {
+        assert!(text.contains(fragment), "{fragment} not found in {text}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_decode_records_and_only_sending_registers() {
     let registry = SchemaRegistry::shared();
@@ -23,21 +33,18 @@ async fn commands_decode_records_and_only_sending_registers() {
         .insert_event("CLM-1", r#"{"n":1}"#)
         .await
         .to_string();
-    let run = |command, arguments: &[&str], code, fragments: &[&str]| {
-        setup
-            .run_command(command, arguments)
-            .assert_exit(code, fragments);
-    };
     let shown = [r#"key     "CLM-1""#, r#"value   {"n":1}"#];
     run(
+        &setup,
         "peek",
         &[],
         0,
         &[shown[0], shown[1], "partition any", r#""name":"payload""#],
     );
-    run("replay", &["--id", &id], 0, &shown);
-    run("find", &[&id], 0, &["is pending"]);
+    run(&setup, "replay", &["--id", &id], 0, &shown);
+    run(&setup, "find", &[&id], 0, &["is pending"]);
     run(
+        &setup,
         "check",
         &[],
         0,
@@ -57,25 +64,22 @@ async fn commands_decode_records_and_only_sending_registers() {
     }
     database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
-    let run = |command, arguments: &[&str], code, fragments: &[&str]| {
-        setup
-            .run_command(command, arguments)
-            .assert_exit(code, fragments);
-    };
     let partition = format!("partition {}", claim_records(&database)[0].partition);
     run(
+        &setup,
         "replay",
         &["--id", &id],
         0,
         &[shown[0], shown[1], &partition],
     );
     run(
+        &setup,
         "find",
         &["--aggregate", "CLM-1"],
         0,
         &[&partition, r#"key   "CLM-1""#, r#"value {"n":1}"#],
     );
-    run("audit", &["--all"], 1, &["missing        2"]);
+    run(&setup, "audit", &["--all"], 1, &["missing        2"]);
     let versions = async || {
         registry
             .schemas(&database.name)
@@ -88,18 +92,20 @@ async fn commands_decode_records_and_only_sending_registers() {
 
     proxy.set_fault(Fault::Cut);
     run(
+        &setup,
         "check",
         &[],
         1,
         &["waiting: For keys, the schema registry", "is unavailable"],
     );
     run(
+        &setup,
         "audit",
         &["--all"],
         1,
         &["cannot compare the records with their rows"],
     );
-    run("replay", &["--id", &id], 0, &shown);
+    run(&setup, "replay", &["--id", &id], 0, &shown);
     proxy.set_fault(Fault::None);
 
     setup.environment.clear();

@@ -164,12 +164,12 @@ async fn change_tables_resume_at_the_waiting_event_after_a_restart() {
     let mut fixture = CdcFixture::with_changes();
     let proxy = use_avro_behind_proxy(&mut fixture.setup).await;
     proxy.set_fault(Fault::Cut);
-    let mut outboxd = fixture.setup.start().await;
+    let mut outboxd = fixture.setup.spawn();
     fixture.submit(0..3);
     wait_for_retries(&outboxd).await;
     assert_eq!(outboxd.stop().await, 0);
 
     proxy.set_fault(Fault::None);
-    let _outboxd = fixture.setup.start().await;
+    let _outboxd = fixture.setup.spawn();
     assert_eq!(fixture.wait_for_ids(), fixture.written);
 }
