@@ -108,9 +108,9 @@ impl ConverterReader<'_, '_> {
     ) -> Option<(Option<String>, Option<ClientIdentity>)> {
         let trusted = self.stores(options, "truststore", &[options.trusted]);
         let own = self.stores(options, "keystore", &[options.certificates, options.key]);
-        let passwords = options.stores.iter();
-        let passwords = passwords.filter_map(|prefix| self.get(&format!("{prefix}.key.password")));
-        let password = passwords.last().unwrap_or_default();
+        let mut prefixes = options.stores.iter();
+        let password = prefixes.find_map(|prefix| self.get(&format!("{prefix}.key.password")));
+        let password = password.unwrap_or_default();
         let identity = match own? {
             None => None,
             Some((name, store)) => {
