@@ -134,7 +134,7 @@ async fn outage_marks_no_polled_row_and_counts_no_attempt() {
     setup.set("outboxd.poll.max.attempts", "1");
     let proxy = use_avro_behind_proxy(&mut setup).await;
     proxy.set_fault(Fault::Cut);
-    let mut outboxd = setup.start().await;
+    let mut outboxd = setup.spawn();
     let mut ids = Vec::new();
     for payload in [r#"{"a":1}"#, r#"{"b":1}"#, r#"{"a":2}"#] {
         ids.push(
