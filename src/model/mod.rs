@@ -11,6 +11,7 @@ mod error_chain;
 mod finding;
 mod gap;
 mod java_pattern;
+pub(crate) mod java_properties;
 mod json_path;
 mod key_source;
 mod lsn;

@@ -1,11 +1,9 @@
 //! Reads `.properties` files, following the rules of `java.util.Properties.load`.
 
-pub(in crate::config) mod parser;
-
 use super::document::{Diagnostic, Document, Input, RawProperty};
 use super::server;
 use super::text::is_quoted;
-pub use parser::{MalformedEscape, Property, parse};
+pub use crate::model::java_properties::{MalformedEscape, Property, parse};
 
 /// Accepts any input as a fallback, because almost any text is a valid Java properties file.
 pub(super) fn read(input: &Input<'_>) -> Result<Document, Diagnostic> {

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::error::ProviderError;
-use crate::config::forms::properties::parser as properties;
 use crate::config::forms::text;
 use crate::config::limits::{self, Expansions};
+use crate::model::java_properties as properties;
 
 /// Reads a key from a properties file (`FileConfigProvider`).
 pub(super) fn read_property(
