@@ -3,11 +3,13 @@
 //! `SSL_CERT_FILE` and `SSL_CERT_DIR` override the system store. Certificates are loaded on every
 //! call, so new connections pick up a CA that was installed after startup.
 
+mod files;
 mod pinned;
 
 use openssl::x509::X509;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 
+pub(crate) use files::http_config_from_files;
 pub(crate) use pinned::{PinnedCertificate, is_untrusted};
 
 /// Loads the system's CA certificates in DER encoding.

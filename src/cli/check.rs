@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::config_args::ConfigArgs;
-use super::{Exit, block_on, print_error, print_line};
+use super::{Exit, block_on, print_error, print_line, traces};
 use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode};
 use crate::model::TopicName;
 use crate::relay::findings::{self, Finding, Fix, Severity, SlotUse};
@@ -60,6 +60,9 @@ impl CheckArgs {
             match block_on(check_connector(&loaded.config)) {
                 Ok(connector_findings) => findings.extend(connector_findings),
                 Err(error) => return print_error(&error, Exit::Failed),
+            }
+            if let Ok(environment) = self.sources.environment() {
+                findings.extend(traces::check_exporter(&loaded.config, &environment));
             }
             // A configuration that comes only from environment variables has no file.
             let origin = match connector.as_os_str().is_empty() {

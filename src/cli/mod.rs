@@ -19,6 +19,7 @@ mod runbook;
 mod runbook_variables;
 mod setup;
 mod status;
+mod traces;
 
 use std::io::Write;
 use std::process::ExitCode;

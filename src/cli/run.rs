@@ -9,10 +9,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::config_args::{ConfigArgs, LoadedConnectors};
-use super::{Exit, connector_info, events, new_monitor, print_error, version};
+use super::{Exit, connector_info, events, new_monitor, print_error, traces, version};
 use crate::config::ConfigErrors;
 use crate::convert::STACK_BYTES;
-use crate::ops::{self, AccessSettings, ConnectorInfo, ListenError, LogFormat, Monitor, Server};
+use crate::ops::{
+    self, AccessSettings, ConnectorInfo, ListenError, LogFormat, Monitor, Server, SpanExporter,
+};
 use crate::relay::{self, ProcessMode, RunError, Stop};
 
 /// `outboxd run`
@@ -50,7 +52,13 @@ impl RunArgs {
             tracing::warn!("{warning}");
         }
         tracing::info!("Starting outboxd {}.", version());
-        let Err(error) = run(loaded, access) else {
+        let environment = self.sources.environment().ok();
+        let exporter = environment.and_then(|it| traces::start_exporter(configs, &it));
+        let result = run(loaded, access, exporter.as_ref());
+        if let Some(exporter) = exporter {
+            exporter.shut_down();
+        }
+        let Err(error) = result else {
             return Exit::Clean;
         };
         let (message, exit) = match error.downcast_ref::<RunError>() {
@@ -65,7 +73,11 @@ impl RunArgs {
 }
 
 /// Runs the connectors. No thread is started until the configuration has been validated.
-fn run(loaded: LoadedConnectors, access: AccessSettings) -> anyhow::Result<()> {
+fn run(
+    loaded: LoadedConnectors,
+    access: AccessSettings,
+    exporter: Option<&SpanExporter>,
+) -> anyhow::Result<()> {
     let _failpoints = relay::failpoint::arm();
     // Each relay has its own thread (see `relay::run_all`). A lone relay runs on this thread
     // instead, because the other tasks on this thread do very little work.
@@ -100,6 +112,9 @@ fn run(loaded: LoadedConnectors, access: AccessSettings) -> anyhow::Result<()> {
             let connector = monitor.add_connector_with_database(connector_info(&config), database);
             if let Some(finder) = events::finder::event_finder(&config) {
                 connector.set_event_finder(finder);
+            }
+            if let Some((exporter, source)) = exporter.zip(traces::span_source(&config)) {
+                exporter.attach(&connector, source);
             }
             (config, connector)
         });

@@ -24,6 +24,7 @@ mod source;
 mod sqlserver;
 mod tokens;
 mod topics;
+mod tracing;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -82,12 +83,14 @@ pub(super) fn resolve(
     let source = ResolvedSource::resolve(reader, database, decoding.is_some());
     let mut router = router::options(reader, transforms.router_alias());
     let message = message::options(reader, transforms.router_alias());
+    let trace = tracing::options(reader, transforms);
     let sink = sink(reader);
     router = router.zip(message).map(|(mut router, mut message)| {
         let has_fixed_topic = sink.as_ref().is_some_and(|it| it.fixed_topic.is_some());
         if message.naming == Naming::ServiceBus && has_fixed_topic {
             message.naming = Naming::Replaced;
         }
+        message.trace = trace;
         router.set_message(message);
         router
     });
@@ -147,6 +150,7 @@ pub(super) fn resolve(
     }
     Arc::make_mut(&mut chain).set_naming(naming(reader));
     Arc::make_mut(&mut chain).avro = avro?;
+    tracing::apply_condition(reader, transforms, Arc::make_mut(&mut chain));
     let topic_prefix = topic_prefix?;
     let logical_name = topic_prefix.clone();
     let common = Common {

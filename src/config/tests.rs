@@ -24,6 +24,7 @@ mod server;
 mod service_bus;
 mod sources;
 mod sqlserver;
+mod tracing;
 pub(super) mod upstream;
 mod workers;
 mod yaml;

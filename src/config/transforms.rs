@@ -21,6 +21,7 @@ const DROP_HEADERS: &str = "org.apache.kafka.connect.transforms.DropHeaders";
 const REGEX_ROUTER: &str = "org.apache.kafka.connect.transforms.RegexRouter";
 const DECODE_MESSAGE: &str =
     "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent";
+const ACTIVATE_TRACING: &str = "io.debezium.transforms.tracing.ActivateTracingSpan";
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
 const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";
 /// outboxd does not run these transforms' scripts, but honours their `topic.regex` option.
@@ -34,6 +35,12 @@ const INSERT_HEADER_KEYS: &[&str] = &["header", "value.literal"];
 const DROP_HEADERS_KEYS: &[&str] = &["headers"];
 const REGEX_ROUTER_KEYS: &[&str] = &["regex", "replacement"];
 const DECODE_MESSAGE_KEYS: &[&str] = &["fields.null.include"];
+/// The options of `ActivateTracingSpan`, which the event router has too.
+pub(super) const TRACING_KEYS: [&str; 3] = [
+    "tracing.span.context.field",
+    "tracing.operation.name",
+    "tracing.with.context.field.only",
+];
 
 /// The connector's `transforms`: exactly one outbox event router, and the supported Kafka Connect
 /// transforms before and after it.
@@ -42,6 +49,8 @@ pub(super) struct Transforms {
     router_alias: Option<String>,
     /// The alias of the transform that converts logical decoding messages to events.
     decoder_alias: Option<String>,
+    /// The alias and condition of `ActivateTracingSpan`.
+    tracing: Option<(String, Option<Condition>)>,
     chain: Option<Arc<Chain>>,
     /// The key prefix and accepted options of each remaining transform and predicate. `None` skips
     /// the option check, for example because the whole transform was rejected.
@@ -55,7 +64,7 @@ impl Transforms {
         let predicates = predicates(reader, &mut known_options);
         let mut routers: Vec<(String, Option<Condition>)> = Vec::new();
         let (mut steps_before, mut steps_after) = (Vec::new(), Vec::new());
-        let mut decoder_alias = None;
+        let (mut decoder_alias, mut tracing) = (None, None);
         let mut is_complete = true;
         let aliases = read_aliases(reader, "transforms");
         for alias in &aliases {
@@ -95,6 +104,15 @@ impl Transforms {
                     let action = is_usable.then_some(Action::DecodeMessage);
                     (action, Some(DECODE_MESSAGE_KEYS))
                 }
+                // After the router, a predicate would depend on the routed record.
+                Some(ACTIVATE_TRACING)
+                    if tracing.is_none()
+                        && (routers.is_empty() || matches!(condition, Some(None))) =>
+                {
+                    known_options.push((format!("transforms.{alias}."), Some(&TRACING_KEYS[..])));
+                    tracing = Some((alias.clone(), condition.flatten()));
+                    continue;
+                }
                 Some(FILTER) => {
                     let action = match &condition {
                         Some(None) => {
@@ -133,7 +151,7 @@ impl Transforms {
                         reader.display_value(&class_key)
                     );
                     let remedy = format!(
-                        "remove {alias} from transforms; the supported transforms are {EVENT_ROUTER}, InsertHeader, DropHeaders, RegexRouter, Filter and Debezium's DecodeLogicalDecodingMessageContent; any other transform requires a predicate that excludes outbox events"
+                        "remove {alias} from transforms; the supported transforms are {EVENT_ROUTER}, InsertHeader, DropHeaders, RegexRouter, Filter, Debezium's DecodeLogicalDecodingMessageContent and one ActivateTracingSpan; any other transform requires a predicate that excludes outbox events"
                     );
                     reader.problem(&class_key, message, remedy);
                     (None, None)
@@ -176,6 +194,7 @@ impl Transforms {
         Self {
             router_alias,
             decoder_alias,
+            tracing,
             chain: is_complete.then(|| Arc::new(Chain::new(steps_before, condition, steps_after))),
             known_options: known_options.into_iter().collect(),
         }
@@ -184,6 +203,16 @@ impl Transforms {
     /// Returns the event router's alias.
     pub(super) fn router_alias(&self) -> Option<&str> {
         self.router_alias.as_deref()
+    }
+
+    /// Returns the alias of `ActivateTracingSpan`.
+    pub(super) fn tracing_alias(&self) -> Option<&str> {
+        Some(&self.tracing.as_ref()?.0)
+    }
+
+    /// Returns the condition of `ActivateTracingSpan`.
+    pub(super) fn tracing_condition(&self) -> Option<&Condition> {
+        self.tracing.as_ref()?.1.as_ref()
     }
 
     /// Returns the settings for decoding logical decoding messages into event fields. Returns

@@ -33,6 +33,7 @@ mod sql_fragment;
 mod table;
 mod test_hooks;
 mod time_zone;
+mod trace_context;
 mod transaction;
 mod type_oid;
 mod uuid_text;
@@ -89,6 +90,10 @@ pub(crate) use table::{
 };
 pub(crate) use test_hooks::{client_address, scale_interval, scale_limit};
 pub(crate) use time_zone::{Zone, ZoneSetting};
+pub(crate) use trace_context::{
+    DIAGNOSTIC_ID_HEADER, TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceContext, TraceParent,
+    is_valid_tracestate,
+};
 pub use transaction::{Begin, Timestamp, Xid};
 pub(crate) use uuid_text::canonical_uuid;
 

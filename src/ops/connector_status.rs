@@ -19,6 +19,7 @@ use super::metrics::{
 use super::recent_errors::RecentErrors;
 use super::slot_watch::SlotWatch;
 use super::status_summary::{StatusInput, StatusSummary};
+use super::traces::Tracer;
 use super::trend::{Trend, TrendSample};
 use crate::model::{
     CaptureView, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView, SlotView,
@@ -50,6 +51,7 @@ struct StatusInner {
     /// The backlog of each polled table.
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
     finder: OnceLock<Arc<EventFinder>>,
+    tracer: OnceLock<Tracer>,
     /// Held during an event search.
     search_lock: tokio::sync::Mutex<()>,
     /// Progress of the CDC capture job, if the source is SQL Server change tables.
@@ -77,6 +79,7 @@ impl ConnectorStatus {
             trend: Mutex::default(),
             tables: Mutex::default(),
             finder: OnceLock::new(),
+            tracer: OnceLock::new(),
             search_lock: tokio::sync::Mutex::default(),
             capture: Arc::default(),
         };
@@ -114,6 +117,16 @@ impl ConnectorStatus {
 
     pub(super) fn event_finder(&self) -> Option<Arc<EventFinder>> {
         self.shared.finder.get().cloned()
+    }
+
+    pub(super) fn set_tracer(&self, tracer: Tracer) {
+        // The tracer is set only once per connector.
+        let _ = self.shared.tracer.set(tracer);
+    }
+
+    /// Returns the connector's tracer, if it exports spans.
+    pub(crate) fn tracer(&self) -> Option<Tracer> {
+        self.shared.tracer.get().cloned()
     }
 
     pub(super) fn search_lock(&self) -> &tokio::sync::Mutex<()> {

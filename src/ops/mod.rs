@@ -1,4 +1,4 @@
-//! Logging, metrics, health checks, the status page and the Kafka Connect REST API.
+//! Logging, metrics, spans, health checks, the status page and the Kafka Connect REST API.
 //!
 //! Each relay reports its state to a [`ConnectorStatus`] and reads control requests from it. A
 //! [`Monitor`] aggregates all connectors of the process, and the [`Server`] exposes the result over
@@ -26,6 +26,7 @@ mod recent_errors;
 mod runbooks;
 mod slot_watch;
 mod status_summary;
+mod traces;
 mod trend;
 
 pub(crate) use access::{AccessSettings, BearerToken};
@@ -40,6 +41,9 @@ pub use logging::{LogFormat, init, set_default_connector};
 pub use metrics::{CaptureMetrics, Handles, QueueMetrics, Stages, TableMetrics};
 pub use monitor::{HealthResponse, Monitor};
 pub use runbooks::{Runbook, RunbookVariables};
+pub(crate) use traces::{
+    ExportSettings, Span, SpanError, SpanExporter, SpanMessage, SpanSource, Tracer,
+};
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

@@ -9,6 +9,7 @@
 //! - `standby_check` probes them for an instance that has no producer yet.
 //! - `producer` opens and replaces the producer.
 //! - `health` reports whether events can be delivered, and `stuck` remembers a rejected event.
+//! - `spans` ends the spans of acknowledged records.
 //! - `wait` waits for the broker, and `schemas` requests schema IDs.
 
 pub mod ack;
@@ -24,6 +25,7 @@ mod producer;
 pub(super) mod resume;
 pub(super) mod schemas;
 pub(super) mod send;
+mod spans;
 pub(super) mod standby_check;
 mod stuck;
 #[cfg(test)]
@@ -55,6 +57,7 @@ pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
 pub(super) use producer::{DeliveryOutcome, Producer};
 pub(super) use send::WaitStrategy;
+pub(super) use spans::Spans;
 pub(super) use wait::{BrokerWait, CheckedWait};
 
 /// A record that has a sequence number but has not been passed to the sink yet.
@@ -88,6 +91,7 @@ pub(super) struct Delivery {
     report_buffer: Vec<DeliveryReport>,
     /// The topics and timestamps of in-flight records, for monitoring.
     batches: Batches,
+    pub(super) spans: Spans,
     status: ConnectorStatus,
     stall_reason: BrokerHealth,
     /// The event that is ending the current attempt.
@@ -139,6 +143,7 @@ impl Delivery {
             empty_waits: 0,
             report_buffer: Vec::new(),
             batches: Batches::new(Instant::now()),
+            spans: Spans::new(status.tracer()),
             status,
             stall_reason: broker_health,
             rejected: None,
@@ -178,6 +183,7 @@ impl Delivery {
             self.window.withdraw_last();
         }
         self.schema_wait = None;
+        self.spans.next = None;
         self.resume.on_disconnected();
         self.window.abandon_open_transaction();
     }

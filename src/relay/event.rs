@@ -2,6 +2,7 @@
 //!
 //! - `translation` builds the translator.
 //! - `sender` sends an event.
+//! - `trace` starts its span.
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
 //! - `preview` shows an event without sending it.
@@ -13,6 +14,7 @@ mod preview;
 mod registry;
 pub(super) mod scan;
 mod sender;
+mod trace;
 pub(super) mod translation;
 pub(super) mod unsent;
 

@@ -1,6 +1,6 @@
 //! The `outboxd.message.*` options, which override parts of the event router's options.
 
-use super::{Options, Selector, TopicTemplate};
+use super::{Options, Selector, TopicTemplate, TraceOptions};
 use crate::model::name_adjustment::NameAdjustments;
 use crate::model::{KeySource, Naming};
 
@@ -16,6 +16,8 @@ pub(crate) struct MessageOptions {
     pub(crate) naming: Naming,
     /// The source of message IDs, if the sink has them.
     pub(crate) id: Option<MessageId>,
+    /// The source of the trace context, if the connector is configured for tracing.
+    pub(crate) trace: Option<TraceOptions>,
 }
 
 /// The value of `outboxd.servicebus.message.id`.
@@ -77,6 +79,11 @@ impl MessageOptions {
     /// Returns the value's selector if the value is a JSON field.
     pub(crate) fn value_field(&self) -> Option<&Selector> {
         self.value.as_ref().filter(|selector| selector.is_field())
+    }
+
+    /// Returns the selectors of the trace context and state. Their columns are optional.
+    pub(crate) fn trace_selectors(&self) -> impl Iterator<Item = &Selector> {
+        self.trace.iter().flat_map(TraceOptions::selectors)
     }
 
     pub(crate) fn key_source(&self) -> KeySource {

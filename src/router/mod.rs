@@ -15,6 +15,7 @@ mod selector;
 mod template;
 mod topic;
 mod topic_map;
+mod trace;
 mod transforms;
 
 use std::fmt;
@@ -33,6 +34,7 @@ pub(crate) use selector::{Selector, SelectorError};
 pub(crate) use template::TopicTemplate;
 pub use topic::{TopicRoute, TopicRouteError, valid_topic};
 pub use topic_map::{TopicMap, TopicMapError};
+pub(crate) use trace::{EventTrace, TraceOptions, TraceProblem};
 pub use transforms::{
     Action, Chain, ChainError, Condition, HeaderSource, PreRouteOutcome, Predicate, Step,
     TransformHeader, TransformRecord,

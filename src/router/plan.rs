@@ -20,6 +20,8 @@ pub struct Plan {
     headers: Vec<PlacedColumn>,
     /// The column that `outboxd.message.headers` refers to.
     selected_headers: Option<usize>,
+    /// The columns of the trace context and state, if they are configured and exist.
+    trace: [Option<usize>; 2],
     envelope: Vec<PlacedColumn>,
     partition: Option<usize>,
     timestamp: Option<usize>,
@@ -130,6 +132,7 @@ impl Plan {
         if let (Some(route), None) = (route, &options.message().topic) {
             require_string_column(relation, route)?;
         }
+        let mut trace = options.message().trace_selectors();
         Ok(Self {
             route_name: options.route_column.clone(),
             table: relation.table.clone(),
@@ -140,6 +143,7 @@ impl Plan {
             id,
             headers,
             selected_headers: parts.headers.map(find_part).transpose()?,
+            trace: std::array::from_fn(|_| index(&trace.next()?.column)),
             envelope,
             partition,
             timestamp: find_optional(&options.timestamp_column, "table.field.event.timestamp")?,
@@ -153,6 +157,7 @@ impl Plan {
         [self.key, self.payload, self.id].contains(&column)
             || [self.route, self.selected_headers].contains(&Some(column))
             || [self.partition, self.timestamp, self.version].contains(&Some(column))
+            || self.trace.contains(&Some(column))
             || placed.into_iter().any(|placed| placed.column == column)
     }
 
@@ -205,6 +210,11 @@ impl Plan {
     /// Returns the index of the column that `outboxd.message.headers` refers to.
     pub(crate) fn selected_headers_column(&self) -> Option<usize> {
         self.selected_headers
+    }
+
+    /// Returns the indexes of the columns that contain the trace context and the trace state.
+    pub(crate) fn trace_columns(&self) -> [Option<usize>; 2] {
+        self.trace
     }
 
     /// Returns the envelope fields that follow the payload, in order.

@@ -124,7 +124,8 @@ impl Selector {
 /// The name and value of a header.
 type SelectedHeader<'j> = (Cow<'j, str>, Cow<'j, str>);
 
-fn read_headers(container: JsonValue<'_>) -> Result<Vec<SelectedHeader<'_>>, JsonError> {
+/// Returns the names and values in an object, or in an array of name-value pairs.
+pub(super) fn read_headers(container: JsonValue<'_>) -> Result<Vec<SelectedHeader<'_>>, JsonError> {
     let mut members = Vec::new();
     if container.is_array() {
         for element in container.elements()? {

@@ -1,6 +1,7 @@
 //! Kafka Connect transforms and predicates that run before and after the event router.
 
 mod source_topic;
+mod tracing;
 
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ pub struct Chain {
     naming: Naming,
     /// The Avro converters, which follow the last transform because they need the final topic.
     pub(crate) avro: AvroConverters,
+    /// The condition under which trace contexts are read.
+    tracing: Option<Condition>,
 }
 
 /// A transform with an optional condition.
@@ -177,6 +180,7 @@ impl Chain {
             after,
             naming: Naming::default(),
             avro: AvroConverters::default(),
+            tracing: None,
         }
     }
 

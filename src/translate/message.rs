@@ -284,7 +284,10 @@ impl MessageOutbox {
 impl EventMessage<'_> {
     /// Returns the field that takes the place of a selector's column. It can be JSON, or a string
     /// that contains JSON.
-    fn field_text(&self, selector: &Selector) -> Result<Option<Cow<'_, str>>, SelectorError> {
+    pub(super) fn field_text(
+        &self,
+        selector: &Selector,
+    ) -> Result<Option<Cow<'_, str>>, SelectorError> {
         let field = JsonPath::new(vec![selector.column.clone()]).find(self.content);
         let text = field.and_then(|field| field.map_or(Ok(None), |field| field.to_text()));
         text.map_err(|cause| selector.error(cause))

@@ -18,6 +18,7 @@ mod record;
 mod selected;
 #[cfg(test)]
 mod tests;
+mod trace;
 mod transform;
 
 use std::collections::{HashMap, HashSet};
@@ -39,6 +40,7 @@ use payload::TranslationState;
 use position::PositionHeaders;
 use record::{encode, transformed_headers};
 use selected::SelectedHeaders;
+use trace::TraceHeaders;
 use transform::TransformResult;
 
 pub(crate) use event::Event;
@@ -91,6 +93,8 @@ pub(crate) struct EventTranslator {
     topic_override: Option<Arc<TopicName>>,
     /// The message IDs, if the sink has them.
     message_ids: Option<Box<MessageIds>>,
+    /// The trace headers, if the connector is configured for tracing.
+    trace: Option<Box<TraceHeaders>>,
 }
 
 /// A header name and its nullable value.
@@ -160,6 +164,8 @@ impl EventTranslator {
         let id_source = config.router.message().id;
         Ok(Self {
             message_ids: id_source.map(|it| Box::new(MessageIds::new(it, &config.topic_prefix))),
+            trace: TraceHeaders::new(&config.router, &config.chain, &config.topic_prefix)
+                .map(Box::new),
             router: Router::new(config.router),
             converters: config.converters,
             expansion: config.expansion,
@@ -371,6 +377,9 @@ impl EventTranslator {
             self.arena = Vec::new();
         }
         self.set_digest(event);
+        if self.is_tracing() {
+            self.read_trace(event);
+        }
         let mut encoded_record = match event {
             Event::Row(event) => {
                 let table = match self.tables.get_mut(&event.relation) {
@@ -442,6 +451,9 @@ impl EventTranslator {
         if has_avro {
             headers.extend(self.state.avro.headers());
         }
+        if let Some(trace) = &self.trace {
+            trace.apply(&mut headers);
+        }
         headers.extend(positions);
         let value = encoded_record.value.bytes(arena);
         if value.is_none() && !self.null_values {
@@ -460,6 +472,7 @@ impl EventTranslator {
             key: encoded_record.key.bytes(arena),
             value,
             headers,
+            trace: self.trace.as_ref().map(|trace| &trace.current),
         }))
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct OutboxTable {
     pub(crate) transforms: Option<TransformCache>,
     /// The table's description, if it was registered without its defaults.
     pub(super) without_defaults: Option<Relation>,
+    /// Whether the table's trace contexts are read, if there are any.
+    pub(super) is_traced: bool,
     old_key: OldKey,
     partition: Option<NumericColumn>,
     timestamp: Option<NumericColumn>,
@@ -153,6 +155,7 @@ impl OutboxTableBuilder<'_> {
                 headers.map(|header| header.name.clone()).collect(),
             )?,
             without_defaults: None,
+            is_traced: self.chain.is_traced(self.source_topic(&relation.table)),
             old_key: OldKey::new(key_fields.collect(), field_name, &source),
             partition: plan
                 .partition_column()

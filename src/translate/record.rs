@@ -12,7 +12,7 @@ use super::selected::column_text;
 use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
 use crate::convert::{Converter, Piece};
 use crate::model::{Header, OutgoingRecord, RelationId, Row, TopicName, Value};
-use crate::router::Router;
+use crate::router::{EventTrace, Router};
 
 /// A row that represents an event if its table is an outbox.
 pub(crate) struct EventRow<'a> {
@@ -31,6 +31,8 @@ pub(crate) struct TranslatedRecord<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: SmallVec<[Header<'a>; 12]>,
+    /// The event's trace, if the connector is configured for tracing.
+    pub(crate) trace: Option<&'a EventTrace>,
 }
 
 impl TranslatedRecord<'_> {

@@ -1,5 +1,7 @@
 //! Tests for the records that the message options produce.
 
+mod trace;
+
 use super::*;
 use crate::convert::{Converter, DecimalFormat, Modes, Role};
 use crate::model::{Column, Lsn, Naming, Row, TableFilter, Value};

@@ -166,6 +166,10 @@ pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::Options
         };
         add(&placement.column, definition);
     }
+    for selector in message.trace_selectors() {
+        let definition = if selector.is_field() { "jsonb" } else { "text" };
+        add(&selector.column, definition);
+    }
     if let Some(column) = &router.timestamp_column {
         add(column, "timestamp");
     }

@@ -66,6 +66,10 @@ fn record_differences(config: &Common) -> impl Iterator<Item = String> {
             "Debezium ignores the outboxd.message.* options, so it would send different records.",
         ),
         (
+            router.message().trace.is_some(),
+            "Trace headers are sent even without an exporter, whereas Debezium sends them only if OpenTelemetry is installed.",
+        ),
+        (
             config.context_headers.is_some(),
             "The four __debezium.context.* headers are sent, as in Debezium 3.4 and later; set extended.headers.enabled=false to omit them if consumers expect the record format of an older version.",
         ),

@@ -202,7 +202,11 @@ pub(super) fn set_columns(source: &mut CosmosOptions, router: &router::Options) 
     let router_columns = [router.id_column.as_str()].into_iter().chain(part_columns);
     let placement_columns = router.placements.iter().map(|it| it.column.as_str());
     source.columns = vec![CREATED_AT_COLUMN.to_owned()];
-    for column in router_columns.chain(placement_columns) {
+    let trace_columns = router
+        .message()
+        .trace_selectors()
+        .map(|it| it.column.as_str());
+    for column in router_columns.chain(placement_columns).chain(trace_columns) {
         if !source.columns.iter().any(|name| name == column) {
             source.columns.push(column.to_owned());
         }

@@ -2,15 +2,16 @@
 
 use super::ConfigReader;
 use crate::config::raw::RawConfig;
-use crate::router::{MessageKey, MessageOptions, Selector, TopicTemplate};
+use crate::router::{MessageKey, MessageOptions, Selector, TopicTemplate, TraceOptions};
 
-/// The event router's options that each message option overrides.
-const OVERRIDDEN: [(&str, &str); 5] = [
+/// The event router's options that outboxd's own options override.
+const OVERRIDDEN: [(&str, &str); 6] = [
     (MessageOptions::TOPIC, "route.by.field"),
     (MessageOptions::TOPIC, "route.topic.regex"),
     (MessageOptions::TOPIC, "route.topic.replacement"),
     (MessageOptions::KEY, "table.field.event.key"),
     (MessageOptions::VALUE, "table.field.event.payload"),
+    (TraceOptions::CONTEXT, "tracing.span.context.field"),
 ];
 
 /// Resolves the options. `alias` is the event router's, if one is configured.
@@ -52,6 +53,7 @@ pub(super) fn options(
         headers: headers?,
         naming,
         id: id?,
+        trace: None,
     })
 }
 
@@ -64,7 +66,7 @@ pub(in crate::config) fn is_router_optional(reader: &ConfigReader<'_>) -> bool {
 }
 
 /// Parses an option without a default. Returns `None` on error and `Some(None)` if it is not set.
-fn parse_optional<T, E: std::fmt::Display>(
+pub(super) fn parse_optional<T, E: std::fmt::Display>(
     reader: &mut ConfigReader<'_>,
     option: &str,
     fix: &str,

@@ -68,6 +68,11 @@ handles! {
     snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows that predate the slot and were enqueued by a snapshot");
     snapshot_running = gauge("outboxd_snapshot_running", Unit::Count, "1 while a snapshot is in progress");
 
+    // Tracing.
+    invalid_trace_contexts = counter("outboxd_invalid_trace_contexts_total", Unit::Count, "Events whose trace context, or its tracestate, was dropped because it is invalid");
+    exported_spans = counter("outboxd_exported_spans_total", Unit::Count, "Spans that the collector accepted");
+    dropped_spans = counter("outboxd_dropped_spans_total", Unit::Count, "Spans dropped because the collector was unavailable, too slow, or rejected them");
+
     // Connector state.
     streaming = gauge("outboxd_streaming", Unit::Count, "1 while the source is being read, even if the broker is not accepting events");
     ready = gauge("outboxd_ready", Unit::Count, "1 while the connector is ready, as reported by /health/ready");

@@ -67,6 +67,7 @@ impl Delivery {
         self.reports.take(&mut self.report_buffer);
         if !self.report_buffer.is_empty() {
             self.empty_waits = 0;
+            self.spans.on_reports(&self.report_buffer);
         }
         for report in self.report_buffer.drain(..) {
             match report.outcome {

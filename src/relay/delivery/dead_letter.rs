@@ -27,21 +27,23 @@ impl DeadLetter {
     const TRUNCATED_LEN: usize = 200;
 
     pub(crate) fn from_record(record: &OutgoingRecord<'_>) -> Self {
-        let mut dead_letter = Self::from_raw(record.key, record.value);
-        dead_letter.headers = record
-            .headers
-            .iter()
-            .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
-            .collect();
+        let headers = record.headers.iter().copied();
+        let mut dead_letter = Self::from_raw(record.key, record.value, headers);
         dead_letter.add_error_header("topic", record.topic);
         dead_letter
     }
 
-    pub(crate) fn from_raw(key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
+    pub(crate) fn from_raw<'h>(
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = Header<'h>>,
+    ) -> Self {
         Self {
             key: to_owned_bytes(key),
             value: to_owned_bytes(value),
-            headers: Vec::new(),
+            headers: headers
+                .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
+                .collect(),
             error_headers: Vec::new(),
             dropped_parts: Vec::new(),
         }

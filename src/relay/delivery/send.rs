@@ -72,6 +72,7 @@ impl Delivery {
         if self.pending.is_none()
             && let Some(failure) = self.size_limits.check(record)
         {
+            self.spans.on_rejected();
             return Err(RelayError::Unsendable(failure));
         }
         let pending = self.pending.take();
@@ -84,6 +85,7 @@ impl Delivery {
             Ok(()) => {
                 self.batches.on_enqueued(sequence, record.topic);
                 self.resume.on_enqueued(sequence);
+                self.spans.on_enqueued(sequence);
                 self.is_sent = true;
                 failpoint::maybe_crash(CrashPoint::AfterEnqueue);
                 if failpoint::acknowledges_on_enqueue() {
@@ -104,6 +106,7 @@ impl Delivery {
             Err(SinkError::Refused(failure)) if failure.class() == ErrorClass::Poison => {
                 // The record never reached the client, so another may take its place.
                 self.window.withdraw_last();
+                self.spans.on_rejected();
                 Err(RelayError::Unsendable(failure))
             }
             Err(error) => Err(error.into()),

@@ -6,6 +6,7 @@ use crate::ops;
 use crate::relay::delivery::{Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
 use crate::relay::event::registry::wait_for_schema;
+use crate::relay::event::trace::{report_invalid_context, start_span};
 use crate::relay::event::unsent::{self, SendFailure};
 use crate::relay::failpoint;
 use crate::translate::{Event, EventTranslator, Position};
@@ -33,14 +34,27 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         if failpoint::withholds_event() {
             return Ok(());
         }
+        let mut traceparent = String::new();
         let result = match self.translator.translate(event, position) {
             Ok(None) => return Ok(()),
-            Ok(Some(translated)) => {
+            Ok(Some(mut translated)) => {
+                if translated.trace.is_some() {
+                    let spans = &mut self.delivery.spans;
+                    start_span(spans, &mut translated, position, &mut traceparent);
+                }
                 let result = self.delivery.try_send(&translated.record());
                 result.map_err(SendFailure::from)
             }
             Err(cause) => Err(cause.into()),
         };
+        if self.translator.is_tracing() {
+            report_invalid_context(
+                &mut self.delivery.spans,
+                self.translator,
+                event,
+                self.status,
+            );
+        }
         // Box the slow paths: they are rare, and their state would enlarge every event's future.
         match result {
             Ok(true) => Ok(()),
@@ -60,9 +74,12 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         location: EventLocation,
     ) -> Result<(), RelayError> {
         loop {
+            let mut traceparent = String::new();
             let result = match self.translator.translate(event, position) {
                 Ok(None) => return Ok(()),
-                Ok(Some(translated)) => {
+                Ok(Some(mut translated)) => {
+                    let spans = &mut self.delivery.spans;
+                    start_span(spans, &mut translated, position, &mut traceparent);
                     let record = translated.record();
                     let result = self.delivery.send(&record, &mut self.waiter).await;
                     result.map_err(SendFailure::from)
@@ -92,6 +109,8 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         location: EventLocation,
         failure: SendFailure,
     ) -> Result<(), RelayError> {
+        // No record refers to the span, so it is discarded.
+        self.delivery.spans.next = None;
         let error = unsent::to_event_error(self.translator, event, location, failure);
         let result = match (error, self.poison) {
             (RelayError::Event(error), PoisonPolicy::DeadLetter(topic))

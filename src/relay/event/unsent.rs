@@ -67,8 +67,8 @@ pub(crate) fn to_event_error(
     }
 }
 
-/// Builds the dead letter for a failed event from its record, or from the raw key and payload if no
-/// record can be built.
+/// Builds the dead letter for a failed event from its record, or from the raw key, payload and trace
+/// context if no record can be built.
 ///
 /// # Errors
 /// Fails if the stream has not described the table.
@@ -79,11 +79,13 @@ pub(crate) fn build_dead_letter(
     error: &EventError,
 ) -> Result<DeadLetter, RelayError> {
     let (key, value) = translator.raw_key_and_payload(event);
-    let mut dead_letter = match translator.translate(event, position) {
-        Ok(Some(translated)) => DeadLetter::from_record(&translated.record()),
+    let from_record = match translator.translate(event, position) {
+        Ok(Some(translated)) => Some(DeadLetter::from_record(&translated.record())),
         Err(TranslationFailure::Record(RecordError::Other(error))) => return Err(error.into()),
-        Ok(None) | Err(_) => DeadLetter::from_raw(key.as_deref(), value),
+        Ok(None) | Err(_) => None,
     };
+    let mut dead_letter = from_record
+        .unwrap_or_else(|| DeadLetter::from_raw(key.as_deref(), value, translator.trace_headers()));
     dead_letter.add_error_details(position.commit_lsn(), error);
     Ok(dead_letter)
 }

@@ -77,6 +77,7 @@ impl EventPlanner for Planner {
             self.has_id_warning = true;
             findings.push(warning);
         }
+        findings.extend(self.translator.check_trace_columns(relation));
         let plan = self.translator.plan(relation.id)?;
         let name = |index: usize| {
             let column = relation.columns.get(index);

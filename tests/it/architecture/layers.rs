@@ -18,7 +18,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 14] = [
         "config",
         &["model", "token", "source", "router", "convert", "sink"],
     ),
-    ("ops", &["model"]),
+    ("ops", &["model", "tls"]),
     (
         "relay",
         &[

@@ -236,6 +236,7 @@ fn check_columns(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
         let columns = translator.differing_defaults(&relation, &outbox.facts);
         findings.extend(columns.iter().map(|name| default_finding(&relation, name)));
         findings.extend(translator.check_message_ids(&relation));
+        findings.extend(translator.check_trace_columns(&relation));
         return findings;
     }
     problems

@@ -91,6 +91,13 @@ impl PollLoop<'_, '_> {
             false => self.delivery.end_isolation(),
         }
         let event = event_from_row(table.id(), &row.values)?;
+        let mut position = Position::from_table_row(Lsn::ZERO, 0);
+        // A span starts at the commit, and the row's creation time is the closest that is known.
+        if self.translator.is_tracing()
+            && let Some(created_at) = table.created_at(row)?
+        {
+            position.begin.commit_time = created_at;
+        }
         let wait = CheckedWait {
             wait: BrokerWait {
                 health: self.health,
@@ -118,7 +125,6 @@ impl PollLoop<'_, '_> {
                 held_topics: self.can_hold_topics.then_some(self.held_topics),
             },
         };
-        let position = Position::from_table_row(Lsn::ZERO, 0);
         let outcome = sender.send(&event, position, EventLocation::Table).await;
         match &outcome {
             _ if self.delivery.is_sent() => {

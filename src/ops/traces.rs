@@ -1,0 +1,20 @@
+//! Export of spans over OTLP.
+//!
+//! - `settings` reads the standard `OTEL_*` variables.
+//! - `span` starts and ends a connector's spans.
+//! - `queue` holds the ended spans, and drops those that do not fit.
+//! - `exporter` takes them from the queue on its own thread, and `client` sends them.
+//!
+//! The OpenTelemetry crates provide sampling, IDs, encoding and retries. Their batch processor is
+//! not used: it allocates its whole queue at startup, does not report the spans that it drops, and
+//! needs each span's attributes to be built on the relay's thread.
+
+mod client;
+mod exporter;
+mod queue;
+mod settings;
+mod span;
+
+pub(crate) use exporter::SpanExporter;
+pub(crate) use settings::ExportSettings;
+pub(crate) use span::{Span, SpanError, SpanMessage, SpanSource, Tracer};

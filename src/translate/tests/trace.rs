@@ -1,0 +1,131 @@
+//! Tests for the trace headers.
+
+use super::*;
+use crate::router::{MessageId, TraceOptions, TraceProblem};
+
+const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+/// Returns a configuration whose trace context is in `context`, and whose payload is `kind`.
+fn traced(context: &str, headers: &str) -> TranslatorConfig<'static> {
+    let mut config = config(["orders", "id", "kind", headers]);
+    config.router.placements.clear();
+    let mut message = config.router.message().clone();
+    message.trace = Some(TraceOptions {
+        context: Selector::parse(TraceOptions::CONTEXT, context).unwrap(),
+        state: None,
+        span_name: None,
+        has_diagnostic_id: false,
+    });
+    config.router.set_message(message);
+    config
+}
+
+/// Returns the record's headers. In the input and the result, `$` is the valid traceparent.
+fn headers(translator: &mut EventTranslator, content: &str) -> String {
+    let record = describe(translator, &row(Some(&content.replace('$', PARENT))));
+    record.rsplit('|').next().unwrap().replace(PARENT, "$")
+}
+
+#[test]
+fn headers_precede_the_id_and_are_bare_with_every_converter() {
+    let mut config = traced("content", "");
+    config.converters.header = JSON;
+    let translator = &mut translator(config);
+    assert_eq!(
+        headers(translator, "traceparent=$\ntracestate=k\\=v"),
+        "traceparent=$,tracestate=k=v,id=7"
+    );
+    assert_eq!(describe(translator, &row(None)), "orders|7|paid |id=7");
+    assert_eq!(headers(translator, "00-1"), "id=7");
+    assert_eq!(translator.trace_problem(), Some(TraceProblem::Parent));
+}
+
+#[test]
+fn context_replaces_headers_of_the_same_name_and_may_be_absent_among_headers() {
+    let translator = &mut translator(traced("content", "content"));
+    for (content, expected, problem) in [
+        (
+            r#"{"a":1,"traceparent":"$"}"#,
+            "traceparent=$,id=7,a=1",
+            None,
+        ),
+        (r#"{"a":1}"#, "id=7,a=1", None),
+        (r#"{"traceparent":"x"}"#, "id=7", Some(TraceProblem::Parent)),
+        (
+            r#"{"traceparent":"$","tracestate":"x"}"#,
+            "traceparent=$,id=7",
+            Some(TraceProblem::State),
+        ),
+    ] {
+        assert_eq!(headers(translator, content), expected);
+        assert_eq!(translator.trace_problem(), problem, "{content}");
+    }
+}
+
+#[test]
+fn valid_header_from_another_source_stays_unless_the_event_has_a_context() {
+    let translator = &mut translator(traced("content->trace", "content->headers"));
+    for trace in ["null", r#""invalid""#] {
+        let content = format!(r#"{{"trace":{trace},"headers":{{"traceparent":"$"}}}}"#);
+        assert_eq!(headers(translator, &content), "id=7,traceparent=$");
+    }
+}
+
+#[test]
+fn missing_column_is_only_a_warning() {
+    let translator = &mut translator(traced("absent", ""));
+    assert_eq!(headers(translator, "$"), "id=7");
+    let warning = translator.check_trace_columns(&relation()).unwrap();
+    assert!(warning.what.contains("'absent' (outboxd.tracing.context)"));
+}
+
+#[test]
+fn drop_headers_and_the_tracing_predicate_apply() {
+    let content = "traceparent=$\ntracestate=k=v";
+    let mut config = traced("content", "");
+    let step = Step {
+        action: Action::DropHeaders(["tracestate".to_owned()].into()),
+        condition: None,
+    };
+    config.chain = Arc::new(Chain::new(Vec::new(), None, vec![step]));
+    assert_eq!(
+        headers(&mut translator(config), content),
+        "traceparent=$,id=7"
+    );
+
+    let mut config = traced("content", "");
+    Arc::make_mut(&mut config.chain).set_tracing_condition(Some(Condition {
+        predicate: Predicate::RecordIsTombstone,
+        negated: false,
+    }));
+    assert_eq!(headers(&mut translator(config), content), "id=7");
+}
+
+#[test]
+fn message_has_its_context_in_a_string_or_an_object() {
+    let translator = &mut translator(traced("trace", ""));
+    for trace in [r#""$""#, r#"{"traceparent":"$"}"#, r#""traceparent=$\n""#] {
+        let content = format!(r#"{{"id":"7","kind":"k","trace":{trace}}}"#).replace('$', PARENT);
+        let event = Event::Message(EventMessage {
+            prefix: "outbox",
+            content: content.as_bytes(),
+        });
+        let expected = format!("orders|7|k|traceparent={PARENT},id=7");
+        assert_eq!(describe(translator, &event), expected);
+    }
+}
+
+#[test]
+fn message_id_digest_does_not_depend_on_the_context() {
+    let mut config = traced("content", "");
+    let mut message = config.router.message().clone();
+    message.id = Some(MessageId::Digest);
+    config.router.set_message(message);
+    let translator = &mut translator(config);
+    let untraced = headers(translator, "");
+    assert!(untraced.contains("__outboxd.message.id="), "{untraced}");
+    assert_eq!(
+        headers(translator, "$"),
+        format!("traceparent=$,{untraced}")
+    );
+}
