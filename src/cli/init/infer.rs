@@ -2,7 +2,7 @@
 //!
 //! - `words`, `definition` and `table` read the evidence, and `role` classifies each column.
 //! - `status`, `mark` and `state` find what records delivery, and `clock` how times are stored.
-//! - `pending`, `due`, `failure`, `order` and `message` write the remaining options.
+//! - `pending`, `due`, `failure`, `order`, `message` and `trace` write the remaining options.
 //! - `document` does the same for a Cosmos DB container.
 //!
 //! Where the evidence is missing or conflicts, an option is left as a question.
@@ -22,6 +22,7 @@ mod status;
 mod table;
 #[cfg(test)]
 mod tests;
+mod trace;
 pub(super) mod words;
 
 use self::clock::Clocks;

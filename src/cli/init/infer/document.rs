@@ -21,7 +21,9 @@ use super::words::{DELIVERED, FAILED, PENDING, STATUS, WordList, Words};
 use super::{DUE_OPTION, MessageMapping, ON_DELIVERED_OPTION, PENDING_OPTION};
 use crate::cli::init::setting::Setting;
 use crate::cli::init::syntax::Syntax;
-use crate::model::{Condition, DocumentStates, PropertyAssignment, PropertyPath, TableName};
+use crate::model::{
+    Condition, DocumentStates, PropertyAssignment, PropertyPath, TRACESTATE_HEADER, TableName,
+};
 use crate::source::cosmos::{
     DOCUMENT_COLUMN, MODIFIED_AT, NSERVICEBUS_REFUSAL, PARTITION_KEY, is_nservicebus_record,
 };
@@ -192,6 +194,10 @@ impl<'d> Events<'d> {
                     .explain("Each member of this object is sent as a header.")
             }));
         }
+        for (setting, field) in nested.iter().flat_map(Message::trace_settings) {
+            settings.push(setting);
+            used.push(&field.name);
+        }
         settings.push(Setting::new("outboxd.message.key", PARTITION_KEY).explain(format!(
             "The record key: {PARTITION_KEY} ({key}), a property, or none. Events stay in order if they have the same partition key."
         )));
@@ -296,6 +302,7 @@ fn is_application_status(documents: &[Value], path: &PropertyPath) -> bool {
     let texts = documents.iter().filter_map(|it| path.find(it)?.as_str());
     let mut values = texts.map(Words::of);
     words_of(path).ends_with(STATUS)
+        && words_of(path).joined() != TRACESTATE_HEADER
         && !values.clone().all(|it| it.has(PENDING) || it.has(FAILED))
         && !values.any(|it| it.has("sent published dispatched processed relayed"))
 }

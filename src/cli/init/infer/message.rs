@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::role::Role;
 use super::table::{Field, Table};
+use super::trace;
 use super::words::WordList;
 use crate::cli::init::setting::Setting;
 use crate::model::TopicName;
@@ -33,7 +34,7 @@ const NOT_ENTITY: WordList = "correlation causation conversation trace span pare
 /// Columns that are sent as headers under their own names.
 const HEADER_NAMES: WordList = "correlationid causationid conversationid traceid spanid requestid \
     tenantid contenttype";
-/// Columns that are sent as the headers of W3C Trace Context.
+/// Columns that are sent as headers under these names, unless they are read as the trace context.
 const TRACE_NAMES: WordList = "traceparent tracestate";
 
 /// The columns without which a table is not an outbox.
@@ -67,7 +68,10 @@ impl<'s> Table<'s> {
     fn payload_candidates(&self) -> impl Iterator<Item = &Field<'s>> + Clone {
         let fields = self.all(Role::Unknown);
         fields.filter(|field| {
-            can_hold_document(field) && !field.words.has(NOT_PAYLOAD) && !field.words.has(METADATA)
+            can_hold_document(field)
+                && !field.has_trace_name()
+                && !field.words.has(NOT_PAYLOAD)
+                && !field.words.has(METADATA)
         })
     }
 
@@ -275,6 +279,8 @@ impl<'t> Message<'t> {
             words.len() > 1
                 && words.ends_with("id uuid")
                 && !words.has(NOT_ENTITY)
+                && !field.has_trace_name()
+                && !field.holds_trace_context()
                 && (distinct > 1 || rows < 3 && distinct == rows.min(1))
         };
         let entities: Vec<_> = self.rest().filter(names_entity).collect();
@@ -307,7 +313,8 @@ impl<'t> Message<'t> {
     pub(super) fn header_column(&self) -> Option<&'t Field<'t>> {
         let documents = self
             .rest()
-            .filter(|field| matches!(field.kind, ColumnKind::Json | ColumnKind::Text));
+            .filter(|field| matches!(field.kind, ColumnKind::Json | ColumnKind::Text))
+            .filter(|field| !field.has_trace_name());
         let named = |list, is_assumed: bool| {
             documents.clone().find(|field| {
                 field.words.has(list)
@@ -319,6 +326,11 @@ impl<'t> Message<'t> {
         named(HEADERS, true)
             .or_else(|| named("metadata meta", false))
             .or_else(|| named(METADATA, false))
+    }
+
+    /// Returns the options for the trace context, each with the column that it names.
+    pub(super) fn trace_settings(&self) -> Vec<(Setting, &'t Field<'t>)> {
+        trace::settings(self.rest())
     }
 
     /// Returns the options, and the indexes of the columns that they use.
@@ -359,6 +371,9 @@ impl<'t> Message<'t> {
                     .explain("Each member of this JSON object is sent as a header."),
             );
         }
+        let (trace_settings, traced): (Vec<_>, Vec<_>) = self.trace_settings().into_iter().unzip();
+        settings.extend(trace_settings);
+        used.extend(&traced);
         let router =
             |name: &str, value: &str| Setting::new(&format!("transforms.outbox.{name}"), value);
         settings.extend([
@@ -379,7 +394,8 @@ impl<'t> Message<'t> {
             let name = if event_type.is_some_and(|other| other.index == field.index) {
                 "eventType".to_owned()
             } else if words.rank(TRACE_NAMES).is_some() {
-                words.joined()
+                let is_traced = traced.iter().any(|other| other.index == field.index);
+                (!is_traced).then(|| words.joined())?
             } else {
                 words.rank(HEADER_NAMES).or(words.rank(TYPE_NAMES))?;
                 field.name.clone()

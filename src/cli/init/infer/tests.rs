@@ -81,6 +81,7 @@ fn option(survey: &TableSurvey, dialect: Dialect, name: &str) -> String {
         [
             "outboxd.poll.",
             "outboxd.message.",
+            "outboxd.tracing.",
             "transforms.outbox.table.",
         ]
         .iter()
@@ -94,7 +95,7 @@ fn option(survey: &TableSurvey, dialect: Dialect, name: &str) -> String {
 
 /// Checks lines of the form `COLUMNS / ROWS / VALUE / VALUE ...`, with a value for each option.
 #[track_caller]
-fn assert_options(names: &[&str], cases: &str) {
+pub(super) fn assert_options(names: &[&str], cases: &str) {
     let mut failures = Vec::new();
     for case in cases.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let parts: Vec<&str> = case.split('/').map(str::trim).collect();
@@ -331,7 +332,7 @@ fn topic_and_headers_follow_names_and_values() {
         kafka_topic text, headers text / orders {} / {kafka_topic} / headers /
         destination text, headers text / a:b a=b / ? / /
         topic text? / a; - / ? / /
-        aggregate_type text, TraceParent text? / / db.{aggregate_type}.events / / TraceParent:header:traceparent
+        aggregate_type text, TraceParent text? / / db.{aggregate_type}.events / /
         aggregate_type text, event_type text / App\\Order x / db.events / / event_type:header:eventType
     ");
 }

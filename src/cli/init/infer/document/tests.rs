@@ -219,3 +219,20 @@ fn unsupported_documents_are_refused_by_name() {
     }
     assert!(infer(&json!([])).unwrap_err().contains("no documents"));
 }
+
+#[test]
+fn trace_context_is_found_at_any_depth_outside_the_payload() {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    assert_inferred(
+        json!([{"Payload": {"traceparent": PARENT}, "Published": false, "Diagnostic-Id": PARENT}]),
+        &[("tracing.context", "Diagnostic-Id")],
+    );
+    let trace = json!({"traceparent": PARENT, "tracestate": "a=b"});
+    assert_inferred(
+        json!([{"Payload": "{}", "Published": false, "traceContext": trace}]),
+        &[
+            ("tracing.context", "traceContext->traceparent"),
+            ("tracing.state", "traceContext->tracestate"),
+        ],
+    );
+}
