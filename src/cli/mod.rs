@@ -82,6 +82,9 @@ Environment variables:
   OUTBOXD_MEMORY_BUDGET   Bytes for the events of all connectors (outboxd.memory.budget.bytes)
   OUTBOXD_LOG             Log level, or filter directives in RUST_LOG syntax
 
+To export spans for events that have a trace context (same meaning as in the OpenTelemetry SDKs):
+  OTEL_EXPORTER_OTLP_ENDPOINT and the other OTEL_* variables in docs/tracing.md
+
 With outboxd.kafka.login=azure or outboxd.database.login=azure (same meaning as in the Azure SDKs):
   AZURE_TENANT_ID  AZURE_CLIENT_ID  AZURE_CLIENT_SECRET  AZURE_FEDERATED_TOKEN_FILE
   AZURE_AUTHORITY_HOST  IDENTITY_ENDPOINT  IDENTITY_HEADER
