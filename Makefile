@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test unit it test-sqlserver test-servicebus test-cosmos golden cutover vectors take-over chaos gaps fuzz lint bench micro image image-test install-test release
+.PHONY: help build demo test unit it test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos gaps fuzz lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -36,6 +36,11 @@ test-cosmos: export OUTBOXD_TEST_COSMOS_CERTIFICATE := $(value CERTIFICATE)
 test-cosmos: export OUTBOXD_TEST_COSMOS_READ_ONLY_KEY := $(value READ_ONLY_KEY)
 test-cosmos: ## tests against a real Cosmos DB account or its emulator: URL='AccountEndpoint=...;AccountKey=...'; see dev/test-cosmos --help
 	@dev/test-cosmos
+
+test-collector: ## follows a trace from a row to a consumer through the real OpenTelemetry Collector, which it builds first; not part of CI
+	dev/install
+	@collector="$$(dev/collector)" && OUTBOXD_TEST_COLLECTOR="$$collector" \
+	  dev/with-services cargo test --features failpoints --test it -- --nocapture --test-threads 1 traces::export::
 
 golden: ## compares output byte for byte with recordings of Debezium; CASE=name selects cases by prefix
 	dev/install

@@ -28,3 +28,4 @@ mod postgres;
 mod proxy;
 mod sinks;
 mod sqlserver;
+mod traces;

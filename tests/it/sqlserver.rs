@@ -6,7 +6,7 @@
 mod any_server;
 pub mod cdc;
 mod changed_rows;
-mod columns;
+pub mod columns;
 mod connections;
 mod contract;
 mod errors;

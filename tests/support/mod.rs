@@ -5,6 +5,7 @@
 
 pub mod chaos;
 pub mod cluster;
+pub mod collector;
 pub mod competing_reader;
 pub mod connect;
 pub mod cosmos;
