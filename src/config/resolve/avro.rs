@@ -17,12 +17,11 @@ use crate::convert::avro::Options;
 use crate::model::{AvroConverter, AvroConverters};
 
 /// The properties from which the schema of a value is derived.
-const SCHEMA_PROPERTIES: [&str; 5] = [
+const SCHEMA_PROPERTIES: [&str; 4] = [
     "connect.meta.data",
     "scrub.invalid.names",
     "discard.type.doc.default",
     "apicurio.registry.dereference-schema",
-    "avro.namespace",
 ];
 
 /// A reader for the options of one converter, which it takes without their prefix.

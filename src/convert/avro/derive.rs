@@ -10,6 +10,8 @@ use super::{AvroError, Flavour, Options};
 use crate::convert::{Data, Field, Kind, Schema, java_float, json};
 
 const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
+/// The namespace of records that have no name in Kafka Connect.
+const DEFAULT_NAMESPACE: &str = "io.confluent.connect.avro";
 /// The precision of a decimal that declares none.
 const DEFAULT_PRECISION: i32 = 64;
 
@@ -163,7 +165,7 @@ impl<'s> Derivation<'s> {
             1 => "ConnectDefault".to_owned(),
             number => format!("ConnectDefault{number}"),
         };
-        (self.options.default_namespace.to_string(), name)
+        (DEFAULT_NAMESPACE.to_owned(), name)
     }
 }
 

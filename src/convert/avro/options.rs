@@ -1,19 +1,14 @@
 //! The converter options that affect schemas and bodies.
 
-use std::sync::Arc;
-
 use crate::convert::{BOOLEAN_HINT, ConverterError};
-
-/// The namespace of records that have no name in Kafka Connect.
-const DEFAULT_NAMESPACE: &str = "io.confluent.connect.avro";
 
 /// The implementation of `AvroConverter` to reproduce.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flavour {
     Confluent,
     Apicurio2,
-    /// Differs from version 2 in the order of a decimal's attributes, and in registering nested
-    /// records separately by default.
+    /// Version 3.1 or later. Differs from version 2 in the order of a decimal's attributes, and in
+    /// registering nested records separately by default.
     Apicurio3,
 }
 
@@ -35,8 +30,6 @@ pub(crate) struct Options {
     /// Whether nested records are registered separately and referred to by name (the opposite of
     /// `apicurio.registry.dereference-schema`).
     pub(super) has_references: bool,
-    /// The namespace of unnamed records (`avro.namespace`).
-    pub(super) default_namespace: Arc<str>,
 }
 
 impl Options {
@@ -62,8 +55,6 @@ impl Options {
         };
         let is_confluent = flavour == Flavour::Confluent;
         let is_version_2 = flavour == Flavour::Apicurio2;
-        let namespace = (flavour == Flavour::Apicurio3).then(|| property("avro.namespace"));
-        let namespace = namespace.flatten();
         Ok(Self {
             flavour,
             has_connect_metadata: flag("connect.meta.data", true)?,
@@ -71,9 +62,6 @@ impl Options {
             has_field_docs: is_confluent && flag("discard.type.doc.default", false)?,
             has_references: !is_confluent
                 && !flag("apicurio.registry.dereference-schema", is_version_2)?,
-            default_namespace: (namespace.as_deref())
-                .map_or(DEFAULT_NAMESPACE, str::trim)
-                .into(),
         })
     }
 }

@@ -120,7 +120,6 @@ pub(in crate::config::options) const APICURIO_ROWS: &[OptionRow] = &[
     row(".apicurio.registry.id-handler", "", Honoured, "Apicurio: one of its own classes that write a schema ID of four or eight bytes."),
     row(".apicurio.registry.canonicalize", "false", Honoured, "Apicurio 3: whether the registry compares schemas in their canonical form."),
     row(".apicurio.registry.dereference-schema", "", Honoured, "Apicurio: whether nested records are part of the schema instead of artifacts of their own. The default is true in version 2, and false in version 3."),
-    row(".avro.namespace", "", Honoured, "Apicurio 3: namespace of records that have no name."),
     row(".apicurio.registry.avro.encoding", "BINARY", NOT_IMPLEMENTED, "Apicurio: Avro's binary or JSON encoding."),
     row(".apicurio.auth.username", "", Honoured, "Apicurio 2: user name for basic authentication."),
     row(".apicurio.auth.password", "", Honoured, "Apicurio 2: password for basic authentication."),
