@@ -12,11 +12,12 @@ use crate::convert::{Schema, json};
 /// The schema that a converter registers for a key or value.
 #[derive(Debug)]
 pub(crate) struct AvroSchema {
-    /// The hash of the standalone text, so that a lookup does not read the text.
+    /// The hash of the text and the references, so that a lookup does not read them.
     hash: u64,
-    standalone_text: Box<str>,
-    /// The text that names `references` instead of defining them, if there are any.
-    referring_text: Option<Box<str>>,
+    text: Box<str>,
+    /// The text that defines `references` instead of naming them. Only an outermost schema that has
+    /// references needs it.
+    standalone_text: Option<Box<str>>,
     references: Vec<AvroSchema>,
     record_name: Option<Box<str>>,
 }
@@ -27,7 +28,12 @@ impl AvroSchema {
     /// # Errors
     /// Returns an error if a name is not valid in Avro.
     pub(crate) fn derive(schema: &Schema, options: &Options) -> Result<Self, AvroError> {
-        Ok(Self::new(&derive(schema, options)?, options.has_references))
+        let root = derive(schema, options)?;
+        let mut derived = Self::new(&root, options.has_references);
+        if !derived.references.is_empty() {
+            derived.standalone_text = Some(to_text(&root, HashSet::new()));
+        }
+        Ok(derived)
     }
 
     fn new(root: &Type, has_references: bool) -> Self {
@@ -38,12 +44,13 @@ impl AvroSchema {
         let mut names = HashSet::new();
         records.retain(|record| names.insert(record.full_name()));
         let reference = |record| Self::new(&Type::Record(record), true);
-        let standalone_text = to_text(root, HashSet::new());
+        let references: Vec<_> = records.into_iter().map(reference).collect();
+        let text = to_text(root, names);
         Self {
-            hash: foldhash::fast::FixedState::default().hash_one(&standalone_text),
-            standalone_text,
-            referring_text: (!names.is_empty()).then(|| to_text(root, names)),
-            references: records.into_iter().map(reference).collect(),
+            hash: foldhash::fast::FixedState::default().hash_one((&text, &references)),
+            text,
+            standalone_text: None,
+            references,
             record_name: match root {
                 Type::Record(record) => Some(record.full_name().into()),
                 _ => None,
@@ -53,12 +60,12 @@ impl AvroSchema {
 
     /// Returns the text to register, which names [`Self::references`] without defining them.
     pub(crate) fn text(&self) -> &str {
-        (self.referring_text.as_deref()).unwrap_or(&self.standalone_text)
+        &self.text
     }
 
-    /// Returns the text that defines all nested records.
+    /// Returns the text of a whole key or value that defines all nested records.
     pub(crate) fn standalone_text(&self) -> &str {
-        &self.standalone_text
+        self.standalone_text.as_deref().unwrap_or(&self.text)
     }
 
     /// Returns the nested records that Apicurio's converter registers first, each as the artifact
@@ -75,17 +82,15 @@ impl AvroSchema {
 
     /// Returns the approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
-        let referring_size = self.referring_text.as_deref().map_or(0, str::len);
+        let standalone_size = self.standalone_text.as_deref().map_or(0, str::len);
         let references_size: usize = self.references.iter().map(Self::size).sum();
-        size_of::<Self>() + self.standalone_text.len() + referring_size + references_size
+        size_of::<Self>() + self.text.len() + standalone_size + references_size
     }
 }
 
 impl PartialEq for AvroSchema {
     fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
-            || self.standalone_text == other.standalone_text
-                && self.referring_text == other.referring_text
+        std::ptr::eq(self, other) || self.text == other.text && self.references == other.references
     }
 }
 
