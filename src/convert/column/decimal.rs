@@ -42,7 +42,9 @@ pub(super) fn numeric_schema(modifier: i32, mode: DecimalMode) -> (Schema, Numer
         DecimalMode::Precise => {
             let packed_modifier = modifier - MODIFIER_OFFSET;
             let precision = (packed_modifier >> 16) & 0xffff;
-            let scale = declared_scale(modifier).unwrap_or_default();
+            // Debezium reads a negative scale as unsigned, such as 2046 for -2. Values are scaled
+            // to match, so they stay correct.
+            let scale = packed_modifier & 0xffff;
             let mut schema = decimal_schema(scale);
             let parameter = ("connect.decimal.precision".into(), precision.to_string());
             schema.parameters.push(parameter);
