@@ -35,3 +35,6 @@ pub(crate) use parsed::ParsedSchema;
 pub(crate) use payload::{EnvelopeColumn, PayloadEncoder};
 pub(crate) use schema::AvroSchema;
 pub(crate) use transcode::Transcoder;
+
+#[cfg(test)]
+mod tests;

@@ -81,6 +81,14 @@ impl SchemaRegistry {
         serde_json::from_str(&response).expect("the response should be JSON")
     }
 
+    /// Returns the body of a successful GET request to Apicurio's API.
+    pub async fn get_from_apicurio(&self, path: &str) -> String {
+        let path = format!("{APICURIO_PATH}{path}");
+        let (code, response) = http::request(&self.address, "GET", &path, "").await;
+        assert_eq!(code, 200, "GET {path}: {response}");
+        response
+    }
+
     /// Registers a schema and returns its ID.
     pub async fn register(&self, subject: &str, schema: &str) -> u32 {
         let body = json!({ "schema": schema }).to_string();

@@ -2,6 +2,7 @@
 //!
 //! See `tests/golden/README.md`. `make golden CASE=name` runs one case and shows the differences.
 
+mod avro;
 pub mod case;
 pub mod compare;
 mod defaults;
@@ -36,22 +37,12 @@ enum Verdict {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_recordings_or_documented_differences() {
-    let prefix = std::env::var("OUTBOXD_GOLDEN_CASE")
-        .ok()
-        .filter(|prefix| !prefix.is_empty());
     let differences = compare::differences();
-    let names: Vec<String> = all_cases()
-        .into_iter()
-        .filter(|name| {
-            prefix
-                .as_ref()
-                .is_none_or(|prefix| name.starts_with(prefix.as_str()))
-        })
-        .filter(|name| Case::load(name).is_supported_by_server())
-        .collect();
+    let mut names = selected_cases("recordings");
+    names.retain(|name| Case::load(name).is_supported_by_server());
     assert!(
-        !names.is_empty(),
-        "no recording name starts with {prefix:?}"
+        !names.is_empty() || !selected_cases("avro").is_empty(),
+        "no recording has the requested name"
     );
 
     // Cases whose topics cannot be isolated by a prefix run sequentially.
@@ -156,7 +147,7 @@ fn every_allowed_difference_is_documented() {
     let differences = compare::differences();
     let known: BTreeSet<&str> = differences.keys().map(String::as_str).collect();
     assert_eq!(documented, known);
-    let cases = all_cases();
+    let cases = all_cases("recordings");
     for name in known {
         assert!(
             cases.iter().any(|case| case == name),
@@ -165,8 +156,16 @@ fn every_allowed_difference_is_documented() {
     }
 }
 
-fn all_cases() -> Vec<String> {
-    let mut names: Vec<String> = std::fs::read_dir(golden_dir().join("recordings"))
+/// Returns the cases in a directory whose names start with `OUTBOXD_GOLDEN_CASE`, if it is set.
+fn selected_cases(dir: &str) -> Vec<String> {
+    let prefix = std::env::var("OUTBOXD_GOLDEN_CASE").unwrap_or_default();
+    let mut names = all_cases(dir);
+    names.retain(|name| name.starts_with(&prefix));
+    names
+}
+
+fn all_cases(dir: &str) -> Vec<String> {
+    let mut names: Vec<String> = std::fs::read_dir(golden_dir().join(dir))
         .expect("failed to list the recordings")
         .map(|entry| entry.expect("failed to read a directory entry").path())
         .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())

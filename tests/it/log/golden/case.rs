@@ -18,7 +18,7 @@ const REPLACEMENT: &str = "transforms.outbox.route.topic.replacement";
 
 /// A test case and the records that Debezium produced for it.
 pub struct Case {
-    recording: Value,
+    pub(super) recording: Value,
 }
 
 impl Case {
@@ -176,7 +176,7 @@ impl Case {
         topics.into_iter().map(end).collect()
     }
 
-    fn setup(&self, database: &TestDatabase, prefix: &str) -> Setup {
+    pub(super) fn setup(&self, database: &TestDatabase, prefix: &str) -> Setup {
         let mut setup = Setup::minimal(database);
         setup.worker = Some(WORKER.to_owned());
         let connector = self.recording["connector"]

@@ -1,0 +1,45 @@
+//! Tests of Avro schemas and bodies, and their helpers.
+
+mod flavours;
+mod latest;
+mod recordings;
+mod shapes;
+
+use std::sync::Arc;
+
+use super::*;
+use crate::convert::{Column, Expansion};
+use crate::model::{Row, Value};
+
+/// A schema and a body, or `None` for a Kafka null.
+type Encoded = Option<(Arc<AvroSchema>, Vec<u8>)>;
+
+fn options(flavour: Flavour, properties: &[(&str, &str)]) -> Options {
+    let property = |name: &str| {
+        let (_, value) = properties.iter().find(|(key, _)| *key == name)?;
+        Some((*value).to_owned())
+    };
+    Options::from_properties(flavour, &property).unwrap()
+}
+
+fn expanding_encoder(expansion: Expansion, options: &Options) -> PayloadEncoder {
+    PayloadEncoder::new((&Column::text(), "payload"), Some(expansion), None, options).unwrap()
+}
+
+/// Encodes a payload that has no envelope.
+fn encode(encoder: &mut PayloadEncoder, payload: Option<&str>) -> Result<Encoded, AvroError> {
+    const EARLIER_OUTPUT: &[u8] = b"key";
+    let payload = payload.map_or(Value::Null, |text| Value::Text(text.as_bytes()));
+    let mut out = EARLIER_OUTPUT.to_vec();
+    let name = &mut |_: &_| unreachable!("only an envelope has a name");
+    let encoded = encoder.encode(payload, &Row::new([]), None, name, &mut out)?;
+    let body = out.strip_prefix(EARLIER_OUTPUT).unwrap().to_vec();
+    assert!(encoded.schema.is_some() || body.is_empty());
+    Ok(encoded.schema.map(|schema| (schema, body)))
+}
+
+/// Expands and encodes a JSON object with the default expansion.
+fn expand(json: &str, options: &Options) -> Result<(Arc<AvroSchema>, Vec<u8>), AvroError> {
+    let mut encoder = expanding_encoder(Expansion::default(), options);
+    encode(&mut encoder, Some(json)).map(Option::unwrap)
+}
