@@ -43,11 +43,11 @@ test-collector: ## follows a trace from a row to a consumer through the real Ope
 	  dev/with-services cargo test --features failpoints --test it -- --nocapture --test-threads 1 traces::export::
 
 golden: ## compares output byte for byte with recordings of Debezium; CASE=name selects cases by prefix
-	dev/install
+	dev/install kafka registry 17
 	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: --nocapture
 
-cutover: ## tests switching from Debezium to outboxd and back under load, and prints the results
-	dev/install connect 17
+cutover: ## tests switching from Debezium to outboxd and back under load, also with Avro, and prints the results
+	dev/install converter registry 17
 	dev/with-services cargo test --features failpoints --test it -- log::cutover:: --nocapture
 
 take-over: ## measures the delivery gap when a standby takes over from a stopped, killed or disconnected instance, ROUNDS=20 times each
@@ -77,7 +77,7 @@ fuzz: ## fuzzes the parsers for MINUTES=10 each; TARGET=name selects one
 	@dev/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
 
 bench: ## benchmarks throughput, CPU, memory, latency and crash recovery against Debezium (about an hour); BENCH="--runs 1 --only drain" runs a subset, BENCH=--help lists the options
-	dev/install connect 17
+	dev/install converter registry 17
 	dev/with-services cargo bench --bench compare -- $(BENCH)
 
 micro: ## measures the time and allocations per event in each processing step

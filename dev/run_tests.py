@@ -37,6 +37,7 @@ class Plan:
     first: list[str]
     bulk: frozenset[str]
     any_postgres: frozenset[str]
+    on_request: frozenset[str]
 
 
 @dataclass(frozen=True)
@@ -73,6 +74,7 @@ def read_plan(path: Path, tests: list[str]) -> Plan:
         first=expand(sections["first"], tests),
         bulk=frozenset(expand(sections["bulk"], tests)),
         any_postgres=frozenset(expand(sections["any-postgres"], tests)),
+        on_request=frozenset(expand(sections["on-request"], tests)),
     )
 
 
@@ -83,7 +85,7 @@ def select(tests: list[str], plan: Plan, filters: list[str], version_dependent: 
     for text in filters:
         if not any(text in test for test in tests):
             raise UsageError(f"no test has '{text}' in its name; `make it T=--list` prints all names")
-    chosen = {test for test in tests if not filters or any(text in test for text in filters)}
+    chosen = {test for test in tests if any(text in test for text in filters)} if filters else set(tests) - plan.on_request
     return [test for test in dict.fromkeys(plan.first + tests) if test in chosen]
 
 

@@ -33,12 +33,12 @@ class RunnerTest(unittest.TestCase):
         self.folder = Path(folder.name)
 
     def run_tests(
-        self, tests: Sequence[str], *arguments: str, first: str = "", bulk: str = "", any_postgres: str = ""
+        self, tests: Sequence[str], *arguments: str, first: str = "", bulk: str = "", any_postgres: str = "", on_request: str = ""
     ) -> subprocess.CompletedProcess[str]:
         binary, plan = self.folder / "binary", self.folder / "plan.ini"
         binary.write_text(BINARY)
         binary.chmod(0o755)
-        plan.write_text(f"[first]\n{first}\n[bulk]\n{bulk}\n[any-postgres]\n{any_postgres}\n")
+        plan.write_text(f"[first]\n{first}\n[bulk]\n{bulk}\n[any-postgres]\n{any_postgres}\n[on-request]\n{on_request}\n")
         (self.folder / "tests").write_text("".join(f"{test}\n" for test in tests))
         command = [sys.executable, str(RUNNER), "--plan", str(plan), "--jobs", "1", str(binary), *arguments]
         return subprocess.run(command, capture_output=True, text=True, check=False)
@@ -68,6 +68,11 @@ class RunnerTest(unittest.TestCase):
         run = self.run_tests(tests, "--version-dependent", any_postgres="logs\nx::one")
         self.assertEqual(run.returncode, 0, run.stderr)
         self.assertEqual(self.runs(), ["logs_of::a", "poll::backlogs::a", "poll::logs::a", "x::one_more"])
+
+    def test_a_test_on_request_runs_only_if_a_filter_selects_it(self) -> None:
+        for filters in [[], ["slow"]]:
+            self.run_tests(["a::quick", "a::slow"], *filters, on_request="a::slow")
+        self.assertEqual(self.runs(), ["a::quick", "a::slow"])
 
     def test_a_plan_entry_or_filter_that_names_no_test_is_an_error(self) -> None:
         for run in [self.run_tests(["a::b"], first="gone"), self.run_tests(["a::b"], "a::", "gone")]:

@@ -1,5 +1,7 @@
 //! Cutover from a real Debezium to outboxd and back, under load and with the same configuration.
 
+mod avro;
+
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
@@ -41,6 +43,16 @@ impl Cutover {
         .await;
     }
 
+    /// Waits until the topic has all of these events, and returns its records.
+    async fn wait_for_events(&self, written: &HashSet<String>) -> Vec<Record> {
+        eventually("the remaining events are delivered", async || {
+            let records = self.records();
+            let ids: HashSet<String> = records.iter().map(Record::id).collect();
+            written.is_subset(&ids).then_some(records)
+        })
+        .await
+    }
+
     /// Waits until the slot no longer retains any WAL written before this call.
     async fn wait_for_wal_release(&self) {
         let now = self.database.wal_end().await;
@@ -52,6 +64,22 @@ impl Cutover {
         })
         .await;
     }
+}
+
+/// Moves Debezium's offset to the slot as `adopt` advises, and resumes the connector.
+async fn return_to_debezium(setup: &Setup, connect: &ConnectWorker) {
+    let output = setup.run_command("adopt", &[]);
+    output.assert_exit(0, &["the slot is past Debezium's offset"]);
+    let (_, body) = output
+        .stdout
+        .split_once("-d '")
+        .expect("the output should contain a request body");
+    let (body, _) = body
+        .split_once('\'')
+        .expect("the request body should have a closing quote");
+    connect.connector_request("PATCH", "offsets", body).await;
+    connect.connector_request("PUT", "resume", "").await;
+    connect.wait_until_running().await;
 }
 
 /// Asserts that `peek` output matches Debezium's records, partitions and order. Returns the count.
@@ -157,28 +185,12 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
         "{duplicates} duplicates: {output}"
     );
 
-    let output = setup.run_command("adopt", &[]);
-    output.assert_exit(0, &["the slot is past Debezium's offset"]);
-    let (_, body) = output
-        .stdout
-        .split_once("-d '")
-        .expect("the output should contain a request body");
-    let (body, _) = body
-        .split_once('\'')
-        .expect("the request body should have a closing quote");
-    connect.connector_request("PATCH", "offsets", body).await;
-    connect.connector_request("PUT", "resume", "").await;
-    connect.wait_until_running().await;
+    return_to_debezium(&setup, &connect).await;
     cutover
         .wait_for_phase(i64::try_from(after_outboxd.len()).unwrap())
         .await;
     let written = load.finish(database).await;
-    let records = eventually("Debezium delivers the rest", async || {
-        let records = cutover.records();
-        let ids: HashSet<String> = records.iter().map(Record::id).collect();
-        written.is_subset(&ids).then_some(records)
-    })
-    .await;
+    let records = cutover.wait_for_events(&written).await;
     connect.stop_connector().await;
 
     let verdict = verify_delivery(&written, &records);
