@@ -21,9 +21,20 @@ pub struct BacklogShape {
     unrelated_rows: u32,
     /// The number of topics, with one partition each, if not the usual eight.
     pub topic_count: Option<usize>,
+    pub format: Format,
 }
 
-pub const SHAPES: [BacklogShape; 9] = [
+/// The format of record keys and values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Text,
+    /// Avro with Apicurio's converter, in which the payload is a string.
+    Avro,
+    /// Avro in which the payload is expanded into a record.
+    ExpandedAvro,
+}
+
+pub const SHAPES: [BacklogShape; 11] = [
     shape(
         "single",
         "500,000 rows, 1 per transaction",
@@ -90,7 +101,24 @@ pub const SHAPES: [BacklogShape; 9] = [
         "300,000 rows, 1 per transaction, 500 topics",
         500,
     ),
+    avro(
+        "avro",
+        "500,000 rows, 1 per transaction, Avro",
+        Format::Avro,
+    ),
+    avro(
+        "avro-expanded",
+        "500,000 rows, 1 per transaction, Avro of expanded JSON",
+        Format::ExpandedAvro,
+    ),
 ];
+
+const fn avro(name: &'static str, description: &'static str, format: Format) -> BacklogShape {
+    BacklogShape {
+        format,
+        ..shape(name, description, 500_000, "300", 1, 0)
+    }
+}
 
 const fn spread(name: &'static str, description: &'static str, topic_count: usize) -> BacklogShape {
     BacklogShape {
@@ -115,6 +143,7 @@ const fn shape(
         per_transaction,
         unrelated_rows,
         topic_count: None,
+        format: Format::Text,
     }
 }
 

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 
+use crate::backlog::Format;
+use crate::support::registry::SchemaRegistry;
 use crate::support::services::{dev_script_path, scratch_dir, send_signal};
 use crate::support::{WAIT_TIMEOUT, free_port, http};
 use crate::testbed::{Testbed, Topics};
@@ -16,7 +18,7 @@ use crate::testbed::{Testbed, Topics};
 pub enum Contender {
     /// outboxd with its default settings.
     Outboxd,
-    /// Debezium with string converters, large batches and queues, lz4, a 2 GB heap and offset
+    /// Debezium with string or Avro converters, large batches and queues, lz4, a 2 GB heap and offset
     /// commits every second.
     DebeziumTuned,
     /// Debezium configured as in its documentation's examples.
@@ -60,6 +62,24 @@ pub struct RelaySpec<'s> {
     /// The prefix of the topic names.
     pub prefix: &'s str,
     pub goal: Goal,
+    pub format: Format,
+}
+
+impl RelaySpec<'_> {
+    /// Returns the worker's converter settings for outboxd and tuned Debezium.
+    fn converters(&self) -> String {
+        if self.format == Format::Text {
+            return format!(
+                "key.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\n"
+            );
+        }
+        let registry = SchemaRegistry::shared();
+        let settings = ["key", "value"].map(|part| registry.apicurio_settings(part));
+        let lines = settings.iter().flatten();
+        lines
+            .map(|(key, value)| format!("{key}={value}\n"))
+            .collect()
+    }
 }
 
 /// A relay's configuration and state directory. A restarted process resumes where the previous one
@@ -127,6 +147,9 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
             spec.slot,
             spec.prefix,
         );
+        if spec.format == Format::ExpandedAvro {
+            text += "transforms.outbox.table.expand.json.payload=true\n";
+        }
         text += match self.contender {
             Contender::DebeziumTuned => {
                 "extended.headers.enabled=false\nmax.batch.size=20000\nmax.queue.size=100000\n"
@@ -143,10 +166,9 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
 
     fn worker_properties(&self, spec: &RelaySpec<'_>) -> String {
         let kafka = spec.testbed.kafka.address();
+        let converters = spec.converters();
         if self.contender == Contender::Outboxd {
-            return format!(
-                "bootstrap.servers={kafka}\nkey.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\n"
-            );
+            return format!("bootstrap.servers={kafka}\n{converters}");
         }
         let mut text = format!(
             "bootstrap.servers={kafka}\nlisteners=HTTP://127.0.0.1:{}\noffset.storage.file.filename={}\n",
@@ -163,7 +185,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         let linger = if spec.goal == Goal::Latency { 0 } else { 5 };
         let _ = write!(
             text,
-            "key.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\noffset.flush.interval.ms=1000\n\
+            "{converters}offset.flush.interval.ms=1000\n\
              producer.linger.ms={linger}\nproducer.batch.size=524288\n\
              producer.buffer.memory=134217728\nproducer.compression.type=lz4\n"
         );
@@ -315,6 +337,7 @@ impl<'s> BenchRun<'s> {
             slot: &self.slot,
             prefix: &self.prefix,
             goal,
+            format: Format::Text,
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::BenchOptions;
 use crate::backlog::{Backlog, BacklogShape, SHAPES};
 use crate::baseline::{self, Baseline};
-use crate::contender::{Contender, Goal, Relay, RelayProcess};
+use crate::contender::{Contender, Goal, Relay, RelayProcess, RelaySpec};
 use crate::machine;
 use crate::report::{DrainResult, Report};
 use crate::support::WAIT_TIMEOUT;
@@ -97,10 +97,11 @@ impl CpuSnapshot {
 async fn run_relay(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
     let (testbed, events) = (backlog.testbed(), backlog.shape.events);
     let run = backlog.begin_run().await;
-    let relay = Relay::new(
-        contender,
-        &run.relay_spec(&backlog.database, Goal::Throughput),
-    );
+    let spec = RelaySpec {
+        format: backlog.shape.format,
+        ..run.relay_spec(&backlog.database, Goal::Throughput)
+    };
+    let relay = Relay::new(contender, &spec);
     let before = CpuSnapshot::now(testbed);
     let own_cpu = machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
     let mut process = relay.start();

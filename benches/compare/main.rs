@@ -65,8 +65,8 @@ struct BenchOptions {
     /// select all three with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-2m, topics-50, topics-500.
-    /// Default: all.
+    /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-2m, topics-50, topics-500,
+    /// avro, avro-expanded. Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
     /// Rates at which to measure latency, in events per second. Default: 100, 1000 and, except for
