@@ -66,13 +66,15 @@ pub(super) fn derive(schema: &Schema, options: &Options) -> Result<Type, AvroErr
     derivation.derive(schema, Layout::root(schema, options.flavour))
 }
 
+/// A record and the fields that it was derived from.
+type DerivedRecord<'s> = (&'s [Field], Rc<Record>);
+
 struct Derivation<'s> {
     options: &'s Options,
-    /// The records by full name, each with the fields that it was derived from. The record is
-    /// absent while its fields are being derived.
-    records: HashMap<String, Option<(&'s [Field], Rc<Record>)>>,
+    /// The records by full name. A record is absent while its fields are being derived.
+    records: HashMap<String, Option<DerivedRecord<'s>>>,
     /// The records of unnamed structs. Structs with equal fields share a record.
-    unnamed: Vec<(&'s [Field], Rc<Record>)>,
+    unnamed: Vec<DerivedRecord<'s>>,
     unnamed_count: usize,
 }
 
