@@ -147,7 +147,9 @@ async fn outage_marks_no_polled_row_and_counts_no_attempt() {
     }
     wait_for_retries(&outboxd).await;
     assert_eq!(
-        polled.count("processed_at IS NULL AND attempts = 0").await,
+        polled
+            .count("processed_on_utc IS NULL AND attempts = 0")
+            .await,
         3
     );
 
