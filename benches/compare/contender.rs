@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,8 @@ use crate::testbed::{Testbed, Topics};
 pub enum Contender {
     /// outboxd with its default settings.
     Outboxd,
+    /// The binary that is given with `--against`.
+    OtherBuild,
     /// Debezium with string or Avro converters, large batches and queues, lz4, a 2 GB heap and offset
     /// commits every second.
     DebeziumTuned,
@@ -32,11 +34,21 @@ pub enum Contender {
 }
 
 impl Contender {
-    pub const RELAYS: [Self; 3] = [Self::Outboxd, Self::DebeziumTuned, Self::DebeziumDefault];
+    pub const RELAYS: [Self; 4] = [
+        Self::Outboxd,
+        Self::OtherBuild,
+        Self::DebeziumTuned,
+        Self::DebeziumDefault,
+    ];
+
+    pub fn is_outboxd(self) -> bool {
+        matches!(self, Self::Outboxd | Self::OtherBuild)
+    }
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Outboxd => "outboxd",
+            Self::OtherBuild => "outboxd, other build",
             Self::DebeziumTuned => "Debezium, tuned",
             Self::DebeziumDefault => "Debezium, default",
             Self::EagerReader => "bare reader, eager",
@@ -86,6 +98,8 @@ impl RelaySpec<'_> {
 /// stopped.
 pub struct Relay {
     pub contender: Contender,
+    /// The outboxd binary, unless it is that of this checkout.
+    binary: Option<PathBuf>,
     dir: PathBuf,
     port: u16,
 }
@@ -110,6 +124,8 @@ impl Relay {
     pub fn new(contender: Contender, spec: &RelaySpec<'_>) -> Self {
         let relay = Self {
             contender,
+            binary: (spec.testbed.other_build.clone())
+                .filter(|_| contender == Contender::OtherBuild),
             dir: scratch_dir("bench"),
             port: free_port(),
         };
@@ -167,7 +183,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
     fn worker_properties(&self, spec: &RelaySpec<'_>) -> String {
         let kafka = spec.testbed.kafka.address();
         let converters = spec.converters();
-        if self.contender == Contender::Outboxd {
+        if self.contender.is_outboxd() {
             return format!("bootstrap.servers={kafka}\n{converters}");
         }
         let mut text = format!(
@@ -195,8 +211,9 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
     fn command(&self) -> Command {
         let (connector, worker) = (self.file("connector"), self.file("worker"));
         let heap: &[&str] = match self.contender {
-            Contender::Outboxd => {
-                let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+            Contender::Outboxd | Contender::OtherBuild => {
+                let own = Path::new(env!("CARGO_BIN_EXE_outboxd"));
+                let mut command = Command::new(self.binary.as_deref().unwrap_or(own));
                 command
                     .arg("run")
                     .arg(connector)
@@ -240,7 +257,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
     /// Returns whether Debezium reports its task as running. Always false for outboxd, which counts
     /// as running once it delivers.
     pub async fn is_running(&self) -> bool {
-        if self.contender == Contender::Outboxd {
+        if self.contender.is_outboxd() {
             return false;
         }
         let address = format!("127.0.0.1:{}", self.port);

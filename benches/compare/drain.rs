@@ -38,11 +38,9 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
         for _ in 0..options.runs {
             for &contender in &contenders {
                 machine::wait_until_idle(0.3).await;
-                let result = match contender {
-                    Contender::Outboxd | Contender::DebeziumTuned | Contender::DebeziumDefault => {
-                        run_relay(&backlog, contender).await
-                    }
-                    _ => run_baseline(&backlog, contender).await,
+                let result = match Contender::RELAYS.contains(&contender) {
+                    true => run_relay(&backlog, contender).await,
+                    false => run_baseline(&backlog, contender).await,
                 };
                 println!("{result}");
                 report.drained.push(result);
@@ -54,7 +52,11 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
 }
 
 fn select_contenders(shape: BacklogShape) -> Vec<Contender> {
-    let mut contenders = vec![Contender::Outboxd, Contender::DebeziumTuned];
+    let mut contenders = vec![
+        Contender::Outboxd,
+        Contender::OtherBuild,
+        Contender::DebeziumTuned,
+    ];
     if UNTUNED_BACKLOGS.contains(&shape.name) {
         contenders.push(Contender::DebeziumDefault);
     }
@@ -140,7 +142,7 @@ async fn run_relay(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
     let peak = machine::peak_megabytes(process.pid()).expect("the relay is running");
     let shutdown_time = process.stop();
     // Debezium confirms nothing after the last event unless it receives further changes.
-    let is_outboxd = contender == Contender::Outboxd;
+    let is_outboxd = contender.is_outboxd();
     let confirmed = backlog.is_confirmed(&run.slot).await;
     let delivered = run.topics.count();
     run.clean_up().await;

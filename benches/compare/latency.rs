@@ -56,7 +56,7 @@ pub async fn start_relay(
         testbed.walsender(&run.slot).await
     })
     .await;
-    if contender != Contender::Outboxd {
+    if !contender.is_outboxd() {
         eventually("Debezium reports its task as running", async || {
             relay.is_running().await.then_some(())
         })

@@ -73,7 +73,8 @@ struct BenchOptions {
     /// polling, 5000.
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Another outboxd binary, such as an earlier release, to include in the polling benchmarks.
+    /// Another outboxd binary, such as an earlier release, to include in drain, latency, idle and
+    /// the polling benchmarks.
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
     /// Connect to PostgreSQL with TLS, as the relays do by default if the server supports it.
@@ -115,7 +116,14 @@ impl BenchOptions {
     fn contenders(&self, candidates: &[Contender]) -> Vec<Contender> {
         let is_selected =
             |contender: &Contender| self.contender.is_empty() || self.contender.contains(contender);
-        candidates.iter().copied().filter(is_selected).collect()
+        let exists =
+            |contender: &Contender| *contender != Contender::OtherBuild || self.against.is_some();
+        candidates
+            .iter()
+            .copied()
+            .filter(is_selected)
+            .filter(exists)
+            .collect()
     }
 }
 
@@ -133,7 +141,7 @@ fn main() {
 }
 
 async fn measure(options: &BenchOptions) {
-    let testbed = Testbed::start(options.tls).await;
+    let testbed = Testbed::start(options.tls, options.against.clone()).await;
     let mut report = Report::new(&testbed);
     if options.includes_benchmark("latency") {
         latency::measure(&testbed, options, &mut report).await;

@@ -457,8 +457,9 @@ fn replace_generated_section(file: &str, tables: &str) {
     std::fs::write(file, text).expect("the file is written");
 }
 
-const ALL_CONTENDERS: [Contender; 6] = [
+const ALL_CONTENDERS: [Contender; 7] = [
     Contender::Outboxd,
+    Contender::OtherBuild,
     Contender::DebeziumTuned,
     Contender::DebeziumDefault,
     Contender::EagerReader,

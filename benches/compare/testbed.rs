@@ -1,5 +1,7 @@
 //! The PostgreSQL server and Kafka broker shared by all contenders.
 
+use std::path::PathBuf;
+
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -28,19 +30,22 @@ pub const PARTITIONS: i32 = 3;
 /// One PostgreSQL server and one Kafka broker.
 pub struct Testbed {
     pub kafka: DedicatedKafka,
+    /// Another outboxd binary to compare with.
+    pub other_build: Option<PathBuf>,
     postgres: DedicatedPostgres,
     admin: Client,
     has_tls: bool,
 }
 
 impl Testbed {
-    pub async fn start(has_tls: bool) -> Self {
+    pub async fn start(has_tls: bool, other_build: Option<PathBuf>) -> Self {
         let tls = if has_tls { "ssl=on" } else { "ssl=off" };
         let postgres = DedicatedPostgres::start_with(&[&SETTINGS[..], &[tls]].concat());
         let kafka = DedicatedKafka::start_with(&["--heap", "1g"]);
         let admin = connect(postgres.port(), "postgres").await;
         Self {
             kafka,
+            other_build,
             postgres,
             admin,
             has_tls,
