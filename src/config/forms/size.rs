@@ -1,19 +1,32 @@
 //! Checks a parsed document against the limits.
 
-use super::document::{Diagnostic, Document};
+use super::document::{Diagnostic, Document, RawProperty};
 use crate::config::limits::{self, Limit, MAX_ITEMS};
 
 /// Returns the document unless it has too many keys, or one that is too large.
-pub(super) fn check(document: Document) -> Result<Document, Diagnostic> {
+pub(super) fn check(mut document: Document) -> Result<Document, Diagnostic> {
     for properties in document.connectors.iter().chain(&document.worker) {
-        if let Some(surplus) = properties.get(MAX_ITEMS) {
-            return Err(Diagnostic::limit(surplus.line, Limit::Keys));
-        }
-        for property in properties {
-            let value = property.value.text().unwrap_or_default();
-            limits::check_property(&property.key, value)
-                .map_err(|limit| Diagnostic::limit(property.line, limit))?;
+        check_properties(properties.iter())?;
+    }
+    // A container that is not selected as the worker does not make the file unusable.
+    for worker in &mut document.workers {
+        if let Err(error) = check_properties(worker.settings.values()) {
+            worker.error.get_or_insert(error);
         }
     }
     Ok(document)
+}
+
+fn check_properties<'p>(
+    properties: impl Iterator<Item = &'p RawProperty> + Clone,
+) -> Result<(), Diagnostic> {
+    if let Some(surplus) = properties.clone().nth(MAX_ITEMS) {
+        return Err(Diagnostic::limit(surplus.line, Limit::Keys));
+    }
+    for property in properties {
+        let value = property.value.text().unwrap_or_default();
+        limits::check_property(&property.key, value)
+            .map_err(|limit| Diagnostic::limit(property.line, limit))?;
+    }
+    Ok(())
 }

@@ -1,7 +1,9 @@
 //! Input beyond a limit is refused with that limit, and large input below the limits loads.
 
 use super::*;
-use crate::config::limits::{Limit, MAX_BYTES, MAX_DEPTH, MAX_ITEMS, MAX_PARTS, MAX_VALUE_BYTES};
+use crate::config::limits::{
+    Limit, MAX_BYTES, MAX_DEPTH, MAX_ITEMS, MAX_KEY_BYTES, MAX_PARTS, MAX_VALUE_BYTES,
+};
 
 const SERVER: &str = "debezium.sink.type=kafka\n";
 const COMPOSE: &str = "services:\n  a:\n    environment:\n      DEBEZIUM_SINK_TYPE: kafka\n";
@@ -128,6 +130,32 @@ fn large_input_is_refused() {
         ("c.sh", format!("# {large}\n{CURL}"), Limit::ScriptSize),
     ] {
         assert_refused(name, &text, limit);
+    }
+}
+
+#[test]
+fn large_worker_is_refused() {
+    let compose = |variables: &str| {
+        let service = "image: debezium/connect\n  environment:\n   BOOTSTRAP_SERVERS: k:1";
+        format!("services:\n connect:\n  {service}\n{variables}")
+    };
+    let strimzi = |config: &str| {
+        let header = "apiVersion: kafka.strimzi.io/v1beta2\nkind: KafkaConnect";
+        format!("{header}\nspec:\n bootstrapServers: k:1\n config:\n{config}")
+    };
+    let keys = repeat(MAX_ITEMS + 1, |n| format!("   CONNECT_K{n}: v\n"));
+    let large_value = format!("   CONNECT_A: {}", "x".repeat(MAX_VALUE_BYTES + 1));
+    let large_key = format!("   ? CONNECT_{}\n   : v", "X".repeat(MAX_KEY_BYTES + 1));
+    for (settings, limit) in [
+        (keys, Limit::Keys),
+        (large_value, Limit::ValueSize),
+        (large_key, Limit::KeySize),
+    ] {
+        for text in [compose(&settings), strimzi(&settings)] {
+            let problems = ConfigFixture::minimal(&[]).worker(&text).problems();
+            let is_limit = |problem: &String| problem.contains(&limit.to_string());
+            assert!(problems.iter().any(is_limit), "{limit:?}: {problems:?}");
+        }
     }
 }
 
