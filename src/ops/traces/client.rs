@@ -91,14 +91,7 @@ impl CollectorClient {
             (Some(Err(reason)), _) => (reason, 0),
             (None, _) => ("the batch could not be encoded".to_owned(), 0),
         };
-        let fix = match status {
-            401 | 403 => "check the credentials in OTEL_EXPORTER_OTLP_HEADERS",
-            413 => "reduce OTEL_BSP_MAX_EXPORT_BATCH_SIZE",
-            _ if self.endpoint.port_u16() == Some(GRPC_PORT) => {
-                "port 4317 is normally for gRPC; use the collector's HTTP port, usually 4318"
-            }
-            _ => "check OTEL_EXPORTER_OTLP_ENDPOINT, and that the collector accepts OTLP over HTTP",
-        };
+        let fix = select_fix(status, &self.endpoint);
         let message = format!("Cannot export spans to {self}: {reason}. Delivery is not affected.");
         Err(Finding::warning(message, advice(fix)))
     }
@@ -112,6 +105,19 @@ impl CollectorClient {
         }
         let response = ExportTraceServiceResponse::decode(body).ok()?;
         response.partial_success?.rejected_spans.try_into().ok()
+    }
+}
+
+/// Returns the fix for a failed request. `status` is 0 if there was no HTTP response.
+fn select_fix(status: u16, endpoint: &Uri) -> &'static str {
+    match status {
+        401 | 403 => "check the credentials in OTEL_EXPORTER_OTLP_HEADERS",
+        413 => "reduce OTEL_BSP_MAX_EXPORT_BATCH_SIZE",
+        _ if endpoint.port_u16() == Some(GRPC_PORT) => {
+            "port 4317 is normally for gRPC, which outboxd does not support; set OTEL_EXPORTER_OTLP_ENDPOINT \
+             to the collector's HTTP port, usually 4318"
+        }
+        _ => "check OTEL_EXPORTER_OTLP_ENDPOINT, and that the collector accepts OTLP over HTTP",
     }
 }
 
@@ -167,5 +173,19 @@ impl HttpClient for Transport {
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transport").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_on_the_grpc_port_suggests_the_http_port() {
+        let fix = |status, url| select_fix(status, &Uri::from_static(url));
+        assert!(fix(0, "http://c:4317/v1/traces").ends_with("HTTP port, usually 4318"));
+        assert!(fix(415, "https://c:4317/v1/traces").contains("gRPC"));
+        assert!(fix(401, "http://c:4317/v1/traces").contains("credentials"));
+        assert!(!fix(0, "http://c:4318/v1/traces").contains("gRPC"));
     }
 }
