@@ -4,7 +4,7 @@ mod trace;
 
 use super::*;
 use crate::convert::{Converter, DecimalFormat, Modes, Role};
-use crate::model::{Column, Lsn, Naming, Row, TableFilter, Value};
+use crate::model::{Column, Lsn, Naming, Relation, Row, TableFacts, TableFilter, TypeOid, Value};
 use crate::router::{
     Action, Condition, MessageKey, MessageOptions, Predicate, Selector, Step, TopicTemplate,
     parse_placements,
