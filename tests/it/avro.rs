@@ -1,6 +1,7 @@
 //! Avro with a real schema registry. `log::golden` compares the bytes with Debezium's.
 
 mod access;
+mod combinations;
 mod commands;
 mod outage;
 mod selection;
