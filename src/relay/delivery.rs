@@ -43,6 +43,7 @@ use crate::model::{Begin, ConfirmedLsn, Lsn, Sequence, Timestamp};
 use crate::ops::ConnectorStatus;
 use crate::sink::{DeliveryReport, Reports, Sink, SinkError, SinkOptions, SizeLimits};
 use crate::source::postgres::SystemIdentity;
+use crate::translate::avro::SchemaCache;
 use ack::{AckWindow, Limits};
 use batches::Batches;
 use broker_health::BrokerHealth;
@@ -83,6 +84,7 @@ pub(super) struct Delivery {
     pending: Option<DeferredRecord>,
     /// The wait of the current event for the schema registry.
     schema_wait: Option<SchemaWait>,
+    pub(super) schemas: SchemaCache,
     /// The time at which the sink's client was last polled.
     last_polled: Instant,
     /// The number of consecutive waits that produced no report.
@@ -139,6 +141,7 @@ impl Delivery {
             resume: ResumeHistory::new(limits.resume_transactions),
             pending: None,
             schema_wait: None,
+            schemas: SchemaCache::default(),
             last_polled: Instant::now(),
             empty_waits: 0,
             report_buffer: Vec::new(),

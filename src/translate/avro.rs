@@ -17,10 +17,11 @@ use crate::convert::avro::{AvroError, AvroSchema, DataEncoder, Options, ParsedSc
 use crate::convert::{Data, Kind, Piece, Schema};
 use crate::model::{
     AvroConverter, AvroConverters, ErrorClass, Header, RegisteredSchema, SchemaRejection,
-    SchemaRequest, TopicName,
+    SchemaRequest, SchemaSelection, TopicName,
 };
 use frame::write_prefix;
 pub(crate) use frame::{readable_text, split_frame, to_readable};
+pub(crate) use ids::SchemaCache;
 use ids::{Resolution, SchemaIds};
 
 /// A body buffer is freed if a large value has grown it beyond this size.
@@ -50,6 +51,7 @@ pub(crate) struct AvroSerializers {
     pub(crate) value: Option<Box<AvroSerializer>>,
     /// Whether a preview has given up on the registry.
     pub(crate) is_offline: bool,
+    cache: SchemaCache,
 }
 
 /// The serialiser for keys or for values, with the body of the current record.
@@ -61,7 +63,6 @@ pub(crate) struct AvroSerializer {
     body: Vec<u8>,
     /// The schema of the body, or `None` if there is no body.
     schema: Option<Arc<AvroSchema>>,
-    ids: SchemaIds,
     /// The current record's schema ID, if it is sent in a header.
     header_id: Option<[u8; 8]>,
     /// The schema that was last used for the readable form.
@@ -99,7 +100,13 @@ impl AvroSerializers {
             key: converters.key.as_ref().map(build),
             value: converters.value.as_ref().map(build),
             is_offline: false,
+            cache: SchemaCache::default(),
         }
+    }
+
+    /// Uses `cache` from now on. Returns false if it was in use already.
+    pub(crate) fn use_cache(&mut self, cache: &SchemaCache) -> bool {
+        !std::mem::replace(&mut self.cache, cache.clone()).is_same(cache)
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -125,13 +132,18 @@ impl AvroSerializers {
         [key, value]: [&mut Piece<'_>; 2],
         arena: &mut Vec<u8>,
     ) -> Result<(), TranslationFailure> {
-        for (part, piece) in [(&mut self.key, key), (&mut self.value, value)] {
+        let [key_ids, value_ids] = &mut *self.cache.lock();
+        let parts = [
+            (&mut self.key, key_ids, key),
+            (&mut self.value, value_ids, value),
+        ];
+        for (part, ids, piece) in parts {
             if let Some(part) = part
                 && let Some(schema) = part.schema.take()
             {
                 let start = arena.len();
                 match form {
-                    Form::Wire => part.write_framed(topic, schema, arena)?,
+                    Form::Wire => part.write_framed(ids, topic, schema, arena)?,
                     Form::Readable => part.write_readable(schema, arena)?,
                 }
                 *piece = Piece::Arena(start..arena.len());
@@ -154,24 +166,23 @@ impl AvroSerializers {
         unresolved: UnresolvedSchema,
         response: Result<RegisteredSchema, SchemaRejection>,
     ) {
-        if let Some(part) = self.part_for(&unresolved) {
-            part.resolve(unresolved, response);
+        let [key_ids, value_ids] = &mut *self.cache.lock();
+        let (part, ids) = match unresolved.request.converter.is_key {
+            true => (&self.key, key_ids),
+            false => (&self.value, value_ids),
+        };
+        if let Some(part) = part {
+            part.resolve(ids, unresolved, response);
         }
     }
 
     /// Gives this schema's values the readable form from now on. Only for previews.
     pub(crate) fn leave_unresolved(&mut self, unresolved: UnresolvedSchema) {
-        if let Some(part) = self.part_for(&unresolved) {
-            let key = (unresolved.topic, unresolved.schema);
-            part.ids.insert(key, Resolution::Readable, 0, None);
-        }
-    }
-
-    fn part_for(&mut self, unresolved: &UnresolvedSchema) -> Option<&mut AvroSerializer> {
-        match unresolved.request.converter.is_key {
-            true => self.key.as_deref_mut(),
-            false => self.value.as_deref_mut(),
-        }
+        let [key_ids, value_ids] = &mut *self.cache.lock();
+        let is_key = unresolved.request.converter.is_key;
+        let ids = if is_key { key_ids } else { value_ids };
+        let key = (unresolved.topic, unresolved.schema);
+        ids.insert(key, Resolution::Readable, 0, None);
     }
 }
 
@@ -184,7 +195,6 @@ impl AvroSerializer {
             options,
             body: Vec::new(),
             schema: None,
-            ids: SchemaIds::default(),
             header_id: None,
             parsed: None,
         }
@@ -219,19 +229,25 @@ impl AvroSerializer {
 
     fn write_framed(
         &mut self,
+        ids: &mut SchemaIds,
         topic: &Arc<TopicName>,
         schema: Arc<AvroSchema>,
         out: &mut Vec<u8>,
     ) -> Result<(), TranslationFailure> {
         let key = (Arc::clone(topic), schema);
-        match self.ids.get(&key) {
+        match ids.get(&key) {
             Some(Resolution::Id(id, transcoder)) => {
                 self.header_id = write_prefix(&self.converter, *id, out);
-                match transcoder {
-                    Some(transcoder) => transcoder.transcode(&self.body, out)?,
-                    None => out.extend_from_slice(&self.body),
+                let Some(transcoder) = transcoder else {
+                    out.extend_from_slice(&self.body);
+                    return Ok(());
+                };
+                let result = transcoder.transcode(&self.body, out);
+                if result.is_err() && matches!(self.converter.selection, SchemaSelection::Latest(_))
+                {
+                    ids.expire_soon(&key);
                 }
-                Ok(())
+                Ok(result?)
             }
             Some(Resolution::Readable) => Ok(self.write_readable(key.1, out)?),
             Some(Resolution::Rejected(rejection)) => Err(rejection.clone().into()),
@@ -292,7 +308,8 @@ impl AvroSerializer {
     }
 
     fn resolve(
-        &mut self,
+        &self,
+        ids: &mut SchemaIds,
         UnresolvedSchema { topic, schema, .. }: UnresolvedSchema,
         response: Result<RegisteredSchema, SchemaRejection>,
     ) {
@@ -309,7 +326,7 @@ impl AvroSerializer {
         });
         let resolution = resolution.unwrap_or_else(Resolution::Rejected);
         let lifetime = self.converter.selection.lifetime();
-        self.ids.insert((topic, schema), resolution, size, lifetime);
+        ids.insert((topic, schema), resolution, size, lifetime);
     }
 }
 

@@ -10,6 +10,7 @@ use crate::model::{ConfirmedLsn, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::RelayError;
 use crate::sink::{SinkError, SinkOptions};
+use crate::translate::avro::SchemaCache;
 
 /// The owner of the current [`Delivery`] and of the state that its replacement inherits.
 pub(crate) struct Producer {
@@ -21,6 +22,8 @@ pub(crate) struct Producer {
     rewind_reason: Option<String>,
     /// The rows that closed deliveries have completed. The next one does not send them again.
     history: Option<ResumeHistory>,
+    /// The known schema IDs, which let delivery resume while the registry is unavailable.
+    schemas: SchemaCache,
 }
 
 /// The final state of a delivery.
@@ -56,6 +59,7 @@ impl Producer {
             options: options.clone(),
             rewind_reason: None,
             history: None,
+            schemas: SchemaCache::default(),
         }
     }
 
@@ -85,6 +89,7 @@ impl Producer {
                     suspects,
                 );
                 let mut delivery = status.alive_during(open_future).await?;
+                delivery.schemas = self.schemas.clone();
                 if let Some(history) = self.history.take() {
                     delivery.resume = history;
                 }

@@ -89,6 +89,10 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             match result {
                 Ok(()) => return Ok(()),
                 Err(SendFailure::Unresolved(schema)) => {
+                    // Each connection has a new translator, and an earlier one may have asked.
+                    if self.translator.avro().use_cache(&self.delivery.schemas) {
+                        continue;
+                    }
                     let (request, waiter) = (&schema.request, &mut self.waiter);
                     let response = wait_for_schema(request, self.delivery, waiter, self.status);
                     let response = response.await?;

@@ -1,6 +1,6 @@
 //! A bounded cache of the registry's responses.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::convert::avro::{AvroSchema, Transcoder};
@@ -33,6 +33,21 @@ struct Entry {
     size: usize,
 }
 
+/// The schema IDs of keys and of values. Clones share them, so that they can outlive a translator.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SchemaCache(Arc<Mutex<[SchemaIds; 2]>>);
+
+impl SchemaCache {
+    /// Returns the IDs of keys and of values, in that order.
+    pub(super) fn lock(&self) -> MutexGuard<'_, [SchemaIds; 2]> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct SchemaIds {
     entries: foldhash::HashMap<Key, Entry>,
@@ -44,6 +59,15 @@ impl SchemaIds {
         let entry = self.entries.get(key)?;
         let is_valid = entry.expiry.is_none_or(|expiry| Instant::now() < expiry);
         is_valid.then_some(&entry.resolution)
+    }
+
+    /// Makes an entry expire like a rejection, because a value did not fit its schema and the
+    /// registry may have a newer one.
+    pub(super) fn expire_soon(&mut self, key: &Key) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            let expiry = Instant::now() + REJECTION_LIFETIME;
+            entry.expiry = Some(entry.expiry.map_or(expiry, |current| current.min(expiry)));
+        }
     }
 
     /// Adds an entry whose resolution takes `size` bytes. If the cache is full, a random half is

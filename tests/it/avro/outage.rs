@@ -128,6 +128,25 @@ async fn outage_blocks_neither_postgres_nor_outboxd_from_stopping() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn known_schemas_need_no_registry_after_a_reconnect() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    let proxy = use_avro_behind_proxy(&mut setup).await;
+    let outboxd = setup.start().await;
+    database.insert_event("CLM-1", r#"{"a":1}"#).await;
+    database.wait_until_confirmed().await;
+
+    proxy.set_fault(Fault::Cut);
+    let walsender = database.slot_column("active_pid").await.unwrap();
+    let terminate = format!("SELECT pg_terminate_backend({walsender})");
+    database.execute(&terminate).await;
+    wait_for_metric(&outboxd, "outboxd_reconnects_total", 1.0).await;
+    database.insert_event("CLM-1", r#"{"a":2}"#).await;
+    database.wait_until_confirmed().await;
+    assert_eq!(claim_records(&database).len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn outage_marks_no_polled_row_and_counts_no_attempt() {
     let polled = PolledOutbox::with_outbox(Services::shared()).await;
     let mut setup = polled.instance_setup("single");

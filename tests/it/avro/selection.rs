@@ -34,7 +34,7 @@ async fn incompatible_schema_follows_the_poison_policy_and_its_runbook() {
     let registry = SchemaRegistry::shared();
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let subject = format!("{}-value", claim_topic(&database));
-    let mut setup = Setup::new(&database);
+    let mut setup = Setup::new(&database).with_bootstrap_override();
     use_avro(&mut setup, &registry.confluent_url());
     let mut outboxd = setup.start().await;
     database.insert_event("CLM-1", r#"{"n":1.5}"#).await;
@@ -138,6 +138,31 @@ async fn missing_subject_is_waited_for_and_other_schemas_are_poison() {
     );
     let schemas = registry.schemas(&database.name).await;
     assert_eq!(schemas.values().map(Vec::len).collect::<Vec<_>>(), [1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_latest_version_unblocks_an_event_without_a_restart() {
+    let registry = SchemaRegistry::shared();
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let subject = format!("{}-value", claim_topic(&database));
+    let schema = |kind: &str| {
+        json!({"type": "record", "name": "Claim", "fields": [{"name": "n", "type": kind}]})
+            .to_string()
+    };
+    registry.register(&subject, &schema("int")).await;
+    let mut setup = Setup::new(&database);
+    use_avro(&mut setup, &registry.confluent_url());
+    setup.set("value.converter.auto.register.schemas", "false");
+    setup.set("value.converter.use.latest.version", "true");
+    setup.set("value.converter.latest.compatibility.strict", "false");
+    let mut outboxd = setup.start().await;
+    database.insert_event("K", r#"{"n":5000000000}"#).await;
+    outboxd.wait_for_log("does not fit").await;
+
+    let id = registry.register(&subject, &schema("long")).await;
+    database.wait_until_confirmed().await;
+    let value = claim_records(&database).remove(0).value;
+    assert_eq!(value, framed(id, b"\x80\xc8\xaf\xa0\x25"));
 }
 
 /// Apicurio's own framing and API, with nested records as references, in a snapshot.
