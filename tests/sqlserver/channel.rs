@@ -7,9 +7,10 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 
 use openssl::asn1::Asn1Time;
+use openssl::ec::{EcGroup, EcKey};
 use openssl::hash::MessageDigest;
+use openssl::nid::Nid;
 use openssl::pkey::PKey;
-use openssl::rsa::Rsa;
 use openssl::ssl::{ErrorCode, Ssl, SslAcceptor, SslMethod, SslStream, SslVersion};
 use openssl::x509::extension::SubjectAlternativeName;
 use openssl::x509::{X509, X509NameBuilder};
@@ -56,7 +57,9 @@ impl Write for TlsBuffers {
 /// Creates a TLS acceptor with a self-signed certificate for a host name or address. Also returns the
 /// certificate as PEM.
 pub fn create_tls_acceptor(host: &str) -> (SslAcceptor, Vec<u8>) {
-    let key = PKey::from_rsa(Rsa::generate(2048).unwrap()).unwrap();
+    // Generating an RSA key would cost more than most tests do.
+    let curve = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).unwrap();
+    let key = PKey::from_ec_key(EcKey::generate(&curve).unwrap()).unwrap();
     let mut name = X509NameBuilder::new().unwrap();
     name.append_entry_by_text("CN", host).unwrap();
     let name = name.build();
