@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test unit it test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos gaps fuzz lint bench micro image image-test install-test release
+.PHONY: help build demo test unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos gaps fuzz lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -19,6 +19,9 @@ unit: ## runs the unit tests whose names contain T=name; installs and starts not
 
 it: ## runs the integration tests whose names contain T=name, such as T=commands::skip; PG=16 selects the PostgreSQL version; see dev/it --help
 	@$(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it $(T)
+
+test-full-size: ## runs the memory and reconnection tests with the documented numbers of rows and rounds; not part of CI
+	@OUTBOXD_TEST_FULL_SIZE=1 $(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it log::memory:: log::reconnecting:: --show-output
 
 # As it is written: a password can have a $.
 test-sqlserver: export OUTBOXD_TEST_SQLSERVER := $(value URL)

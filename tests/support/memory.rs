@@ -26,7 +26,7 @@ pub fn assert_bounded(idle_kib: u64, peak_kib: u64) {
 pub const PROCESS_MIB: u64 = 32;
 pub const CONNECTOR_MIB: u64 = 8;
 
-/// Returns whether tests use the sizes of docs/deploy.md instead of the smallest useful ones.
+/// Returns whether tests use the documented sizes instead of the smallest useful ones.
 pub fn is_full_size() -> bool {
     std::env::var_os("OUTBOXD_TEST_FULL_SIZE").is_some()
 }

@@ -35,8 +35,36 @@ enum Verdict {
     Different(String),
 }
 
+/// The prefixes of the cases that vary options and payloads, and not what the server sends.
+const OPTION_CASES: [&str; 8] = [
+    "envelope-",
+    "expand-",
+    "header",
+    "message-",
+    "partition-",
+    "placement-",
+    "route-",
+    "seed-",
+];
+
+fn is_option_case(name: &str) -> bool {
+    // Cases that share topics must all be in the same test, which runs them in turn.
+    OPTION_CASES.iter().any(|prefix| name.starts_with(prefix))
+        && Case::load(name).has_isolated_topics()
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn output_matches_recordings_or_documented_differences() {
+async fn output_matches_recordings_of_types_and_statements() {
+    assert_matches_recordings(|name| !is_option_case(name)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn output_matches_recordings_of_options() {
+    assert_matches_recordings(is_option_case).await;
+}
+
+/// Asserts that each included case gives its recording, or its documented difference.
+async fn assert_matches_recordings(is_included: fn(&str) -> bool) {
     let differences = compare::differences();
     let mut names = selected_cases("recordings");
     names.retain(|name| Case::load(name).is_supported_by_server());
@@ -44,6 +72,7 @@ async fn output_matches_recordings_or_documented_differences() {
         !names.is_empty() || !selected_cases("avro").is_empty(),
         "no recording has the requested name"
     );
+    names.retain(|name| is_included(name));
 
     // Cases whose topics cannot be isolated by a prefix run sequentially.
     let serial_lock = Arc::new(Mutex::new(()));

@@ -8,14 +8,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, release_binary};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{memory, topic};
 
-const ROWS: i64 = 1_000_000;
+/// Returns the size of the transaction. Even the smaller one has twice the bytes of the allowance.
+fn row_count() -> i64 {
+    match memory::is_full_size() || release_binary().is_some() {
+        true => 1_000_000,
+        false => 200_000,
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
-async fn million_row_transaction_fits_in_64_mib_with_slow_broker() {
+async fn large_transaction_fits_in_64_mib_with_slow_broker() {
+    let rows = row_count();
     let kafka = DedicatedKafka::start_suspendable();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.bulk.events", database.name);
@@ -28,11 +35,11 @@ async fn million_row_transaction_fits_in_64_mib_with_slow_broker() {
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
              SELECT gen_random_uuid(), 'bulk', 'k' || i % 1000, 'Written',
                     jsonb_build_object('n', i, 'text', repeat('x', 300))
-             FROM generate_series(1, {ROWS}) AS i"
+             FROM generate_series(1, {rows}) AS i"
         ))
         .await;
     let address = kafka.address();
-    wait_for_records(&address, &topic, ROWS / 2).await;
+    wait_for_records(&address, &topic, rows / 2).await;
 
     // From here on, the broker runs only 20% of the time.
     let is_throttled = Arc::new(AtomicBool::new(true));
@@ -49,7 +56,7 @@ async fn million_row_transaction_fits_in_64_mib_with_slow_broker() {
             guard
         })
     };
-    wait_for_records(&address, &topic, ROWS).await;
+    wait_for_records(&address, &topic, rows).await;
     database.wait_until_confirmed().await;
     is_throttled.store(false, Ordering::Relaxed);
     let kafka = throttler
@@ -57,7 +64,7 @@ async fn million_row_transaction_fits_in_64_mib_with_slow_broker() {
         .expect("the throttling thread should not panic");
 
     let peak = outboxd.peak_memory_kib();
-    assert_eq!(topic::count(&kafka.0.address(), &topic), ROWS);
+    assert_eq!(topic::count(&kafka.0.address(), &topic), rows);
     memory::assert_bounded(idle, peak);
 }
 
@@ -66,7 +73,7 @@ async fn wait_for_records(kafka: &str, topic: &str, count: i64) {
     let reader = topic::TopicReader::open(kafka, topic);
     let mut arrived = 0;
     while arrived < count {
-        let next = count.min(arrived + ROWS / 20);
+        let next = count.min(arrived + row_count() / 20);
         let check_progress = async || Some(reader.end_offset_sum()).filter(|end| *end >= next);
         arrived = eventually("more records arrive", check_progress).await;
     }

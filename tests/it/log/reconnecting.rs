@@ -4,6 +4,7 @@
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::memory::is_full_size;
 use crate::support::outboxd::Setup;
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
@@ -53,7 +54,10 @@ async fn interrupt_under_load(
     setup.use_database_proxy(&proxy);
     setup.set("outboxd.resume.transactions", history_size);
     let mut outboxd = setup.start().await;
-    let load = Workload::start(&database, 4).await;
+    let load = match is_full_size() {
+        true => Workload::start(&database, 4).await,
+        false => Workload::start_throttled(&database, 4).await,
+    };
     for (round, interruption) in INTERRUPTIONS.into_iter().enumerate() {
         let target = load.committed_events() + 500;
         eventually("the workload makes progress", async || {
@@ -118,6 +122,7 @@ async fn disconnects_and_restarts_cause_no_loss_or_duplicates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_reconnects_do_not_leak_threads_descriptors_or_sessions() {
+    let rounds: u16 = if is_full_size() { 500 } else { 60 };
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
     // With these converters, every relation message triggers a catalog query.
@@ -143,7 +148,7 @@ async fn repeated_reconnects_do_not_leak_threads_descriptors_or_sessions() {
         max_sessions
     });
     let mut early = (0, 0);
-    for round in 1..=500 {
+    for round in 1..=rounds {
         database.insert_event("CLM-1", "{}").await;
         database.wait_until_confirmed().await;
         if round == 20 {
@@ -165,14 +170,17 @@ async fn repeated_reconnects_do_not_leak_threads_descriptors_or_sessions() {
     println!(
         "{reconnects:?} reconnects: threads and descriptors {early:?} after 20, {late:?} at the end; at most {max_sessions} sessions"
     );
-    assert!(reconnects >= Some(500.0));
+    assert!(reconnects >= Some(rounds.into()));
     // Tokio starts and stops blocking threads on demand.
     assert!(late.0 <= early.0 + 2 && late.1 <= early.1 + 2);
     // A terminated or dropped session can remain visible briefly.
     assert!(max_sessions <= 3, "{max_sessions} sessions");
     assert_eq!(outboxd.stop().await, 0);
     let topic = format!("{}.claim.events", database.name);
-    assert_eq!(topic::count(&database.services.kafka, &topic), 501);
+    assert_eq!(
+        topic::count(&database.services.kafka, &topic),
+        i64::from(rounds) + 1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
