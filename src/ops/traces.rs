@@ -5,9 +5,8 @@
 //! - `queue` holds the ended spans, and drops those that do not fit.
 //! - `exporter` takes them from the queue on its own thread, and `client` sends them.
 //!
-//! The OpenTelemetry crates provide sampling, IDs, encoding and retries. Their batch processor is
-//! not used: it allocates its whole queue at startup, does not report the spans that it drops, and
-//! needs each span's attributes to be built on the relay's thread.
+//! The OpenTelemetry crates provide sampling, IDs, encoding and retries. ARCHITECTURE.md explains
+//! why their batch processor is not used.
 
 mod client;
 mod exporter;
