@@ -307,6 +307,19 @@ impl fmt::Debug for Config {
     }
 }
 
+impl OffsetStore {
+    /// The topic that is assumed when none is configured, taken from Kafka's sample configuration.
+    pub(crate) const DEFAULT_TOPIC: &str = "connect-offsets";
+
+    /// Returns the topic that stores the position for exactly-once delivery.
+    pub(crate) fn position_topic(&self) -> &str {
+        match self {
+            Self::Topic(topic) => topic,
+            Self::File(_) | Self::Elsewhere(_) => Self::DEFAULT_TOPIC,
+        }
+    }
+}
+
 impl AnyConfig {
     /// Returns the PostgreSQL configuration, or `None` for another database.
     #[must_use]

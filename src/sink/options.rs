@@ -1,6 +1,7 @@
 //! Sink configuration.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{DeliveryFailure, ServiceBusOptions, SinkError, TopicCreation, kafka, servicebus};
 use crate::model::Renewal;
@@ -45,6 +46,53 @@ pub enum FixedPartition {
     Partition(i32),
     /// The partition that this key hashes to.
     Key(String),
+}
+
+/// The settings for writing to Kafka in transactions, which exactly-once delivery requires.
+///
+/// They are carried in [`KafkaOptions::properties`], but only a transactional producer gets them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TransactionOptions {
+    pub(crate) id: String,
+    /// The time after which the broker aborts an open transaction.
+    pub(crate) timeout: Duration,
+    /// Whether events may be delivered at least once if the brokers refuse transactions.
+    pub(crate) may_fall_back: bool,
+}
+
+impl TransactionOptions {
+    pub(super) const ID: &str = "transactional.id";
+    pub(super) const TIMEOUT: &str = "transaction.timeout.ms";
+    pub(crate) const FALLBACK: &str = "outboxd.exactly.once.fallback";
+    pub(super) const PROPERTIES: [&str; 3] = [Self::ID, Self::TIMEOUT, Self::FALLBACK];
+    pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+}
+
+impl KafkaOptions {
+    /// Requests exactly-once delivery.
+    pub(crate) fn set_transactions(&mut self, options: TransactionOptions) {
+        let values = [
+            options.id,
+            options.timeout.as_millis().to_string(),
+            options.may_fall_back.to_string(),
+        ];
+        let names = TransactionOptions::PROPERTIES.map(str::to_owned);
+        self.properties.extend(names.into_iter().zip(values));
+    }
+
+    /// Returns the settings for transactions if exactly-once delivery is requested.
+    pub(crate) fn transactions(&self) -> Option<TransactionOptions> {
+        let find = |wanted: &str| {
+            let property = self.properties.iter().rfind(|(name, _)| name == wanted);
+            property.map(|(_, value)| value.as_str())
+        };
+        let timeout = find(TransactionOptions::TIMEOUT).and_then(|millis| millis.parse().ok());
+        Some(TransactionOptions {
+            id: find(TransactionOptions::ID)?.to_owned(),
+            timeout: timeout.map_or(TransactionOptions::DEFAULT_TIMEOUT, Duration::from_millis),
+            may_fall_back: find(TransactionOptions::FALLBACK) != Some("false"),
+        })
+    }
 }
 
 impl SinkOptions {

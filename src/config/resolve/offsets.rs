@@ -5,9 +5,6 @@ use std::path::PathBuf;
 use super::ConfigReader;
 use crate::config::OffsetStore;
 
-/// The offsets topic assumed when none is configured, taken from Kafka's sample configuration.
-const DEFAULT_TOPIC: &str = "connect-offsets";
-
 /// Returns Debezium's offset store for this configuration, based on the `offset.storage` class or
 /// inferred from the other settings (`StandaloneConfig`, `DistributedConfig`, `DebeziumServer`).
 pub(super) fn store(reader: &ConfigReader<'_>, is_server: bool) -> OffsetStore {
@@ -20,9 +17,11 @@ pub(super) fn store(reader: &ConfigReader<'_>, is_server: bool) -> OffsetStore {
             OffsetStore::File(PathBuf::from(file))
         }
         (Some("KafkaOffsetBackingStore"), _) => {
-            OffsetStore::Topic(topic.unwrap_or(DEFAULT_TOPIC).to_owned())
+            OffsetStore::Topic(topic.unwrap_or(OffsetStore::DEFAULT_TOPIC).to_owned())
         }
-        (None, None) if !is_server => OffsetStore::Topic(topic.unwrap_or(DEFAULT_TOPIC).to_owned()),
+        (None, None) if !is_server => {
+            OffsetStore::Topic(topic.unwrap_or(OffsetStore::DEFAULT_TOPIC).to_owned())
+        }
         (Some(class), _) => OffsetStore::Elsewhere(class.to_owned()),
         (None, None) => OffsetStore::Elsewhere("an unspecified store".to_owned()),
     }

@@ -3,7 +3,7 @@
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 
-use crate::sink::KafkaOptions;
+use crate::sink::{KafkaOptions, TransactionOptions};
 
 /// Defaults that users can override.
 const DEFAULTS: [(&str, &str); 5] = [
@@ -76,7 +76,8 @@ pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
     let overrides = options
         .properties
         .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .filter(|(name, _)| !TransactionOptions::PROPERTIES.contains(name));
     for (name, value) in DEFAULTS
         .into_iter()
         .chain(overrides)
