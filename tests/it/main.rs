@@ -20,6 +20,7 @@ mod compatibility;
 mod config;
 mod cosmos;
 mod coverage;
+mod exactly_once;
 mod guides;
 mod log;
 mod operations;

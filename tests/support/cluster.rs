@@ -14,6 +14,8 @@ pub struct DedicatedCluster {
 
 impl DedicatedCluster {
     pub const BROKER_COUNT: usize = 3;
+    /// The topic whose only partition is led by the coordinator of all transactions.
+    pub const TRANSACTION_LOG: &str = "__transaction_state";
 
     /// Starts the cluster with a replication factor of 3 and `min.insync.replicas=2`.
     pub fn start() -> Self {
@@ -85,6 +87,8 @@ fn start_broker(id: i32, controller_port: u16, voters: &str) -> DedicatedKafka {
         voters,
         "default.replication.factor=3",
         "min.insync.replicas=2",
+        "transaction.state.log.replication.factor=3",
+        "transaction.state.log.min.isr=2",
     ];
     let arguments: Vec<&str> = properties
         .iter()

@@ -10,6 +10,7 @@ pub mod competing_reader;
 pub mod connect;
 pub mod cosmos;
 pub mod database;
+pub mod exactly_once;
 pub mod guide;
 pub mod http;
 pub mod memory;

@@ -133,6 +133,16 @@ impl Setup {
         self.set("outboxd.source.mode", "poll");
     }
 
+    /// Connects as `role`, after `outboxd setup` has created it with the least privileges.
+    pub fn use_role_from_setup(&mut self, database: &TestDatabase, role: &str, password: &str) {
+        self.set("database.user", role);
+        self.set("database.password", password);
+        let (port, name) = (database.services.pg_port, &database.name);
+        let admin = format!("postgres://postgres:postgres@localhost:{port}/{name}");
+        let output = self.run_command("setup", &["--apply", "--as", &admin]);
+        output.assert_exit(0, &[]);
+    }
+
     /// Uses the production timer intervals instead of the shortened ones.
     pub fn use_real_timers(&mut self) {
         self.environment

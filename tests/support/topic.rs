@@ -1,5 +1,8 @@
 //! Kafka helpers that read, write and administer topics independently of outboxd.
 
+pub mod isolation;
+
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use rdkafka::ClientConfig;
@@ -73,7 +76,7 @@ pub fn read_until(
     records
 }
 
-/// Reads all records currently in the topic.
+/// Reads all records currently in a topic that has no transactions; see [`isolation`] otherwise.
 pub fn read_all(kafka: &str, topic: &str) -> Vec<Record> {
     let mut reader = TopicReader::open(kafka, topic);
     let total = usize::try_from(reader.end_offset_sum()).unwrap();
@@ -105,12 +108,20 @@ pub struct TopicReader {
     topic: String,
     consumer: BaseConsumer,
     partitions: Vec<i32>,
+    /// The partitions whose end was reached, if the consumer reports that.
+    ended: HashSet<i32>,
 }
 
 impl TopicReader {
     /// Creates a reader, waiting until the topic exists.
     pub fn open(kafka: &str, topic: &str) -> Self {
-        let consumer: BaseConsumer = ClientConfig::new()
+        let reader = Self::connect(kafka, topic, &mut ClientConfig::new());
+        reader.assign_all();
+        reader
+    }
+
+    fn connect(kafka: &str, topic: &str, config: &mut ClientConfig) -> Self {
+        let consumer: BaseConsumer = config
             .set("bootstrap.servers", kafka)
             .set("group.id", "outboxd-tests")
             .set("enable.auto.commit", "false")
@@ -137,23 +148,32 @@ impl TopicReader {
             );
             std::thread::park_timeout(POLL_INTERVAL);
         };
-        let mut assignment = TopicPartitionList::new();
-        for partition in &partitions {
-            assignment
-                .add_partition_offset(topic, *partition, Offset::Beginning)
-                .unwrap();
-        }
-        consumer.assign(&assignment).expect("assign");
         Self {
             topic: topic.to_owned(),
             consumer,
             partitions,
+            ended: HashSet::new(),
         }
     }
 
-    /// Returns the sum of the partitions' end offsets. Retries while a partition's leader is
-    /// unknown, as happens just after a broker outage.
+    fn assign_all(&self) {
+        let mut assignment = TopicPartitionList::new();
+        for partition in &self.partitions {
+            assignment
+                .add_partition_offset(&self.topic, *partition, Offset::Beginning)
+                .unwrap();
+        }
+        self.consumer.assign(&assignment).expect("assign");
+    }
+
+    /// Returns the sum of the partitions' end offsets.
     pub fn end_offset_sum(&self) -> i64 {
+        self.end_offsets().iter().sum()
+    }
+
+    /// Returns the partitions' end offsets. Retries while a partition's leader is unknown, as
+    /// happens just after a broker outage.
+    fn end_offsets(&self) -> Vec<i64> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         let end_offset = |partition: &i32| loop {
             match self
@@ -165,13 +185,17 @@ impl TopicReader {
             }
             std::thread::park_timeout(POLL_INTERVAL);
         };
-        self.partitions.iter().map(end_offset).sum()
+        self.partitions.iter().map(end_offset).collect()
     }
 
     /// Returns the next record, or `None` if none arrives within `timeout`.
     pub fn next(&mut self, timeout: Duration) -> Option<Record> {
         let message = match self.consumer.poll(timeout)? {
             Ok(message) => message,
+            Err(KafkaError::PartitionEOF(partition)) => {
+                self.ended.insert(partition);
+                return None;
+            }
             // These occur just after a broker outage; the client reconnects automatically.
             Err(KafkaError::MessageConsumption(
                 RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::BrokerTransportFailure,

@@ -307,8 +307,6 @@ impl Instance {
 fn set_up_role(database: &TestDatabase, role: &str, deployment: &Deployment) -> Setup {
     let mut setup = Setup::new(database);
     setup.use_polling();
-    setup.set("database.user", role);
-    setup.set("database.password", PASSWORD);
     setup.set("outboxd.poll.instances", &deployment.mode);
     if deployment.has_leases() {
         setup.set("outboxd.poll.lease.table", "public.outboxd_leases");
@@ -318,10 +316,7 @@ fn set_up_role(database: &TestDatabase, role: &str, deployment: &Deployment) -> 
     for (option, value) in deployment.shape.mapping() {
         setup.set(&format!("outboxd.poll.{option}"), value);
     }
-    let (port, name) = (database.services.pg_port, &database.name);
-    let admin = format!("postgres://postgres:postgres@localhost:{port}/{name}");
-    let output = setup.run_command("setup", &["--apply", "--as", &admin]);
-    output.assert_exit(0, &[]);
+    setup.use_role_from_setup(database, role, PASSWORD);
     setup
 }
 

@@ -1,0 +1,118 @@
+//! An outbox for either source, and the comparison of its rows with the committed records.
+
+use std::collections::HashMap;
+
+use crate::support::database::TestDatabase;
+use crate::support::outboxd::Setup;
+use crate::support::polled::PolledOutbox;
+use crate::support::services::Services;
+use crate::support::topic::{self, isolation};
+use crate::support::workload::Anomalies;
+use crate::support::{eventually, exactly_once};
+
+const PARTITIONS: i32 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    Wal,
+    Polling,
+}
+
+impl Source {
+    /// Returns the text that an instance logs once it is the active one.
+    pub fn active_message(self) -> &'static str {
+        match self {
+            Self::Wal => "Streaming ",
+            Self::Polling => "Publishing ",
+        }
+    }
+}
+
+/// The example table `outbox`, with a column `position` that gives the expected order of each key.
+pub struct Outbox {
+    pub database: TestDatabase,
+    pub source: Source,
+}
+
+impl Outbox {
+    pub async fn create(source: Source, services: Services) -> Self {
+        let database = match source {
+            Source::Polling => PolledOutbox::with_outbox(services).await.database,
+            Source::Wal => {
+                let database = TestDatabase::with_outbox(services).await;
+                let sql = "ALTER TABLE outbox ADD position bigint GENERATED ALWAYS AS IDENTITY";
+                database.execute(sql).await;
+                database
+            }
+        };
+        Self { database, source }
+    }
+
+    /// Returns the setup of an instance that delivers exactly once.
+    pub fn setup(&self) -> Setup {
+        let mut setup = self.at_least_once_setup();
+        exactly_once::enable(&mut setup, &self.database);
+        setup
+    }
+
+    /// Returns the setup of an instance in the default mode. Its role and any slot then exist.
+    pub fn at_least_once_setup(&self) -> Setup {
+        let mut setup = Setup::new(&self.database);
+        if self.source == Source::Polling {
+            setup.use_polling();
+            setup.set("outboxd.poll.instances", "single");
+        }
+        let role = format!("{}_relay", self.database.name);
+        setup.use_role_from_setup(&self.database, &role, "pw");
+        setup
+    }
+
+    pub fn kafka(&self) -> &str {
+        &self.database.services.kafka
+    }
+
+    pub fn topic(&self, aggregate_type: &str) -> String {
+        format!("{}.{aggregate_type}.events", self.database.name)
+    }
+
+    /// Creates the topic of an aggregate type with several partitions.
+    pub async fn create_topic(&self, aggregate_type: &str) {
+        topic::create(self.kafka(), &self.topic(aggregate_type), PARTITIONS).await;
+    }
+
+    /// Waits until everything written so far is confirmed or marked.
+    pub async fn wait_until_delivered(&self) {
+        if self.source == Source::Wal {
+            return self.database.wait_until_confirmed().await;
+        }
+        let sql = "SELECT EXISTS (SELECT FROM outbox WHERE processed_on_utc IS NULL)::text";
+        eventually("every row is marked as processed", async || {
+            (self.database.query_text(sql).await? == "false").then_some(())
+        })
+        .await;
+    }
+
+    /// Waits for delivery, then compares the rows of an aggregate type with what a `read_committed`
+    /// consumer receives. Returns the number of rows and the differences.
+    pub async fn verify(&self, aggregate_type: &str) -> (usize, Anomalies) {
+        self.wait_until_delivered().await;
+        let sql = "SELECT id::text, position FROM outbox WHERE aggregate_type = $1";
+        let rows = self.database.client.query(sql, &[&aggregate_type]).await;
+        let positions: HashMap<String, i64> = (rows.expect("read the table").iter())
+            .map(|row| (row.get(0), row.get(1)))
+            .collect();
+        let records = isolation::read_committed(self.kafka(), &self.topic(aggregate_type));
+        let anomalies = Anomalies::detect(positions.len(), &records, |record| {
+            let position = positions.get(&record.id())?;
+            Some((record.key_text(), position.cast_unsigned()))
+        });
+        (positions.len(), anomalies)
+    }
+
+    /// Asserts that the aggregate type has rows, and that each is delivered once and in key order.
+    pub async fn assert_delivered_once(&self, aggregate_type: &str) {
+        let (rows, anomalies) = self.verify(aggregate_type).await;
+        assert!(rows > 0, "the table has no {aggregate_type} rows");
+        assert_eq!(anomalies, Anomalies::default(), "of {rows} rows");
+    }
+}
