@@ -85,6 +85,21 @@ pub(super) fn read_worker(resource: &Node) -> Document {
             properties.push(RawProperty::text(key, JSON_CONVERTER, spec.line));
         }
     }
+    // Newer versions of the resource have fields for these options.
+    for (field, key, default) in [
+        ("groupId", "group.id", "connect-cluster"),
+        (
+            "offsetStorageTopic",
+            "offset.storage.topic",
+            "connect-cluster-offsets",
+        ),
+    ] {
+        if let Some(node) = spec.get(field) {
+            properties.push(node.to_property(key, YamlSchema::Kubernetes));
+        } else if !properties.iter().any(|property| property.key == key) {
+            properties.push(RawProperty::text(key, default, spec.line));
+        }
+    }
     let (security_properties, warnings) = security_settings(spec);
     properties.extend(security_properties);
     let name = resource.at(&["metadata", "name"]).and_then(Node::text);
