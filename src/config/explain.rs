@@ -10,7 +10,9 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::environment::Environment;
-use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Status};
+use super::options::{
+    self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Status, exactly_once,
+};
 use super::raw::RawConfig;
 use super::raw::entry::Entry;
 use super::reader::ConfigReader;
@@ -119,7 +121,17 @@ fn explain_raw(
     }
     let mut properties: Vec<(&Entry, ExplainedProperty)> = Vec::new();
     for (key, entry) in raw.iter() {
-        properties.push((entry, explain_entry(&raw, key, entry, &transforms, &report)));
+        let mut property = explain_entry(&raw, key, entry, &transforms, &report);
+        if property.status == PropertyStatus::Honoured
+            && config
+                .as_ref()
+                .is_some_and(|it| it.transactions().is_none())
+            && needs_transactions(key, entry)
+        {
+            property.status = PropertyStatus::NoEffect;
+            property.why = "events are delivered at least once, without transactions".to_owned();
+        }
+        properties.push((entry, property));
     }
     for ignored_entry in raw.ignored_entries() {
         let display_key = ignored_entry
@@ -208,6 +220,15 @@ fn explain_entry(
         why: reason,
         meaning,
     }
+}
+
+/// Returns whether the property requests exactly-once delivery, or has no effect without it.
+fn needs_transactions(key: &str, entry: &Entry) -> bool {
+    let is_request = exactly_once::is_switch(key)
+        && !exactly_once::OFF_VALUES
+            .iter()
+            .any(|off| entry.text().trim().eq_ignore_ascii_case(off));
+    is_request || exactly_once::is_dependent(key, entry.origin().layer())
 }
 
 /// Returns whether an option with status `Instead` has its default value, which outboxd honours.

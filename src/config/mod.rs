@@ -59,7 +59,7 @@ pub use load_all::load_all;
 pub use report::ConfigFinding as Finding;
 
 use crate::model::{AvroConverter, AvroConverters, TableName, TopicName};
-use crate::sink::SinkOptions;
+use crate::sink::{SinkOptions, TransactionOptions};
 use crate::source::cosmos::CosmosOptions;
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
@@ -173,7 +173,7 @@ pub struct Common {
     pub poison: PoisonPolicy,
     /// The log level and format.
     pub log: Log,
-    /// The location of Debezium's offsets. Only `outboxd adopt` reads them.
+    /// The location of Debezium's offsets, which `outboxd adopt` and exactly-once delivery use.
     pub offsets: OffsetStore,
     /// The metrics and health listener, or `None` with `outboxd.http.port=off`.
     pub http: Option<Http>,
@@ -412,6 +412,14 @@ impl Common {
     pub(crate) fn is_set(&self, key: &str) -> bool {
         let value = self.settings.get(key);
         value.is_some_and(|value| !value.trim().is_empty())
+    }
+
+    /// Returns the settings for transactions if events are to be delivered exactly once.
+    pub(crate) fn transactions(&self) -> Option<TransactionOptions> {
+        match &self.sink {
+            SinkOptions::Kafka(options) => options.transactions(),
+            SinkOptions::ServiceBus(_) | SinkOptions::Stdout | SinkOptions::Null => None,
+        }
     }
 
     /// Returns a one-line description of the sink and its topics.

@@ -1,6 +1,7 @@
 //! The table of known options, and lookup by key.
 
 pub(super) mod avro;
+pub(super) mod exactly_once;
 mod row;
 mod rows;
 mod table;
@@ -237,6 +238,11 @@ pub(super) fn has_effect(key: &str, layer: Layer) -> bool {
         )
     });
     !is_ignored || key.starts_with("transforms.") || key.starts_with("predicates.")
+}
+
+/// Returns whether the connector cannot start unless the key's value can be determined.
+pub(super) fn is_essential(key: &str, layer: Layer) -> bool {
+    has_effect(key, layer) && !exactly_once::is_dispensable(key, layer)
 }
 
 /// Returns whether the value embeds a password, as a database URL can.

@@ -75,7 +75,7 @@ pub(super) fn resolve(raw: &mut RawConfig, environment: &Environment, report: &m
             Ok(None) => {}
             Ok(Some((text, template))) => entry.set_provider_value(template, text),
             // An error in an unused key must not prevent startup.
-            Err(_) if !options::has_effect(key, entry.origin().layer()) => entry.hide(),
+            Err(_) if !options::is_essential(key, entry.origin().layer()) => entry.hide(),
             Err(error) => {
                 report.problem(entry.origin(), key, error.to_string(), error.remedy());
                 entry.mark_invalid();

@@ -137,7 +137,7 @@ impl RawConfig {
     pub(super) fn report_invalid(&self, report: &mut ConfigReport) {
         for (key, entry) in &self.entries {
             let is_needed = || {
-                options::has_effect(key, entry.origin().layer())
+                options::is_essential(key, entry.origin().layer())
                     && !options::avro::is_unused_option(self, key)
             };
             if let Some((message, remedy)) = &entry.error

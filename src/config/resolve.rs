@@ -8,6 +8,7 @@ pub(super) mod cosmos;
 mod cosmos_client;
 mod documents;
 mod eventhubs;
+mod exactly_once;
 mod heartbeat;
 mod kafka;
 mod lists;
@@ -177,7 +178,9 @@ pub(super) fn resolve(
         http: http?,
         settings: raw.settings(),
     };
-    Some(source.into_config(common))
+    let mut config = source.into_config(common);
+    exactly_once::apply(reader, &mut config);
+    Some(config)
 }
 
 /// Returns the sink's rules for topic names.

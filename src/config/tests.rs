@@ -6,6 +6,7 @@ mod azure;
 mod containers;
 mod cosmos;
 mod cosmos_client;
+mod exactly_once;
 mod explanations;
 mod findings;
 mod forms;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{Diagnostic, RawProperty, Value};
-use crate::config::options;
+use crate::config::options::{self, exactly_once::WORKER_SWITCH};
 use crate::config::origin::Layer;
 
 pub(super) const BROKERS: &str = "bootstrap.servers";
@@ -105,7 +105,7 @@ pub(super) fn mark_disagreements(
     let all: BTreeMap<&String, &RawProperty> = all.collect();
     let disputed: Vec<RawProperty> = all
         .into_iter()
-        .filter(|(key, _)| options::has_effect(key, Layer::Worker))
+        .filter(|(key, _)| options::is_essential(key, Layer::Worker) || *key == WORKER_SWITCH)
         .filter(|(key, _)| others.iter().any(|other| !agree(settings, other, key)))
         .map(|(_, property)| RawProperty {
             value: Value::unknown(format!("{cause}, which disagree on this option"), fix),

@@ -12,6 +12,8 @@ use crate::model::SourceKind::{
 const UNRELATED_FEATURE: &str =
     "this option configures a Debezium feature unrelated to outbox delivery";
 const CONNECT_RUNTIME: &str = "this option configures the Kafka Connect runtime";
+const OWN_BOUNDARIES: &str =
+    "with exactly-once delivery, a transaction is committed as soon as the previous one has ended";
 const DEBEZIUM_SERVER_RUNTIME: &str = "this option configures the Debezium Server runtime";
 const FIXED_SNAPSHOT_METHOD: &str =
     "the snapshot reads all rows once from a single exported snapshot, without locks";
@@ -30,7 +32,8 @@ const BROKER_ONLY: &str = "this option applies only to brokers";
 const EVENTS_NEVER_SKIPPED: &str =
     "events are never skipped: if an event cannot be sent, the connector stops to avoid losing it";
 const USE_DEAD_LETTER: &str = "set outboxd.poison.policy=dead-letter to dead-letter such events and continue, or remove this option";
-const CONFIRMED_ON_ACK: &str = "the slot is outboxd's only persistent state, so it advances as soon as events are acknowledged";
+const CONFIRMED_ON_ACK: &str =
+    "outboxd resumes from the slot, so it advances as soon as events are acknowledged";
 const NO_CHANGE_FEED: Status = Instead(
     "has no effect because outboxd does not read the change feed; it sends every pending event, however old, and marks its document",
     "remove this option; to skip old events, mark them as published before starting outboxd",
@@ -248,10 +251,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("predicates", "", ALL, Honoured, "Comma-separated list of aliases for the predicates that transforms use."),
     connector("predicates.*", "", ALL, NoEffect("the alias is not listed in predicates"), "Predicate settings: the type, and the pattern or header name."),
     connector("config.action.reload", "restart", ALL, NoEffect(CONNECT_RUNTIME), "Action that Kafka Connect takes when a config provider's value changes."),
-    connector("exactly.once.support", "requested", ALL, Instead("events are delivered at least once: a crash can cause duplicates, which have the same id header", "deduplicate by the id header in consumers, and set this option to requested"), "Whether exactly-once delivery is required."),
-    connector("transaction.boundary", "poll", ALL, NoEffect(CONNECT_RUNTIME), "Determines how Kafka Connect defines producer transaction boundaries."),
-    connector("transaction.boundary.interval.ms", "", ALL, NoEffect(CONNECT_RUNTIME), "Interval between Kafka Connect's producer transaction commits."),
-    connector("offsets.storage.topic", "", ALL, NoEffect("outboxd stores its position in the database"), "Topic in which Kafka Connect stores this connector's offsets."),
+    connector("exactly.once.support", "requested", ALL, Honoured, "With 'required', events are delivered exactly once, in Kafka transactions. With 'requested', the worker's exactly.once.source.support decides. This needs PostgreSQL and Kafka; otherwise outboxd.exactly.once.fallback applies."),
+    connector("transaction.boundary", "poll", ALL, NoEffect(OWN_BOUNDARIES), "Determines how Kafka Connect defines producer transaction boundaries."),
+    connector("transaction.boundary.interval.ms", "", ALL, NoEffect(OWN_BOUNDARIES), "Interval between Kafka Connect's producer transaction commits."),
+    connector("offsets.storage.topic", "", ALL, Honoured, "Topic that stores this connector's position for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Overrides the worker's offset.storage.topic."),
     connector("topic.creation.groups", "", ALL, Honoured, "Names of topic groups. Missing topics in a group are created with the same settings."),
     connector("topic.creation.*", "", ALL, Honoured, "Creates a missing topic before its first record is sent. Set default.partitions and default.replication.factor, or define groups with include and exclude. Any topic-level setting is accepted. Not supported on Event Hubs."),
     connector("debezium.api.enabled", "false", ALL, NoEffect(DEBEZIUM_SERVER_RUNTIME), "Whether Debezium Server accepts signals over HTTP."),
@@ -358,7 +361,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("flush.lsn.source", "true", WAL, Instead(CONFIRMED_ON_ACK, "remove this option"), "Former name for lsn.flush.mode."),
     connector("lsn.flush.timeout.ms", "30000", WAL, Better(RETRIES_INDEFINITELY), "Timeout for confirming an LSN."),
     connector("lsn.flush.timeout.action", "fail", WAL, Better(RETRIES_INDEFINITELY), "Action to take when confirming an LSN times out."),
-    connector("offset.mismatch.strategy", "no_validation", WAL, NoEffect("no offset is stored: the slot is the only persistent state"), "Action to take when the stored offset and the slot's position differ."),
+    connector("offset.mismatch.strategy", "no_validation", WAL, NoEffect("the stream always starts at the slot's position"), "Action to take when the stored offset and the slot's position differ."),
     connector("internal.*", "", ALL, NoEffect(UNRELATED_FEATURE), "Internal Debezium settings."),
 
     // Captured tables, columns and operations.
@@ -614,9 +617,9 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     client("partitioner", "", Overruled("the Java client's default algorithm is always used, so that keys map to the same partitions"), "Algorithm that maps keys to partitions."),
     client("partitioner.class", "", Overruled("the Java client's default algorithm is always used, so that keys map to the same partitions"), "Java class that selects the partition."),
     client("partitioner.ignore.keys", "false", Overruled("the Java client's default algorithm is always used, so that keys map to the same partitions"), "Whether keys are ignored when a partition is selected."),
-    client("transactional.id", "", Overruled("this version does not use transactions"), "Transactional ID of the producer."),
-    client("transaction.timeout.ms", "60000", NoEffect("this version does not use transactions"), "Timeout for producer transactions."),
-    client("transaction.two.phase.commit.enable", "false", Overruled("this version does not use transactions"), "Whether transactions can take part in a two-phase commit."),
+    client("transactional.id", "", Overruled("exactly-once delivery derives the ID from group.id and name, as Kafka Connect does"), "Transactional ID of the producer."),
+    client("transaction.timeout.ms", "60000", Honoured, "Time after which the broker aborts an open transaction of exactly-once delivery."),
+    client("transaction.two.phase.commit.enable", "false", Overruled(NOT_IN_LIBRDKAFKA), "Whether transactions can take part in a two-phase commit."),
     client("queuing.strategy", "fifo", Overruled(REQUIRED_FOR_DELIVERY), "Ordering of the client's queue."),
     client("queue.buffering.max.ms", "", Overruled("linger.ms applies instead"), "Alias for linger.ms."),
     client("queue.buffering.*", "", Overruled(LIMITED_BY_QUEUE_SIZE), "Limits on the number of records and bytes in the client's queue."),
@@ -669,9 +672,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     client("ssl.secure.random.implementation", "", NoEffect(JAVA_ONLY), "Secure random number generator used by the Java client."),
 
     // The Kafka Connect worker.
-    worker("group.id", NoEffect(CONNECT_RUNTIME), "ID of the Kafka Connect cluster."),
+    worker("group.id", Honoured, "ID of the Kafka Connect cluster. Exactly-once delivery uses the transactional ID GROUP_ID-NAME-0, where GROUP_ID defaults to outboxd."),
     worker("client.id", NoEffect(CONNECT_RUNTIME), "Client identifier that the worker sends to the brokers."),
-    worker("offset.*", NoEffect("outboxd stores its position in the database; only outboxd adopt reads Debezium's offsets"), "Offset storage settings."),
+    worker("offset.storage.topic", Honoured, "Topic that stores the position for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Defaults to connect-offsets."),
+    worker("offset.*", NoEffect("only outboxd adopt reads Debezium's offsets, and only exactly-once delivery stores a position outside the database"), "Offset storage settings."),
     worker("config.storage.*", NoEffect(CONNECT_RUNTIME), "Settings for the topic that stores connector configurations."),
     worker("status.storage.*", NoEffect(CONNECT_RUNTIME), "Settings for the topic that stores connector status."),
     worker("config.providers", NoEffect("the file, env and dir providers are always available"), "Names of the config providers."),
@@ -692,7 +696,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     worker("topic.tracking.enable", NoEffect(CONNECT_RUNTIME), "Whether Kafka Connect tracks the topics that each connector uses."),
     worker("topic.tracking.allow.reset", NoEffect(CONNECT_RUNTIME), "Whether the list of tracked topics can be reset."),
     worker("connector.client.config.override.policy", NoEffect("a connector may override any setting that does not have a fixed value"), "Policy that determines which client settings connectors may override."),
-    worker("exactly.once.source.support", NoEffect(CONNECT_RUNTIME), "Whether Kafka Connect enables exactly-once delivery for source connectors."),
+    worker("exactly.once.source.support", Honoured, "With 'enabled', events are delivered exactly once, as with exactly.once.support=required. With 'disabled' (the default) or 'preparing', the connector's option decides."),
     worker("scheduled.rebalance.max.delay.ms", NoEffect(CONNECT_RUNTIME), "Maximum time to wait for a departed worker before rebalancing."),
     worker("heartbeat.interval.ms", NoEffect(CONNECT_RUNTIME), "Interval between the worker's heartbeats to its group."),
     worker("session.timeout.ms", NoEffect(CONNECT_RUNTIME), "Time without heartbeats after which a worker is removed from its group."),
@@ -832,6 +836,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     outboxd_option("outboxd.on.fatal", "stay", ALL, Honoured, "Action to take after a failure that needs manual intervention. With 'stay', the process keeps running in the failed state and rechecks the cause every 30 s. With 'exit', the process exits with code 1."),
     outboxd_option("outboxd.position.table", "dbo.outboxd_position", CDC, Honoured, "Table in which outboxd stores its position in SQL Server's change tables, in the form schema.table."),
     outboxd_option("outboxd.position.headers", "false", WAL, Honoured, "Whether each record includes headers with its event's WAL position: the commit LSN, the sequence number within the transaction and the commit time."),
+    outboxd_option("outboxd.exactly.once.fallback", "at-least-once", ALL, Honoured, "Action to take if exactly-once delivery is requested but cannot be provided. With 'at-least-once', outboxd warns and delivers at least once. With 'none', it refuses to start."),
     outboxd_option("outboxd.poison.policy", "stop", ALL, Honoured, "Action to take for a poison event (one that cannot be delivered as is). With 'stop', the connector remains failed until the event can be sent. With 'dead-letter', the event is sent to the dead-letter topic."),
     outboxd_option("outboxd.poison.topic", "", ALL, Honoured, "Name of the dead-letter topic. Defaults to topic.prefix followed by .dead-letter."),
     outboxd_option("outboxd.resume.transactions", "65536", LOG_BASED, Honoured, "Number of recently sent transactions to remember, so that they are recognised as duplicates if the server resends them after a reconnect. 0 disables duplicate detection."),

@@ -108,13 +108,13 @@ struct ResolvedClient {
     is_event_hubs: bool,
 }
 
-/// Resolves the Kafka client settings.
+/// Returns the client settings that have an effect, by name.
 ///
 /// From highest to lowest precedence: `--set`, the connector (`producer.override.`), the worker's
-/// producers (`producer.`), the worker's own TLS and SASL settings, and `base`. This matches
-/// Connect (`Worker.baseProducerConfigs`), except that Connect does not pass a worker's TLS and
-/// SASL settings to its producers.
-fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<ResolvedClient> {
+/// producers (`producer.`), and the worker's own TLS and SASL settings. This matches Connect
+/// (`Worker.baseProducerConfigs`), except that Connect does not pass a worker's TLS and SASL
+/// settings to its producers.
+fn client_settings<'a>(reader: &ConfigReader<'a>) -> java::ClientSettingMap<'a> {
     let mut settings: BTreeMap<&str, ClientSetting<'_>> = BTreeMap::new();
     for (key, entry) in reader.raw().iter() {
         let layer = entry.origin().layer();
@@ -143,6 +143,23 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
             settings.insert(name, ClientSetting { rank, key, text });
         }
     }
+    settings
+}
+
+/// Returns the key that specifies a client setting, and its value.
+pub(super) fn find_setting<'a>(
+    reader: &ConfigReader<'a>,
+    name: &str,
+) -> Option<(&'a str, &'a str)> {
+    let setting = client_settings(reader).remove(name)?;
+    Some((setting.key, setting.text))
+}
+
+/// Resolves the Kafka client settings, which take precedence over `base`.
+fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<ResolvedClient> {
+    let mut settings = client_settings(reader);
+    // Only the transactional producer has this setting.
+    settings.remove(options::exactly_once::TIMEOUT);
     let configured = settings.remove(BOOTSTRAP);
     let bootstrap_servers = match (configured, &base) {
         (Some(setting), _) => brokers(reader, setting.key, setting.text).map(str::to_owned),

@@ -11,7 +11,11 @@ pub(super) fn store(reader: &ConfigReader<'_>, is_server: bool) -> OffsetStore {
     let configured = |key| reader.configured_value(key).filter(|text| !text.is_empty());
     let class = configured("offset.storage").map(|class| class.rsplit('.').next().unwrap_or(class));
     let file = configured("offset.storage.file.filename");
-    let topic = configured("offsets.storage.topic").or_else(|| configured("offset.storage.topic"));
+    // As in Kafka Connect, a connector's own topic takes precedence over the worker's store.
+    if let Some(topic) = configured("offsets.storage.topic") {
+        return OffsetStore::Topic(topic.to_owned());
+    }
+    let topic = configured("offset.storage.topic");
     match (class, file) {
         (Some("FileOffsetBackingStore") | None, Some(file)) => {
             OffsetStore::File(PathBuf::from(file))

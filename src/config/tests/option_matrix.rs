@@ -70,6 +70,7 @@ const SCENARIOS: &[&[(&str, &str)]] = &[
             "1",
         ),
     ],
+    &[("exactly.once.support", "required")],
     &[("azure.cosmos.auth.type", "ServicePrincipal")],
     &[("outboxd.sink.type", "eventhubs")],
     &[

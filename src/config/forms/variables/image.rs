@@ -4,6 +4,7 @@ use super::{Container, ContainerVariable};
 use crate::config::forms::document::{Diagnostic, RawProperty, Value};
 use crate::config::forms::properties;
 use crate::config::forms::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER, Settings};
+use crate::config::options::exactly_once::{GROUP_ID, WORKER_SWITCH};
 use crate::model::AvroConverter;
 
 /// The variables that only Debezium's Connect image reads.
@@ -160,6 +161,11 @@ fn read_debezium(container: &Container, warnings: &mut Vec<Diagnostic>) -> Setti
         }
     }
     settings.extend(worker::by_key(unprefixed_properties(container)));
+    // The image's default is part of the transactional ID, and has no other effect.
+    if let Some(switch) = settings.get(WORKER_SWITCH) {
+        let default = RawProperty::text(GROUP_ID, "1", switch.line);
+        settings.entry(GROUP_ID.to_owned()).or_insert(default);
+    }
     let registry = container.find("APICURIO_REGISTRY");
     if let Some(registry) = registry.filter(|registry| registry.value.text() != Some("")) {
         for key in CONVERTERS {

@@ -1,0 +1,32 @@
+//! The names of Kafka Connect's options for exactly-once delivery.
+
+use super::client_name;
+use crate::config::origin::Layer;
+
+pub(in crate::config) const CONNECTOR_SWITCH: &str = "exactly.once.support";
+pub(in crate::config) const WORKER_SWITCH: &str = "exactly.once.source.support";
+pub(in crate::config) const BOUNDARY: &str = "transaction.boundary";
+pub(in crate::config) const GROUP_ID: &str = "group.id";
+/// The connector's option and the worker's, in order of precedence.
+pub(in crate::config) const OFFSETS_TOPICS: [&str; 2] =
+    ["offsets.storage.topic", "offset.storage.topic"];
+/// A client option, without its prefix.
+pub(in crate::config) const TIMEOUT: &str = "transaction.timeout.ms";
+
+/// The values with which neither switch requests anything.
+pub(in crate::config) const OFF_VALUES: [&str; 3] = ["requested", "disabled", "preparing"];
+
+pub(in crate::config) fn is_switch(key: &str) -> bool {
+    key == CONNECTOR_SWITCH || key == WORKER_SWITCH
+}
+
+/// Returns whether the key has an effect only while events are delivered exactly once.
+pub(in crate::config) fn is_dependent(key: &str, layer: Layer) -> bool {
+    key == GROUP_ID || OFFSETS_TOPICS.contains(&key) || client_name(key, layer) == Some(TIMEOUT)
+}
+
+/// Returns whether the connector starts even if the key's value cannot be determined, because it
+/// can deliver at least once without it.
+pub(super) fn is_dispensable(key: &str, layer: Layer) -> bool {
+    is_switch(key) || is_dependent(key, layer)
+}
