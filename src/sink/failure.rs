@@ -41,6 +41,20 @@ pub(super) enum FailureRank {
 }
 
 impl DeliveryFailure {
+    /// Creates a failure that no event has caused, and after which a new producer must start.
+    pub(crate) fn unrelated_to_events(summary: &str, reason: String, class: ErrorClass) -> Self {
+        Self {
+            summary: summary.to_owned(),
+            reason,
+            hint: "",
+            class,
+            is_event_specific: false,
+            pause: RetryDelay::Short,
+            rank: FailureRank::Cause,
+            size_limited_topic: None,
+        }
+    }
+
     /// Returns `true` if the record was rejected because of its size.
     pub fn is_too_large(&self) -> bool {
         self.size_limited_topic.is_some()

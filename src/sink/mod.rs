@@ -22,6 +22,9 @@ pub use kafka::{
     inspect as inspect_kafka, last_values, partition_of, read_topic, validate_setting,
 };
 pub(crate) use kafka::{Compaction, Offsets, Span, TopicReader, TopicState};
+pub(crate) use kafka::{
+    KafkaTransactions, PositionTopic, StoredValue, TransactionSetupError, probe_transactions,
+};
 pub(crate) use options::TransactionOptions;
 pub use options::{FixedPartition, KafkaOptions, SinkOptions};
 pub use probe::Probe;

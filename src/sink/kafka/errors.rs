@@ -38,6 +38,17 @@ impl DeliveryFailure {
         }
     }
 
+    /// Creates a failure for a transaction that cannot be committed, or whose result is unknown.
+    pub(super) fn from_transaction_error(error: &KafkaError) -> Self {
+        let (code, reason) = transaction_error_parts(error);
+        Self {
+            // A record's own report is more specific.
+            rank: FailureRank::Producer,
+            is_event_specific: false,
+            ..Self::from_code(code, "the Kafka transaction failed".to_owned(), reason)
+        }
+    }
+
     /// Creates a failure for a topic that has disappeared. A new producer treats it like any other
     /// missing topic, and has it created.
     pub(super) fn from_deleted_topic(topic: &str) -> Self {
@@ -67,6 +78,17 @@ impl DeliveryFailure {
             pause: retry_delay,
             rank: rank(code),
             size_limited_topic: None,
+        }
+    }
+}
+
+/// Returns the code and the description of an error from a transactional call.
+pub(super) fn transaction_error_parts(error: &KafkaError) -> (RDKafkaErrorCode, String) {
+    match error {
+        KafkaError::Transaction(error) => (error.code(), error.string()),
+        error => {
+            let code = error.rdkafka_error_code();
+            (code.unwrap_or(RDKafkaErrorCode::Unknown), error.to_string())
         }
     }
 }
@@ -143,9 +165,10 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         },
 
         // Errors that an operator must fix.
-        ClusterAuthorizationFailed
-        | TransactionalIdAuthorizationFailed
-        | DelegationTokenAuthorizationFailed => retry_later(
+        TransactionalIdAuthorizationFailed => {
+            retry_later("; grant the client Write and Describe on its transactional ID; retrying")
+        }
+        ClusterAuthorizationFailed | DelegationTokenAuthorizationFailed => retry_later(
             "; grant the client IdempotentWrite on the cluster, which brokers older than Kafka 2.8 require; \
              retrying",
         ),
@@ -167,6 +190,15 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         UnsupportedFeature | UnsupportedVersion => {
             retry_later("; idempotent producers and headers require Kafka 0.11 or newer; retrying")
         }
+
+        // The next attempt waits for the source, so it stands by if another instance is active.
+        Fenced | ProducerFenced | InvalidProducerEpoch => Classification {
+            retry_delay: RetryDelay::Short,
+            ..retry_later(
+                "; another producer has taken over the transactional ID, or the transaction exceeded \
+                 transaction.timeout.ms; if this repeats, check that no other connector has the same name",
+            )
+        },
 
         // Throttling by the cluster.
         PolicyViolation | ThrottlingQuotaExceeded => retry_later(

@@ -1,6 +1,7 @@
 //! Read-only inspection of a Kafka cluster's metadata and configuration.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -80,7 +81,7 @@ pub async fn inspect(
     })??;
     let first_broker = metadata.brokers().first().map(|broker| broker.id());
     let creates_topics = match first_broker {
-        Some(id) => creates_topics(&settings, id, timeout).await,
+        Some(id) => fetch_broker_setting(&settings, id, "auto.create.topics.enable", timeout).await,
         None => None,
     };
     Ok(ClusterInfo {
@@ -165,39 +166,38 @@ fn with_ca_source(mut error: BrokerError, config: &ClientConfig) -> BrokerError 
     error
 }
 
-/// Reads `auto.create.topics.enable`. Returns `None` if the broker does not support the request
-/// (Event Hubs) or the client lacks permission.
-async fn creates_topics(
+/// Reads a broker setting. Returns `None` if the broker does not support the request (Event Hubs)
+/// or the client lacks permission.
+pub(super) async fn fetch_broker_setting<T: FromStr>(
     settings: &KafkaClientSettings,
     broker: i32,
+    name: &str,
     timeout: Duration,
-) -> Option<bool> {
-    let client = settings.admin_client().ok()?;
-    let options = AdminOptions::new().request_timeout(Some(timeout));
-    let results = client
-        .describe_configs(&[ResourceSpecifier::Broker(broker)], &options)
-        .await
-        .ok()?;
-    let broker_config = results.into_iter().next()?.ok()?;
-    let entry = broker_config.get("auto.create.topics.enable")?;
-    entry.value.as_ref()?.parse().ok()
+) -> Option<T> {
+    fetch_setting(settings, ResourceSpecifier::Broker(broker), name, timeout).await
 }
 
 /// Reads a topic setting. Returns `None` if it is unavailable or cannot be parsed as `T`.
-pub(super) async fn fetch_topic_setting<T: std::str::FromStr>(
+pub(super) async fn fetch_topic_setting<T: FromStr>(
     settings: &KafkaClientSettings,
     topic: &str,
     name: &str,
     timeout: Duration,
 ) -> Option<T> {
+    fetch_setting(settings, ResourceSpecifier::Topic(topic), name, timeout).await
+}
+
+async fn fetch_setting<T: FromStr>(
+    settings: &KafkaClientSettings,
+    resource: ResourceSpecifier<'_>,
+    name: &str,
+    timeout: Duration,
+) -> Option<T> {
     let client = settings.admin_client().ok()?;
     let options = AdminOptions::new().request_timeout(Some(timeout));
-    let results = client
-        .describe_configs(&[ResourceSpecifier::Topic(topic)], &options)
-        .await
-        .ok()?;
-    let topic_config = results.into_iter().next()?.ok()?;
-    topic_config.get(name)?.value.as_ref()?.parse().ok()
+    let results = client.describe_configs(&[resource], &options).await.ok()?;
+    let config = results.into_iter().next()?.ok()?;
+    config.get(name)?.value.as_ref()?.parse().ok()
 }
 
 /// A client context that collects the first error message for each error code.

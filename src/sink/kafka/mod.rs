@@ -2,6 +2,7 @@
 
 mod access;
 mod auto_create;
+mod blocking;
 mod context;
 mod creation;
 mod diagnosis;
@@ -18,6 +19,7 @@ mod settings;
 mod tests;
 mod throttle;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,9 +42,12 @@ pub use ranges::{SettingValidity, validate_setting};
 pub(crate) use read::PartitionState;
 pub(crate) use read::{Compaction, Offsets, Span, TopicReader, TopicState};
 pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
+pub(crate) use transactions::{
+    KafkaTransactions, PositionTopic, StoredValue, TransactionSetupError, probe_transactions,
+};
 
 use super::failure::DeliveryFailure;
-use super::{DeliveryReport, FixedPartition, KafkaOptions, Reports, SinkError};
+use super::{DeliveryReport, FixedPartition, KafkaOptions, Reports, SinkError, TransactionOptions};
 use crate::model::{OutgoingRecord, Sequence};
 use pending::{KafkaRecord, PendingRecords};
 use topics::TopicCache;
@@ -65,14 +70,25 @@ pub struct KafkaSink {
 
 impl KafkaSink {
     pub(super) fn open(options: &KafkaOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
+        Self::open_with(options, None, reports)
+    }
+
+    fn open_with(
+        options: &KafkaOptions,
+        transactions: Option<&TransactionOptions>,
+        reports: Arc<Reports>,
+    ) -> Result<Self, SinkError> {
         let client_settings = KafkaClientSettings::load(options);
-        let max_message_bytes = client_settings.config.get("message.max.bytes");
-        let max_message_bytes = max_message_bytes.and_then(|bytes| bytes.parse().ok());
-        let max_message_bytes = max_message_bytes.unwrap_or_default();
+        // Only this client may have the transactional ID, not those that share its settings.
+        let mut config = client_settings.config.clone();
+        if let Some(transactions) = transactions {
+            settings::enable_transactions(&mut config, transactions);
+        }
+        let max_message_bytes = settings::max_message_bytes(&config);
         let auto_creator = settings::allows_auto_creation(options).then(AutoCreator::default);
         let mut context = DeliveryContext::new(Arc::clone(&reports), client_settings.auth());
         context.can_create_topics = auto_creator.is_some() || options.creation.is_some();
-        let producer = KafkaProducer::from_config_and_context(&client_settings.config, context)
+        let producer = KafkaProducer::from_config_and_context(&config, context)
             .map_err(|error| SinkError::Settings(error.to_string()))?;
         let is_partitioned_by_key = matches!(options.placement, Some(FixedPartition::Key(_)));
         let topics = (is_partitioned_by_key || options.creation.is_some()).then(|| {

@@ -4,11 +4,13 @@
 //! - `lookup` queries partitions and offsets.
 //! - `cursor` tracks the range to read in one partition.
 //! - `fetch` consumes the ranges of all partitions together.
+//! - `latest` finds the latest value of one key.
 //! - `error` describes failures and their remedies.
 
 mod cursor;
 mod error;
 mod fetch;
+mod latest;
 mod lookup;
 mod reader;
 #[cfg(test)]
@@ -20,6 +22,8 @@ use std::time::Duration;
 
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 
+pub(super) use error::ReadError;
+pub(super) use latest::latest_value;
 pub(crate) use reader::{Compaction, TopicReader};
 
 use super::BrokerError;

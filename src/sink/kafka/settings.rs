@@ -70,6 +70,27 @@ pub(super) fn allows_auto_creation(options: &KafkaOptions) -> bool {
     !setting.is_some_and(|(_, value)| matches!(&*value.trim().to_lowercase(), "false" | "f" | "0"))
 }
 
+/// Returns the size above which the client rejects a record.
+pub(super) fn max_message_bytes(config: &ClientConfig) -> usize {
+    let bytes = config.get("message.max.bytes");
+    bytes
+        .and_then(|bytes| bytes.parse().ok())
+        .unwrap_or_default()
+}
+
+/// Makes a producer transactional.
+pub(super) fn enable_transactions(config: &mut ClientConfig, options: &TransactionOptions) {
+    let timeout = options.timeout.as_millis();
+    config.set(TransactionOptions::ID, &options.id);
+    config.set(TransactionOptions::TIMEOUT, timeout.to_string());
+    // The client rejects a request timeout that exceeds the transaction's.
+    let socket_timeout = config.get("socket.timeout.ms");
+    let socket_timeout = socket_timeout.and_then(|millis| millis.trim().parse::<u128>().ok());
+    if socket_timeout.is_some_and(|millis| millis > timeout) {
+        config.set("socket.timeout.ms", timeout.to_string());
+    }
+}
+
 /// Builds the complete producer configuration.
 pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
     let mut config = ClientConfig::new();

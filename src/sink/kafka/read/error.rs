@@ -7,7 +7,7 @@ use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// An error that prevents reading topics to the end.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReadError {
+pub(in crate::sink::kafka) enum ReadError {
     #[error(transparent)]
     Client(#[from] KafkaError),
     #[error("timed out reading topic {0}")]
@@ -39,7 +39,7 @@ impl ReadError {
     }
 }
 
-pub(super) fn refusal(error: impl std::fmt::Display) -> BrokerError {
+fn refusal(error: impl std::fmt::Display) -> BrokerError {
     BrokerError {
         kind: BrokerErrorKind::Refused,
         reasons: error.to_string(),

@@ -1,6 +1,7 @@
 //! Batched queries for the partitions of topics and for their offsets.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -120,6 +121,18 @@ impl Operation<'_> {
         Ok(ends.into_iter().map(probe).collect())
     }
 
+    /// Returns the offsets that a partition stores, once no open transaction hides any of them.
+    pub(super) fn committed_range(&self, partition: &Partition) -> Result<Range<i64>, ReadError> {
+        let query =
+            |consumer, offset| self.list_offsets(consumer, [(partition, offset)].into_iter());
+        let ends = query(&self.consumers.uncommitted, Offset::End)?;
+        self.wait_until_visible(&ends)?;
+        let starts = query(&self.consumers.committed, Offset::Beginning)?;
+        let bounds = starts.get(partition).zip(ends.get(partition));
+        let (start, end) = bounds.ok_or_else(|| ReadError::Timeout(partition.0.clone()))?;
+        Ok(*start..*end)
+    }
+
     pub(super) fn check_cancelled(&self) -> Result<(), ReadError> {
         match self.is_cancelled.load(Ordering::Relaxed) {
             true => Err(ReadError::Cancelled),
@@ -128,7 +141,7 @@ impl Operation<'_> {
     }
 
     /// Returns the current partitions of the topics that exist.
-    fn partitions<'t>(
+    pub(super) fn partitions<'t>(
         &self,
         topics: impl Iterator<Item = &'t String>,
     ) -> Result<Vec<Partition>, ReadError> {

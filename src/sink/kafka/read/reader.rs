@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource};
 use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
 
-use super::error::{ReadError, grant_command, refusal};
+use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
 use super::{ConsumedRecord, Span, TopicState};
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
+use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
 use crate::sink::{BrokerError, KafkaOptions};
 
@@ -43,10 +43,6 @@ pub(crate) enum Compaction {
     /// The broker withheld the topic's settings, as it does without the DescribeConfigs permission.
     Withheld,
 }
-
-/// A guard that cancels a blocking call when the future that awaits it is dropped.
-#[derive(Default)]
-struct CancelOnDrop(Arc<AtomicBool>);
 
 impl TopicReader {
     /// Connects to the brokers. `timeout` limits each later wait for them, not a whole read.
@@ -190,22 +186,6 @@ fn compaction_of(config: &ConfigResource) -> Compaction {
             Compaction::Enabled { min_lag }
         }
         Some(_) => Compaction::Disabled,
-    }
-}
-
-/// Runs librdkafka's blocking calls on another thread. `call` must return soon after its flag is set.
-async fn run_blocking<T: Send + 'static>(
-    call: impl FnOnce(&AtomicBool) -> T + Send + 'static,
-) -> Result<T, BrokerError> {
-    let guard = CancelOnDrop::default();
-    let is_cancelled = Arc::clone(&guard.0);
-    let task = tokio::task::spawn_blocking(move || call(&is_cancelled));
-    task.await.map_err(refusal)
-}
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 

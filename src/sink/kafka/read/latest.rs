@@ -1,0 +1,78 @@
+//! The lookup of one key's latest value, from the end of its partition backwards.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use super::cursor::Cursor;
+use super::error::ReadError;
+use super::fetch::fetch;
+use super::lookup::{Consumers, Operation};
+use crate::sink::kafka::StoredValue;
+use crate::sink::kafka::access::KafkaClientSettings;
+use crate::sink::kafka::blocking::run_blocking;
+use crate::sink::kafka::inspect::wait_for_token;
+use crate::sink::{BrokerError, partition_of};
+
+/// The number of offsets in the first range that is searched. Each further range is this many times
+/// as long as the one before.
+const RANGE_FACTOR: i64 = 16;
+
+/// Returns the key's latest committed value, or `None` if the topic does not exist.
+pub(in crate::sink::kafka) async fn latest_value(
+    settings: KafkaClientSettings,
+    topic: &str,
+    key: &[u8],
+    timeout: Duration,
+) -> Result<Result<Option<StoredValue>, ReadError>, BrokerError> {
+    wait_for_token(&settings).await?;
+    let (topic, key) = (topic.to_owned(), key.to_vec());
+    let runtime = tokio::runtime::Handle::current();
+    run_blocking(move |is_cancelled| {
+        let consumers = Consumers::open(&settings)?;
+        let operation = Operation {
+            consumers: &consumers,
+            timeout,
+            is_cancelled,
+        };
+        let outcome = search(&operation, topic, &key);
+        // Closing a consumer takes a while, and delivery is waiting for the result.
+        runtime.spawn_blocking(move || drop(consumers));
+        outcome
+    })
+    .await
+}
+
+fn search(
+    operation: &Operation<'_>,
+    topic: String,
+    key: &[u8],
+) -> Result<Option<StoredValue>, ReadError> {
+    let count = operation.partitions([&topic].into_iter())?.len();
+    let number = partition_of(key, u32::try_from(count).unwrap_or_default());
+    let Some(number) = number.and_then(|number| i32::try_from(number).ok()) else {
+        return Ok(None);
+    };
+    let partition = (topic, number);
+    let stored = operation.committed_range(&partition)?;
+    if stored.is_empty() {
+        // A missing permission must show before there is anything to read.
+        let mut probe = [Cursor::probe(partition.clone(), stored.end)];
+        fetch(operation, &mut probe, &mut |_| ControlFlow::Break(()))?;
+    }
+    let (mut end, mut length, mut latest) = (stored.end, RANGE_FACTOR, None);
+    while latest.is_none() && end > stored.start {
+        let wanted = end.saturating_sub(length)..end;
+        (end, length) = (wanted.start, length.saturating_mul(RANGE_FACTOR));
+        let mut cursors = [Cursor::new(partition.clone(), stored.clone(), wanted, None)];
+        fetch(operation, &mut cursors, &mut |record| {
+            if record.key() == Some(key) {
+                latest = Some(record.value().map(<[u8]>::to_vec));
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(Some(StoredValue {
+        partition: number,
+        value: latest.flatten(),
+    }))
+}

@@ -1,0 +1,179 @@
+//! The transactions of a Kafka producer, for exactly-once delivery.
+//!
+//! - `setup` fences earlier producers, and tells a refusal from a transient error.
+//! - `position_topic` reads, creates and tests the topic that stores the position.
+
+mod position_topic;
+mod setup;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{Producer, PurgeConfig};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+pub(crate) use position_topic::{PositionTopic, StoredValue};
+pub(crate) use setup::{TransactionSetupError, probe_transactions};
+
+use super::access::KafkaClientSettings;
+use super::{KafkaProducer, KafkaSink, settings};
+use crate::sink::{DeliveryFailure, KafkaOptions, Reports, Sink, SinkError, TransactionOptions};
+
+/// The timeout of one blocking call. The client continues a call that has timed out when it is
+/// repeated, so this only limits the delay of a cancellation.
+const CALL_TIMEOUT: Duration = Duration::from_millis(200);
+/// The time for aborting a transaction when its producer is closed. Otherwise the transaction ends
+/// when the next producer fences it, or when it times out.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The prefix of the client's name for its connection to the transaction coordinator.
+const COORDINATOR: &str = "TxnCoordinator";
+
+/// The control over a sink's transactions. Once it has [fenced](Self::fence) earlier producers, a
+/// transaction is open except during a commit. An empty one does not exist on the brokers.
+pub(crate) struct KafkaTransactions {
+    producer: Arc<KafkaProducer>,
+    reports: Arc<Reports>,
+    client_settings: KafkaClientSettings,
+    options: TransactionOptions,
+    /// The commit in progress.
+    commit: Option<Commit>,
+    has_fenced: bool,
+}
+
+struct Commit {
+    started_at: Instant,
+    /// The channel for the result. Dropping it cancels the commit's thread.
+    result: oneshot::Receiver<Result<(), KafkaError>>,
+}
+
+impl KafkaTransactions {
+    /// Opens a sink that writes in transactions. It affects no other producer yet.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid.
+    pub(crate) fn open(
+        kafka: &KafkaOptions,
+        options: &TransactionOptions,
+        reports: Arc<Reports>,
+    ) -> Result<(Sink, Self), SinkError> {
+        let sink = KafkaSink::open_with(kafka, Some(options), Arc::clone(&reports))?;
+        let transactions = Self {
+            producer: Arc::clone(&sink.producer),
+            reports,
+            client_settings: sink.client_settings.clone(),
+            options: options.clone(),
+            commit: None,
+            has_fenced: false,
+        };
+        Ok((Sink::Kafka(sink), transactions))
+    }
+
+    /// Returns the size above which the client rejects a record.
+    pub(crate) fn max_record_bytes(&self) -> usize {
+        settings::max_message_bytes(&self.client_settings.config)
+    }
+
+    /// Starts to commit the open transaction, whose records must all have been delivered. The relay
+    /// is woken when the result is known.
+    pub(crate) fn start_commit(&mut self) {
+        let (sender, result) = oneshot::channel();
+        let (producer, reports) = (Arc::clone(&self.producer), Arc::clone(&self.reports));
+        let started_at = Instant::now();
+        tokio::task::spawn_blocking(move || {
+            let outcome = loop {
+                match producer.commit_transaction(CALL_TIMEOUT) {
+                    Err(error) if is_retriable(&error) && !sender.is_closed() => {}
+                    outcome => break outcome,
+                }
+            };
+            if outcome.is_ok()
+                && let Err(error) = producer.begin_transaction()
+            {
+                reports.fail_producer(DeliveryFailure::from_transaction_error(&error));
+            }
+            let _ = sender.send(outcome);
+            reports.wake();
+        });
+        self.commit = Some(Commit { started_at, result });
+    }
+
+    /// Returns `true` once, when the commit has succeeded. Any other result fails the producer, and
+    /// only the stored position can then tell whether the transaction was committed.
+    pub(crate) fn poll_commit(&mut self) -> bool {
+        let Some(commit) = &mut self.commit else {
+            return false;
+        };
+        let outcome = match commit.result.try_recv() {
+            Err(TryRecvError::Empty) => return false,
+            Err(TryRecvError::Closed) => Err(KafkaError::Canceled),
+            Ok(outcome) => outcome,
+        };
+        let started_at = commit.started_at;
+        self.commit = None;
+        match &outcome {
+            Ok(()) => self.check_single_request(started_at),
+            Err(error) => {
+                let failure = DeliveryFailure::from_transaction_error(error);
+                self.reports.fail_producer(failure);
+            }
+        }
+        outcome.is_ok()
+    }
+
+    /// Fails the producer if the client may have repeated its commit request. The first request
+    /// could still arrive, and would commit a part of the next transaction without its position
+    /// (KIP-890, which librdkafka does not implement). A new producer's epoch invalidates it.
+    fn check_single_request(&self, started_at: Instant) {
+        while self.producer.in_flight_count() > 0 {
+            self.producer.poll(Duration::ZERO);
+        }
+        let context = self.producer.context();
+        if context.has_connection_failed(COORDINATOR, started_at) {
+            self.reports
+                .fail_producer(DeliveryFailure::from_producer_error(
+                    RDKafkaErrorCode::Inconsistent,
+                    "the connection to the transaction coordinator failed during a commit, which succeeded",
+                ));
+        }
+    }
+
+    /// Reports why the client has given up the open transaction. Its records only report that they
+    /// were purged.
+    pub(crate) fn diagnose(&self) {
+        // The client has no query for its state, but returns the cause from any call.
+        if self.commit.is_none()
+            && let Err(error) = self.producer.begin_transaction()
+            && matches!(&error, KafkaError::Transaction(it) if it.txn_requires_abort() || it.is_fatal())
+        {
+            let failure = DeliveryFailure::from_transaction_error(&error);
+            self.reports.fail_producer(failure);
+        }
+    }
+
+    /// Tries to abort the open transaction, which would hide later records from consumers. Blocks.
+    pub(crate) fn abort(self) {
+        if !self.has_fenced || self.commit.is_some() {
+            return;
+        }
+        let producer = &self.producer;
+        producer.purge(PurgeConfig::default().queue().inflight());
+        // The client aborts only after the reports of the purged records have been collected.
+        let deadline = Instant::now() + ABORT_TIMEOUT;
+        while producer.in_flight_count() > 0 && Instant::now() < deadline {
+            producer.poll(Duration::from_millis(1));
+        }
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if let Err(error) = producer.abort_transaction(remaining) {
+            tracing::debug!("Could not abort the Kafka transaction: {error}.");
+        }
+    }
+}
+
+/// Returns whether repeating the call continues it.
+fn is_retriable(error: &KafkaError) -> bool {
+    match error {
+        KafkaError::Transaction(error) => error.is_retriable(),
+        error => matches!(error, KafkaError::Flush(_)),
+    }
+}

@@ -1,0 +1,166 @@
+//! The topic that stores a connector's position, in the layout of Kafka Connect's offsets topic.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::producer::{BaseRecord, Producer};
+
+use super::setup::{SETUP_TIMEOUT, TransactionSetupError};
+use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
+use crate::sink::KafkaOptions;
+use crate::sink::kafka::access::KafkaClientSettings;
+use crate::sink::kafka::errors::transaction_error_parts;
+use crate::sink::kafka::read::{ReadError, latest_value};
+
+/// The replication factor of a new topic, if there are enough brokers. It is Kafka Connect's.
+const REPLICATION_FACTOR: usize = 3;
+/// The segment size of a new topic. Only full segments are compacted.
+const SEGMENT_BYTES: &str = "52428800";
+/// The interval between lookups of a topic that has just been created.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The topic and key under which one connector's position is stored.
+#[derive(Debug, Clone)]
+pub(crate) struct PositionTopic {
+    pub(crate) name: String,
+    pub(crate) key: Vec<u8>,
+}
+
+/// The partition of a key, and its latest committed value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StoredValue {
+    pub(crate) partition: i32,
+    pub(crate) value: Option<Vec<u8>>,
+}
+
+impl PositionTopic {
+    /// Reads the position, after waiting for any open transaction in its partition. Returns `None`
+    /// if the topic does not exist.
+    pub(crate) async fn read(
+        &self,
+        kafka: &KafkaOptions,
+    ) -> Result<Option<StoredValue>, TransactionSetupError> {
+        let settings = KafkaClientSettings::load(kafka);
+        let latest = latest_value(settings, &self.name, &self.key, SETUP_TIMEOUT).await?;
+        latest.map_err(|error| match error {
+            ReadError::Denied(_) => TransactionSetupError::Denied(format!(
+                "the Kafka client is not authorised to read topic {}, which stores the position; grant it \
+                 Read, Write and Describe on that topic",
+                self.name
+            )),
+            error => TransactionSetupError::Transient(format!("cannot read the position: {error}")),
+        })
+    }
+}
+
+impl KafkaTransactions {
+    /// Reads the position, and creates its topic if that is missing.
+    pub(crate) async fn load_position(
+        &self,
+        kafka: &KafkaOptions,
+        topic: &PositionTopic,
+    ) -> Result<StoredValue, TransactionSetupError> {
+        if let Some(stored) = topic.read(kafka).await? {
+            return Ok(stored);
+        }
+        self.create_topic(&topic.name).await?;
+        let deadline = Instant::now() + SETUP_TIMEOUT;
+        while Instant::now() < deadline {
+            match topic.read(kafka).await? {
+                Some(stored) => return Ok(stored),
+                None => tokio::time::sleep(LOOKUP_INTERVAL).await,
+            }
+        }
+        Err(TransactionSetupError::Transient(format!(
+            "topic {} was created, but the brokers do not list it yet",
+            topic.name
+        )))
+    }
+
+    async fn create_topic(&self, name: &str) -> Result<(), TransactionSetupError> {
+        use RDKafkaErrorCode::*;
+        use TransactionSetupError::{Denied, Transient, Unsupported};
+        let describe = |reason: &dyn std::fmt::Display| {
+            format!(
+                "topic {name}, which stores the position, does not exist and cannot be created ({reason}); \
+                 create it with cleanup.policy=compact"
+            )
+        };
+        if self.client_settings.tokens.is_some() {
+            // rdkafka's admin client never serves the token callback.
+            let reason = "outboxd cannot create topics with an access token";
+            return Err(Unsupported(describe(&reason)));
+        }
+        let brokers = self.repeat(
+            SETUP_TIMEOUT,
+            |_| true,
+            |producer| {
+                let metadata = producer.client().fetch_metadata(None, CALL_TIMEOUT * 5)?;
+                Ok(metadata.brokers().len())
+            },
+        );
+        let brokers = brokers.await?.map_err(|it| Transient(describe(&it)))?;
+        let factor = i32::try_from(brokers.clamp(1, REPLICATION_FACTOR)).unwrap_or(1);
+        let topic = NewTopic::new(name, 1, TopicReplication::Fixed(factor))
+            .set("cleanup.policy", "compact")
+            .set("segment.bytes", SEGMENT_BYTES);
+        let admin = self.client_settings.admin_client();
+        let admin = admin.map_err(|error| Transient(describe(&error)))?;
+        let options = AdminOptions::new().request_timeout(Some(SETUP_TIMEOUT));
+        let results = admin.create_topics(&[topic], &options).await;
+        let results = results.map_err(|error| Transient(describe(&error)))?;
+        let Some((_, code)) = results.into_iter().find_map(Result::err) else {
+            tracing::info!("Created topic {name}, which stores the position.");
+            return Ok(());
+        };
+        Err(match code {
+            TopicAlreadyExists => return Ok(()),
+            TopicAuthorizationFailed | ClusterAuthorizationFailed => Denied(describe(&code)),
+            PolicyViolation | InvalidConfig | InvalidTopic | InvalidRequest
+            | UnsupportedVersion => Unsupported(describe(&code)),
+            _ => Transient(describe(&code)),
+        })
+    }
+
+    /// Tests the permission to store a position, by committing the stored value again.
+    pub(crate) async fn rewrite_position(
+        &self,
+        topic: &PositionTopic,
+        stored: &StoredValue,
+    ) -> Result<(), TransactionSetupError> {
+        let record = BaseRecord::<[u8], [u8], usize> {
+            partition: Some(stored.partition),
+            key: Some(&topic.key),
+            payload: stored.value.as_deref(),
+            ..BaseRecord::with_opaque_to(&topic.name, 0)
+        };
+        let outcome = match self.producer.send(record) {
+            Err((error, _)) => Err(error),
+            Ok(()) => {
+                let commit = self.repeat(SETUP_TIMEOUT, is_retriable, |producer| {
+                    producer.commit_transaction(CALL_TIMEOUT)?;
+                    producer.begin_transaction()
+                });
+                commit.await?
+            }
+        };
+        // The record is not an event, so the relay must not see its report.
+        self.reports.take(&mut Vec::new());
+        let Err(error) = outcome else {
+            return Ok(());
+        };
+        let name = &topic.name;
+        Err(match transaction_error_parts(&error) {
+            (RDKafkaErrorCode::TopicAuthorizationFailed, _) => {
+                TransactionSetupError::Denied(format!(
+                    "the Kafka client is not authorised to write to topic {name}, which stores the position; \
+                     grant it Read, Write and Describe on that topic"
+                ))
+            }
+            (_, reason) => TransactionSetupError::Transient(format!(
+                "cannot store the position in topic {name}: {reason}"
+            )),
+        })
+    }
+}
