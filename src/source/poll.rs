@@ -20,6 +20,7 @@ mod status;
 mod transactions;
 
 pub use crate::model::KeySource;
+pub(crate) use batch::RowDigest;
 pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
 };

@@ -90,6 +90,11 @@ pub trait PollSession: Send + Sync {
         Ok(())
     }
 
+    /// Makes each later mark durable before it returns, which exactly-once delivery requires.
+    async fn make_marks_durable(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns the time after which a read or a mark is reported as stalled.
     fn stall_timeout(&self) -> Duration {
         Duration::from_secs(10)

@@ -81,6 +81,7 @@ pub use session::slot_record::{
 };
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
+pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};
 #[doc(hidden)] // public for tests, benchmarks and fuzzers
 pub use stream::{pgoutput, walmsg};

@@ -223,6 +223,20 @@ impl PollSession for Session {
         Ok(self.database.set(&settings).await?)
     }
 
+    async fn make_marks_durable(&self) -> Result<()> {
+        // Marks wait for the same standbys as the application's commits, to survive a failover.
+        const QUERY: &str =
+            "SELECT CASE reset_val WHEN 'off' THEN 'local' WHEN 'remote_apply' THEN 'on'
+                ELSE reset_val END
+            FROM pg_catalog.pg_settings WHERE name = 'synchronous_commit'";
+        let rows = self
+            .database
+            .query_text_rows("setting up the session", QUERY);
+        let rows = rows.await?;
+        let level = rows.first().and_then(|row| row.get(0)).unwrap_or("local");
+        Ok(self.database.set(&[("synchronous_commit", level)]).await?)
+    }
+
     async fn read(
         &self,
         table: &TableMapping,

@@ -2,9 +2,11 @@
 //!
 //! - `walmsg` parses the walsender's messages.
 //! - `pgoutput` decodes the plugin messages that they contain.
+//! - `timeline` reads the timeline history.
 //! - `window` limits the TCP receive window.
 
 pub mod pgoutput;
+pub(super) mod timeline;
 pub mod walmsg;
 pub(super) mod window;
 
