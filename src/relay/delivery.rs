@@ -4,6 +4,7 @@
 //! - `collect` processes delivery reports.
 //! - `ack` determines which position may be confirmed.
 //! - `resume` tracks the transactions sent on earlier connections.
+//! - `exactly_once` writes records and their position in Kafka transactions.
 //! - `poison` isolates a rejected record, and `dead_letter` builds its replacement.
 //! - `broker_watch` and `broker_health` monitor the brokers.
 //! - `standby_check` probes them for an instance that has no producer yet.
@@ -18,6 +19,7 @@ pub(super) mod broker_health;
 pub(super) mod broker_watch;
 mod collect;
 pub(super) mod dead_letter;
+pub(super) mod exactly_once;
 mod health;
 pub(super) mod heartbeat;
 pub(super) mod poison;
@@ -32,6 +34,7 @@ mod stuck;
 mod tests;
 mod wait;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -48,6 +51,7 @@ use ack::{AckWindow, Limits};
 use batches::Batches;
 use broker_health::BrokerHealth;
 use broker_watch::watch_brokers;
+use exactly_once::{ExactlyOnce, FencedSink};
 use poison::{RowPosition, Suspects};
 use resume::{Continuity, ResumeHistory};
 use schemas::SchemaWait;
@@ -76,6 +80,8 @@ pub(super) struct Delivery {
     options: SinkOptions,
     limits: DeliveryOptions,
     sink: Sink,
+    /// Present if the sink writes in transactions.
+    pub(super) exactly_once: Option<Box<ExactlyOnce>>,
     size_limits: SizeLimits,
     reports: Arc<Reports>,
     window: AckWindow,
@@ -123,15 +129,50 @@ impl Delivery {
         options.ready().await?;
         let reports = Arc::new(Reports::default());
         let sink = Sink::open(options, Arc::clone(&reports))?;
+        let delivery = Self::new((sink, reports), options, limits, status, previous_error);
+        Ok(Self {
+            suspects,
+            ..delivery
+        })
+    }
+
+    /// Creates a delivery whose records are acknowledged when their transaction is committed.
+    fn transactional(
+        fenced: FencedSink,
+        options: &SinkOptions,
+        limits: &DeliveryOptions,
+        status: ConnectorStatus,
+        previous_error: Option<String>,
+    ) -> Self {
+        let sink = (fenced.sink, fenced.reports);
+        Self {
+            exactly_once: Some(fenced.exactly_once),
+            // One transaction is read while another is committed, whose records need no memory.
+            window: AckWindow::new(Limits {
+                events: limits.max_queue_size.saturating_mul(2),
+                bytes: limits.max_queue_bytes,
+            }),
+            ..Self::new(sink, options, limits, status, previous_error)
+        }
+    }
+
+    fn new(
+        (sink, reports): (Sink, Arc<Reports>),
+        options: &SinkOptions,
+        limits: &DeliveryOptions,
+        status: ConnectorStatus,
+        previous_error: Option<String>,
+    ) -> Self {
         let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, previous_error);
         let mut broker_watch = JoinSet::new();
         if let Some(probe) = sink.probe() {
             broker_watch.spawn(watch_brokers(probe, broker_health.clone()));
         }
-        Ok(Self {
+        Self {
             options: options.clone(),
             limits: *limits,
             sink,
+            exactly_once: None,
             size_limits: SizeLimits::default(),
             reports,
             window: AckWindow::new(Limits {
@@ -151,12 +192,12 @@ impl Delivery {
             stall_reason: broker_health,
             rejected: None,
             stuck: None,
-            suspects,
+            suspects: None,
             is_sent: false,
             _broker_watch: broker_watch,
             last_reported: ConfirmedLsn::NONE,
             disconnected_at: None,
-        })
+        }
     }
 
     /// Updates the timestamp applied to newly enqueued records. Called once per loop iteration, to
@@ -247,7 +288,8 @@ impl Delivery {
 
     /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
     pub(super) fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
-        self.window.commit(end)?;
+        let confirmable = if self.is_tentative() { Lsn::ZERO } else { end };
+        self.window.commit(confirmable)?;
         if let Some(stuck) = &mut self.stuck {
             stuck.on_commit(end);
         }
@@ -259,14 +301,28 @@ impl Delivery {
     /// Handles a keepalive, which guarantees that all relevant changes before `wal_end` have been
     /// received.
     pub(super) fn on_keepalive(&mut self, wal_end: Lsn) {
-        self.window.idle_position(wal_end);
+        if !self.is_tentative() {
+            self.window.idle_position(wal_end);
+        }
         self.resume.on_received(wal_end);
     }
 
     /// Returns the range of records that contains the rejected one.
     pub(super) fn suspects(&self) -> Option<Suspects> {
-        let (first, last) = self.resume.in_flight_range()?;
+        let (first, last) = self.resume.in_flight_range(self.suspect_indexes())?;
         Some(Suspects { first, last })
+    }
+
+    /// Returns the records that may have been rejected, as indexes among those in flight.
+    fn suspect_indexes(&self) -> Range<usize> {
+        let Some(exactly_once) = &self.exactly_once else {
+            return 0..usize::MAX;
+        };
+        // Each suspect needs a transaction of its own, so there must be few.
+        let oldest = self.window.oldest_unacknowledged().map_or(0, |it| it.0);
+        let index = |number: &u64| usize::try_from(number.saturating_sub(oldest)).unwrap_or(0);
+        let rejected = exactly_once.rejected();
+        rejected.map_or(0..1, |it| index(it.start())..index(it.end()) + 1)
     }
 
     /// Returns whether a record has been enqueued for the current row message.
@@ -378,12 +434,16 @@ impl Delivery {
     fn take_acknowledged_history(&mut self) -> Option<ResumeHistory> {
         let mut history = std::mem::replace(&mut self.resume, ResumeHistory::new(0));
         history.rewind();
-        (!self.window.has_doubtful_acknowledgements()).then_some(history)
+        (!self.window.has_doubtful_acknowledgements() && !self.is_tentative()).then_some(history)
     }
 
     /// Closes the producer. Undelivered records are discarded and will be read again.
     pub(super) async fn close(self) {
         self.status.set_in_flight(0, 0, None);
+        if let Some(exactly_once) = self.exactly_once {
+            // The next producer aborts the transaction if this fails.
+            let _ = tokio::task::spawn_blocking(move || exactly_once.abort()).await;
+        }
         close(self.sink).await;
     }
 }

@@ -16,6 +16,16 @@ pub(super) enum CrashPoint {
     AfterAcknowledgement,
     /// A position is about to be reported to the server.
     BeforeConfirmation,
+    /// Earlier producers have been fenced, and the position has not been read.
+    AfterFence,
+    /// The records of a Kafka transaction have been enqueued, but not its position.
+    BeforePosition,
+    /// The records and the position have been delivered.
+    BeforeCommit,
+    /// The commit has been requested, and its result is unknown.
+    DuringCommit,
+    /// The commit has succeeded, and nothing has been confirmed or marked.
+    AfterCommit,
 }
 
 #[cfg(feature = "failpoints")]
@@ -37,8 +47,17 @@ mod points {
             CrashPoint::AfterEnqueue => "after-enqueue",
             CrashPoint::AfterAcknowledgement => "after-acknowledgement",
             CrashPoint::BeforeConfirmation => "before-confirmation",
+            CrashPoint::AfterFence => "after-fence",
+            CrashPoint::BeforePosition => "before-position",
+            CrashPoint::BeforeCommit => "before-commit",
+            CrashPoint::DuringCommit => "during-commit",
+            CrashPoint::AfterCommit => "after-commit",
         };
         if is_reached(name) {
+            if matches!(point, CrashPoint::DuringCommit) {
+                // Another thread sends the request, which may or may not arrive in this time.
+                std::thread::sleep(std::time::Duration::from_micros(fastrand::u64(..1000)));
+            }
             std::process::abort();
         }
     }

@@ -17,6 +17,7 @@ mod pipeline;
 mod prepare;
 mod publication_start;
 mod relations;
+mod resumption;
 pub(super) mod row_order;
 mod shutdown_summary;
 mod skip;

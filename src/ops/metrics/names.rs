@@ -66,6 +66,8 @@ handles! {
     schema_requests = counter("outboxd_schema_requests_total", Unit::Count, "Attempts to obtain a schema ID from the schema registry");
     schema_registry_errors = counter("outboxd_schema_registry_errors_total", Unit::Count, "Attempts that failed because the schema registry was unavailable or denied access");
     snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows that predate the slot and were enqueued by a snapshot");
+    exactly_once = gauge("outboxd_exactly_once", Unit::Count, "1 once the connector has started to deliver exactly once");
+    kafka_transactions = counter("outboxd_kafka_transactions_total", Unit::Count, "Kafka transactions committed for exactly-once delivery");
     snapshot_running = gauge("outboxd_snapshot_running", Unit::Count, "1 while a snapshot is in progress");
 
     // Tracing.

@@ -13,6 +13,10 @@ use crate::sink::SinkError;
 impl Delivery {
     /// The interval between polls for delivery reports if no further event arrives.
     const POLL_INTERVAL: Duration = Duration::from_millis(5);
+    /// The interval while a commit waits for reports, and consumers therefore wait too.
+    const COMMIT_POLL_INTERVAL: Duration = Duration::from_micros(500);
+    /// The age of the oldest record after which short intervals no longer help.
+    const MAX_COMMIT_POLL_TIME: Duration = Duration::from_millis(200);
     /// The interval between polls for client events while nothing is in flight.
     const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
     /// The initial wait when progress depends on a delivery report.
@@ -28,10 +32,17 @@ impl Delivery {
     pub(crate) async fn wait_for_report(&self) {
         let delay = match self.in_flight() {
             0 => Self::IDLE_POLL_INTERVAL,
+            _ if self.is_commit_waiting() => Self::COMMIT_POLL_INTERVAL,
             _ => Self::POLL_INTERVAL,
         };
         self.wait_for_report_or(sleep_until((self.last_polled + delay).into()))
             .await;
+    }
+
+    fn is_commit_waiting(&self) -> bool {
+        let is_recent = |since: Instant| self.last_polled < since + Self::MAX_COMMIT_POLL_TIME;
+        let exactly_once = self.exactly_once.as_ref();
+        exactly_once.is_some_and(|it| it.awaits_reports()) && self.oldest().is_some_and(is_recent)
     }
 
     /// Waits for a report when no progress is possible without one.
@@ -67,8 +78,14 @@ impl Delivery {
         self.reports.take(&mut self.report_buffer);
         if !self.report_buffer.is_empty() {
             self.empty_waits = 0;
-            self.spans.on_reports(&self.report_buffer);
         }
+        if let Some(exactly_once) = &mut self.exactly_once
+            && exactly_once.advance((&mut self.sink, &self.reports), &mut self.report_buffer)
+        {
+            self.status.metrics().kafka_transactions.increment(1);
+            self.empty_waits = 0;
+        }
+        self.spans.on_reports(&self.report_buffer);
         for report in self.report_buffer.drain(..) {
             match report.outcome {
                 Ok(()) if failpoint::acknowledges_on_enqueue() => {}
@@ -84,10 +101,12 @@ impl Delivery {
         let confirmed = self.confirmed().lsn();
         self.stuck.take_if(|stuck| stuck.is_resolved(confirmed));
         self.publish_status();
-        match self.sink.terminal_failure() {
-            Some(failure) => Err(SinkError::Refused(failure).into()),
-            None => Ok(()),
-        }
+        let failure = match (self.sink.terminal_failure(), &self.exactly_once) {
+            (None, _) => return Ok(()),
+            (Some(failure), None) => failure,
+            (Some(failure), Some(exactly_once)) => exactly_once.attribute(failure),
+        };
+        Err(SinkError::Refused(failure).into())
     }
 
     /// Updates the metrics and the broker health status from the acknowledgement state.

@@ -1,9 +1,11 @@
 //! The lifecycle of a connector's producer, which is kept across attempts and replaced on failure.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::exactly_once::Guarantee;
 use super::{Delivery, ResumeHistory, StuckEvent, Suspects, limit_batch_size};
 use crate::config::DeliveryOptions;
 use crate::model::{ConfirmedLsn, quantity};
@@ -24,6 +26,11 @@ pub(crate) struct Producer {
     history: Option<ResumeHistory>,
     /// The known schema IDs, which let delivery resume while the registry is unavailable.
     schemas: SchemaCache,
+    /// The request for exactly-once delivery, unless there is none or it has fallen back.
+    guarantee: Option<Guarantee>,
+    /// The rejected event and the suspects of the last transactional delivery, which ends with
+    /// every attempt.
+    rejection: (Option<StuckEvent>, Option<Suspects>),
 }
 
 /// The final state of a delivery.
@@ -35,6 +42,8 @@ pub(crate) struct DeliveryOutcome {
     pub(crate) acknowledgements: Vec<bool>,
     /// The records that were in flight, if the broker rejected one of them.
     pub(crate) suspects: Option<Suspects>,
+    /// The same records, as indexes among those in flight.
+    pub(crate) suspect_indexes: Range<usize>,
 }
 
 impl DeliveryOutcome {
@@ -44,6 +53,7 @@ impl DeliveryOutcome {
             in_flight: delivery.in_flight(),
             acknowledgements: delivery.acknowledgements(),
             suspects: None,
+            suspect_indexes: 0..0,
         }
     }
 }
@@ -60,7 +70,62 @@ impl Producer {
             rewind_reason: None,
             history: None,
             schemas: SchemaCache::default(),
+            guarantee: None,
+            rejection: (None, None),
         }
+    }
+
+    pub(crate) fn with_guarantee(self, guarantee: Option<Guarantee>) -> Self {
+        Self { guarantee, ..self }
+    }
+
+    /// Returns whether events are to be delivered exactly once. Each claim on the source then needs
+    /// a new delivery, from [`Self::fence`].
+    pub(crate) fn is_exactly_once(&self) -> bool {
+        self.guarantee.is_some()
+    }
+
+    /// Replaces the delivery with a transactional one, or gives up the guarantee. The caller must
+    /// hold the slot or lock of its source.
+    ///
+    /// # Errors
+    /// See [`Guarantee::start`].
+    pub(crate) async fn fence(
+        &mut self,
+        limits: &DeliveryOptions,
+        status: &ConnectorStatus,
+    ) -> Result<(), RelayError> {
+        self.close().await;
+        let Some(guarantee) = &mut self.guarantee else {
+            return Ok(());
+        };
+        let Some(fenced) = guarantee.start(&self.options).await? else {
+            self.guarantee = None;
+            return Ok(());
+        };
+        guarantee.distrusts_topics = false;
+        status.metrics().exactly_once.set(1);
+        let reason = self.rewind_reason.clone();
+        let mut delivery =
+            Delivery::transactional(fenced, &self.options, limits, status.clone(), reason);
+        let (stuck, suspects) = std::mem::take(&mut self.rejection);
+        delivery.suspects = suspects;
+        self.hand_over(&mut delivery);
+        delivery.stuck = stuck.or(delivery.stuck);
+        self.delivery = Some(delivery);
+        Ok(())
+    }
+
+    /// Passes on what the closed deliveries have left.
+    fn hand_over(&mut self, delivery: &mut Delivery) {
+        delivery.schemas = self.schemas.clone();
+        if let Some(history) = self.history.take() {
+            delivery.resume = history;
+        }
+        // Acknowledgements for the other suspects say nothing about the rejected one.
+        let commit = delivery.suspects.map(|it| it.last.begin.final_lsn);
+        let stuck = self.rewind_reason.take().zip(commit);
+        delivery.stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
     }
 
     pub(crate) fn options(&self) -> &SinkOptions {
@@ -89,14 +154,7 @@ impl Producer {
                     suspects,
                 );
                 let mut delivery = status.alive_during(open_future).await?;
-                delivery.schemas = self.schemas.clone();
-                if let Some(history) = self.history.take() {
-                    delivery.resume = history;
-                }
-                // Acknowledgements for the other suspects say nothing about the rejected one.
-                let commit = suspects.map(|suspects| suspects.last.begin.final_lsn);
-                let stuck = self.rewind_reason.take().zip(commit);
-                delivery.stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
+                self.hand_over(&mut delivery);
                 delivery
             }
         };
@@ -118,17 +176,25 @@ impl Producer {
 
     /// Closes the delivery because `error` leaves the outcome of its records unknown (rule R3).
     pub(crate) async fn discard(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
-        let delivery = self.delivery.take()?;
+        let mut delivery = self.delivery.take()?;
         let mut outcome = DeliveryOutcome::new(&delivery);
         if outcome.in_flight > 0 {
             self.rewind_reason.get_or_insert_with(|| error.to_string());
         }
         if error.has_poison_record_in_flight() {
             outcome.suspects = delivery.suspects();
+            outcome.suspect_indexes = delivery.suspect_indexes();
+            if let Some((guarantee, exactly_once)) =
+                self.guarantee.as_mut().zip(delivery.exactly_once.as_ref())
+            {
+                guarantee.distrusts_topics = exactly_once.rejected().is_none();
+                delivery.suspects = outcome.suspects;
+            }
+            let count = outcome.in_flight.min(outcome.suspect_indexes.len());
             tracing::warn!(
                 "One of the in-flight records was rejected: {error}. Resending {} one at a time to \
                  identify it.",
-                quantity(outcome.in_flight, "record", "records"),
+                quantity(count, "record", "records"),
             );
         }
         self.retire(delivery).await;
@@ -153,7 +219,9 @@ impl Producer {
         let failure = match &collect_result {
             Err(drain_error) => drain_error,
             Ok(()) if !error.preserves_producer() => error,
-            Ok(()) if delivery.in_flight() == 0 => return Some(DeliveryOutcome::new(delivery)),
+            Ok(()) if delivery.in_flight() == 0 && delivery.exactly_once.is_none() => {
+                return Some(DeliveryOutcome::new(delivery));
+            }
             Ok(()) => return self.close().await,
         };
         self.set_rewind_reason(failure.to_string());
@@ -191,6 +259,10 @@ impl Producer {
 
     async fn retire(&mut self, mut delivery: Delivery) {
         self.history = delivery.take_acknowledged_history();
+        if delivery.exactly_once.is_some() {
+            let stuck = delivery.rejected.take().or(delivery.stuck.take());
+            self.rejection = (stuck, delivery.suspects);
+        }
         delivery.close().await;
     }
 

@@ -1,6 +1,7 @@
 //! Deduplication of transactions that the source sends again (rules R3 and R4).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::poison::RowPosition;
 use crate::model::{Begin, Lsn, Sequence};
@@ -162,10 +163,15 @@ impl ResumeHistory {
         self.in_flight.drain(..done);
     }
 
-    /// Returns the earliest and the latest row in flight. They need not be the oldest and the
-    /// newest record, because the server can resend transactions that the history lacks.
-    pub(crate) fn in_flight_range(&self) -> Option<(RowPosition, RowPosition)> {
-        let positions = || self.in_flight.iter().map(|(_, position)| *position);
+    /// Returns the earliest and the latest row of the records in flight with these indexes. They
+    /// need not be the oldest and the newest record, because the server can resend transactions that
+    /// the history lacks.
+    pub(crate) fn in_flight_range(
+        &self,
+        indexes: Range<usize>,
+    ) -> Option<(RowPosition, RowPosition)> {
+        let records = || self.in_flight.iter().take(indexes.end).skip(indexes.start);
+        let positions = || records().map(|(_, position)| *position);
         let first = positions().min_by_key(RowPosition::order)?;
         Some((first, positions().max_by_key(RowPosition::order)?))
     }
@@ -175,7 +181,7 @@ impl ResumeHistory {
     pub(crate) fn rewind(&mut self) {
         let current = self.current.filter(|_| self.handled_before < u64::MAX);
         self.current = None;
-        match self.in_flight_range() {
+        match self.in_flight_range(0..usize::MAX) {
             Some((RowPosition { begin, row }, _)) => {
                 let kept = self
                     .completed

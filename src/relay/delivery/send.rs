@@ -81,7 +81,15 @@ impl Delivery {
             None if self.window.has_room(size) => self.window.enqueue(size)?,
             None => return Ok(false),
         };
-        match self.sink.enqueue(sequence, record) {
+        let is_suspect = self.is_isolating();
+        let outcome = match &mut self.exactly_once {
+            None => self.sink.enqueue(sequence, record),
+            Some(exactly_once) => {
+                let sink = (&mut self.sink, &*self.reports);
+                exactly_once.enqueue(sink, sequence, record, is_suspect)
+            }
+        };
+        match outcome {
             Ok(()) => {
                 self.batches.on_enqueued(sequence, record.topic);
                 self.resume.on_enqueued(sequence);
@@ -167,9 +175,16 @@ impl Delivery {
 
     pub(super) async fn reopen(&mut self, reason: String) -> Result<(), RelayError> {
         let (status, reason) = (self.status.clone(), Some(reason));
-        let replacement =
-            Self::open(&self.options, &self.limits, status, reason, self.suspects).await?;
+        let (options, limits) = (&self.options, &self.limits);
+        let replacement = match &mut self.exactly_once {
+            None => Self::open(options, limits, status, reason, None).await?,
+            Some(exactly_once) => {
+                let fenced = status.alive_during(Box::pin(exactly_once.replace(options)));
+                Self::transactional(fenced.await?, options, limits, status.clone(), reason)
+            }
+        };
         let mut previous = std::mem::replace(self, replacement);
+        self.suspects = previous.suspects;
         self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
         self.resume.set_oldest_in_flight(None);
         self.batches = previous.batches.successor();

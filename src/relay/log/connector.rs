@@ -12,6 +12,7 @@ use super::monitor::ServerMonitor;
 use super::pipeline::Pipeline;
 use super::prepare::{PreparedStream, WAL_SENDER_TIMEOUT, prepare};
 use super::publication_start::PublicationStartCache;
+use super::resumption::{self, Resumption};
 use super::shutdown_summary::ShutdownSummary;
 use super::skip_state::SkipState;
 use super::snapshot::InitialSnapshot;
@@ -20,6 +21,7 @@ use crate::config::Config;
 use crate::model::{ErrorChain, ErrorClass, Lsn, RateLimit, list_names, quantity};
 use crate::ops;
 use crate::relay::backoff::StreamProgress;
+use crate::relay::delivery::exactly_once::{Guarantee, PositionKind, WalOrigin};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::poison::Suspects;
 use crate::relay::delivery::{DeliveryHealth, Producer};
@@ -49,6 +51,7 @@ pub(in crate::relay) struct WalConnector<'c> {
     run_id: String,
     /// The producer, which survives the loss of the database connection (rule R4).
     producer: Producer,
+    resumption: Resumption,
     progress: StreamProgress,
     /// The time after which the server terminates an unresponsive session (`wal_sender_timeout`).
     session_timeout: Duration,
@@ -93,7 +96,9 @@ impl<'c> WalConnector<'c> {
             gaps,
             outboxes: KnownOutboxes::default(),
             run_id: uuid::Uuid::now_v7().to_string(),
-            producer: Producer::new(&config.sink),
+            producer: Producer::new(&config.sink)
+                .with_guarantee(Guarantee::requested(config, PositionKind::Wal)),
+            resumption: Resumption::default(),
             progress: StreamProgress::default(),
             session_timeout: WAL_SENDER_TIMEOUT,
             consecutive_timeouts: 0,
@@ -137,11 +142,11 @@ impl<'c> WalConnector<'c> {
                 Some(rows) => self.snapshot(&prepared, rows, stop).await?,
             }
         };
-        let start_stream = ReplicationStream::start(
-            source,
-            &prepared.server,
-            prepared.wal_sender_timeout_override,
-        );
+        let start_stream = async {
+            let (server, timeout) = (&prepared.server, prepared.wal_sender_timeout_override);
+            Box::pin(self.resumption.prepare(source, server)).await?;
+            Ok::<_, RelayError>(ReplicationStream::start(source, server, timeout).await?)
+        };
         let (stream, inbound, system) = tokio::select! {
             result = self.status.alive_during(start_stream) => result?,
             () = stop.requested() => return Ok(()),
@@ -152,24 +157,42 @@ impl<'c> WalConnector<'c> {
         self.outboxes.add(&system.system_id, &prepared.tables);
         translator.register_outboxes(self.outboxes.ids());
         let sink = self.producer.options().clone();
-        let (limits, suspects) = (&self.config.delivery, self.suspects.take());
-        let delivery = self.producer.open(limits, self.status, suspects).await?;
-        let continuity = delivery.on_connected(system);
-        if let Some(reason) = continuity.break_reason() {
-            self.progress.reset();
-            tracing::warn!(
-                "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the slot's \
-                 position; events delivered after that position will be sent again."
-            );
-        }
-        self.progress
-            .on_stream_start(prepared.confirmed.unwrap_or_default());
         let backend_pid = stream.backend_pid();
         self.last_backend_pid = Some(backend_pid);
         self.gaps.on_connected(backend_pid);
         self.has_streamed_since_reset = true;
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));
+        let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
+        let mut upstream = Upstream::new(stream, timeouts, self.status.clone());
+        let limits = &self.config.delivery;
+        let disconnect = self.monitor.disconnect(limits.server_shutdown_grace);
+        if self.producer.is_exactly_once() {
+            let context = (self.config, self.status, stop);
+            resumption::fence(&mut self.producer, context, &mut upstream, &disconnect).await?;
+        }
+        let suspects = self.suspects.take();
+        let delivery = self.producer.open(limits, self.status, suspects).await?;
+        let start_lsn = prepared.confirmed.unwrap_or(Lsn::ZERO);
+        let continuity = delivery.on_connected(system.clone());
+        if let Some(reason) = continuity.break_reason() {
+            self.progress.reset();
+            let consequence = match delivery.exactly_once {
+                Some(_) => "position in Kafka",
+                None => "slot's position; events delivered after that position will be sent again",
+            };
+            tracing::warn!(
+                "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the \
+                 {consequence}."
+            );
+        }
+        let origin = WalOrigin {
+            system,
+            slot: source.slot.to_string(),
+            start: start_lsn,
+        };
+        self.resumption.resume(delivery, origin)?;
+        self.progress.on_stream_start(start_lsn);
         let health = DeliveryHealth::start_stream(
             self.status,
             Some(&self.schema_guard),
@@ -178,11 +201,7 @@ impl<'c> WalConnector<'c> {
         let pipeline = Pipeline {
             server: &prepared.server,
             on_update: self.config.router.on_update,
-            upstream: Upstream::new(
-                stream,
-                FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout),
-                self.status.clone(),
-            ),
+            upstream,
             delivery,
             translator,
             selection: &source.tables,
@@ -194,10 +213,8 @@ impl<'c> WalConnector<'c> {
             // sends nothing during that time, and it would start over after every reconnect.
             response_timeout: prepared.wal_sender_timeout
                 * 2_u32.pow(self.consecutive_timeouts.min(6)),
-            start_lsn: prepared.confirmed.unwrap_or(Lsn::ZERO),
-            disconnect: self
-                .monitor
-                .disconnect(self.config.delivery.server_shutdown_grace),
+            start_lsn,
+            disconnect,
             monitor: &self.monitor,
             gaps: &self.gaps,
             status: self.status,
@@ -245,6 +262,15 @@ impl<'c> WalConnector<'c> {
         let source = &self.config.source;
         let mut translator = self.translator()?;
         let (limits, suspects) = (&self.config.delivery, self.suspects.take());
+        if self.producer.is_exactly_once() {
+            // A snapshot has no position and uses no transactions, but must not precede a refusal.
+            let fence = Box::pin(self.producer.fence(limits, self.status));
+            tokio::select! {
+                outcome = self.status.alive_during(fence) => outcome?,
+                () = stop.requested() => return Err(RelayError::Overdue),
+            }
+            self.producer.close().await;
+        }
         let delivery = self.producer.open(limits, self.status, suspects).await?;
         let snapshot = InitialSnapshot {
             source,
@@ -392,6 +418,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         let Some(delivery) = self.producer.current() else {
             return;
         };
+        self.resumption.on_stream_end(delivery);
         let confirmed = delivery.confirmed().lsn();
         if !error.preserves_producer() {
             self.gaps.on_abandoned(confirmed);
@@ -400,7 +427,11 @@ impl<'c> Relay<'c> for WalConnector<'c> {
             return;
         }
         delivery.on_disconnected();
-        if delivery.is_stuck_for(self.session_timeout) {
+        if delivery.exactly_once.is_some() {
+            // Another instance may take the slot, and would fence this producer.
+            self.gaps.on_abandoned(confirmed);
+            self.producer.close().await;
+        } else if delivery.is_stuck_for(self.session_timeout) {
             // By now the server may have handed the slot to a waiting instance. Records that
             // reached the brokers late would then follow newer events with the same keys.
             tracing::warn!(

@@ -25,7 +25,7 @@ use crate::relay::failpoint::{self, CrashPoint};
 use crate::relay::stop::Stop;
 use crate::router::OnUpdate;
 use crate::source::postgres::pgoutput::{self, Begin, LogicalMessage, Message, Timestamp};
-use crate::source::postgres::walmsg::{self, WalMessage};
+use crate::source::postgres::walmsg::{self, WalMessage, XLogData};
 use crate::source::postgres::{Inbound, KnownOutboxes, Server, SourceError, StreamEvent};
 use crate::translate::{Event, EventTranslator, Position};
 
@@ -158,6 +158,10 @@ impl Pipeline<'_> {
     /// Publishes new outboxes and sends their rows. The stream is not read meanwhile, so their
     /// streamed events follow, and no other instance can take the slot.
     async fn backfill(&mut self) -> Result<(), RelayError> {
+        if self.delivery.exactly_once.is_some() {
+            // An open Kafka transaction would block consumers for the whole time.
+            self.drain().await?;
+        }
         let backfill = self.backfiller.run(&mut self.health);
         let backfill = self
             .upstream
@@ -202,9 +206,7 @@ impl Pipeline<'_> {
 
     async fn handle(&mut self, data: &[u8]) -> Result<(), RelayError> {
         match walmsg::parse(data).map_err(SourceError::from)? {
-            WalMessage::XLogData(message) => {
-                self.handle_change(message.data, message.send_time).await
-            }
+            WalMessage::XLogData(message) => self.handle_change(message).await,
             WalMessage::Keepalive(keepalive) => {
                 // Acknowledgements received in the meantime may cover everything in flight.
                 self.delivery.collect()?;
@@ -212,6 +214,9 @@ impl Pipeline<'_> {
                 // Before PostgreSQL 14.19, 15.14, 16.10 and 17.6, confirming that would move the
                 // slot back.
                 if keepalive.wal_end >= self.start_lsn {
+                    if let Some(journal) = self.delivery.wal_journal() {
+                        journal.on_keepalive(keepalive.wal_end)?;
+                    }
                     self.delivery.on_keepalive(keepalive.wal_end);
                     if let Some(skip_state) = &mut self.skip_state {
                         skip_state.on_position(keepalive.wal_end)?;
@@ -226,10 +231,10 @@ impl Pipeline<'_> {
         }
     }
 
-    async fn handle_change(&mut self, data: &[u8], send_time: Timestamp) -> Result<(), RelayError> {
-        match pgoutput::decode(data).map_err(SourceError::from)? {
+    async fn handle_change(&mut self, change: XLogData<'_>) -> Result<(), RelayError> {
+        match pgoutput::decode(change.data).map_err(SourceError::from)? {
             Message::Begin(begin) => {
-                self.begin(begin)?;
+                self.begin(begin, &[])?;
                 self.delivery.begin(begin)
             }
             Message::Commit(commit) => self.commit(commit.end_lsn),
@@ -242,14 +247,18 @@ impl Pipeline<'_> {
             // The origin is irrelevant to an outbox.
             Message::Origin { .. } => Ok(()),
             Message::Logical(message) if !message.transactional => {
-                Box::pin(self.handle_non_transactional_message(message, send_time)).await
+                Box::pin(self.handle_non_transactional_message(message, change.send_time)).await
             }
-            message => self.handle_row_message(message).await,
+            message => self.handle_row_message(message, change.start).await,
         }
     }
 
-    fn begin(&mut self, begin: Begin) -> Result<(), RelayError> {
+    /// Starts a transaction, or a non-transactional message with this content.
+    fn begin(&mut self, begin: Begin, content: &[u8]) -> Result<(), RelayError> {
         self.transaction = Some(Position { begin, sequence: 0 });
+        if let Some(journal) = self.delivery.wal_journal() {
+            journal.begin(begin, content);
+        }
         if let Some(skip_state) = &mut self.skip_state {
             skip_state.on_position(begin.final_lsn)?;
         }
@@ -259,6 +268,9 @@ impl Pipeline<'_> {
     fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
         let transaction = self.transaction.take();
         self.upstream.on_position(end);
+        if let Some(journal) = self.delivery.wal_journal() {
+            journal.commit(end);
+        }
         self.delivery.commit(end)?;
         if let (Some(skip_state), Some(position)) = (&mut self.skip_state, transaction) {
             skip_state.on_commit(position.commit_lsn())?;
@@ -277,21 +289,30 @@ impl Pipeline<'_> {
         }
         let Position { begin, .. } =
             Position::from_non_transactional_message(message.end_lsn, send_time);
-        self.begin(begin)?;
+        self.begin(begin, message.content)?;
         self.delivery.begin_message(begin)?;
-        self.handle_row_message(Message::Logical(message)).await?;
+        self.handle_row_message(Message::Logical(message), message.end_lsn)
+            .await?;
         self.commit(message.end_lsn)
     }
 
     /// Handles a row message, or an equivalent message, within a transaction.
-    async fn handle_row_message(&mut self, message: Message<'_>) -> Result<(), RelayError> {
+    async fn handle_row_message(
+        &mut self,
+        message: Message<'_>,
+        lsn: Lsn,
+    ) -> Result<(), RelayError> {
         failpoint::maybe_crash(CrashPoint::AfterDecode);
         let is_counted = events::is_counted(&self.translator, &message)?;
-        if self.delivery.is_handled() {
-            // Already handled on the previous connection (rule R4).
+        let is_delivered = match self.delivery.wal_journal() {
+            Some(journal) => journal.on_row(lsn, matches!(message, Message::Logical(_)))?,
+            None => false,
+        };
+        if is_delivered || self.delivery.is_handled() {
+            // Already handled on the previous connection, or by another process (rule R4).
             self.status.metrics().skipped_duplicates.increment(1);
             // The gap detector forgot the unconfirmed events when their producer was closed.
-            if self.delivery.is_inherited()
+            if (is_delivered || self.delivery.is_inherited())
                 && let Some(event) = events::event_from_message(message)
                 && let Some(hash) = IdHash::of_row(&self.translator, &event)
             {

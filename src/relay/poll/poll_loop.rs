@@ -1,5 +1,6 @@
 //! The loop of a polling session, which reads, sends and marks rows until a stop or an error.
 
+mod claims;
 mod marks;
 mod send;
 
@@ -31,6 +32,8 @@ pub(super) enum LoopExit {
     CatalogChanged,
     /// The records for a topic that is now held must be withdrawn from the producer.
     TopicHeld,
+    /// This instance has claimed all tables, and must fence other producers before it reads.
+    Claimed,
 }
 
 /// The loop of a running instance, which reads, sends and marks rows until it is stopped.
@@ -50,6 +53,8 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) stop: &'t Stop,
     pub(super) status: &'t ops::ConnectorStatus,
     pub(super) has_marked: &'t mut bool,
+    /// Whether events are delivered exactly once, which requires one instance for all tables.
+    pub(super) is_exactly_once: bool,
     /// Whether this loop has marked a row.
     pub(super) has_working_mark: bool,
     /// Whether rows are locked (`outboxd.poll.instances=any`).
@@ -92,6 +97,9 @@ impl PollLoop<'_, '_> {
                 }
             }
             self.refresh().await?;
+            if self.needs_fence() && self.tables.iter().all(|it| !it.share.is_empty()) {
+                return Ok(LoopExit::Claimed);
+            }
             let now = Instant::now();
             if now >= self.next_metrics_refresh {
                 self.refresh_metrics().await?;
@@ -175,26 +183,14 @@ impl PollLoop<'_, '_> {
         Ok(())
     }
 
-    /// Rebalances the shares. This also detects a lost claim.
-    async fn claim(&mut self) -> Result<(), RelayError> {
-        let sizes: Vec<usize> = self.tables.iter().map(|it| it.share.size()).collect();
-        let mut shares: Vec<_> = self.tables.iter_mut().map(|it| &mut it.share).collect();
-        let claim = self.session.claim_all(&mut shares);
-        let surpluses = self
-            .health
-            .watch_stall(self.session.stall_timeout(), claim)
-            .await?;
-        for ((table, size), surplus) in self.tables.iter_mut().zip(sizes).zip(surpluses) {
-            table.on_claimed(size, surplus);
-        }
-        let now = Instant::now();
-        self.next_claim = now + Activity::of(self.tables, now).claim_interval();
-        Ok(())
-    }
-
     async fn refresh(&mut self) -> Result<(), RelayError> {
         if Instant::now() >= self.next_claim {
             self.claim().await?;
+        }
+        if let Some(journal) = self.delivery.row_journal()
+            && self.tables.iter().all(PolledTable::has_nothing_to_read)
+        {
+            journal.on_caught_up();
         }
         if !self.held_topics.is_empty() {
             if self.tables.iter().all(PolledTable::has_nothing_to_read) {
@@ -226,6 +222,7 @@ impl PollLoop<'_, '_> {
     fn next_table(&self, now: Instant) -> Option<usize> {
         let is_ready = |(_, table): &(usize, &PolledTable)| {
             table.backoff.next() <= now
+                && !self.needs_fence()
                 && table.is_readable()
                 && self.delivery.capacity_for(table.fetch_size.rows()) > 0
                 && (!table.share.locks_rows() || !self.unmarked.has_rows(table.id()))

@@ -8,6 +8,8 @@ use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, PollLoop};
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
 use crate::config::{Instances, PollConfig};
+use crate::model::ErrorClass;
+use crate::relay::delivery::exactly_once::{Guarantee, Journal, PositionKind, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::RelayError;
@@ -33,6 +35,8 @@ pub(in crate::relay) struct Publisher<'c> {
     /// Whether any rows have been marked since the supervisor last checked.
     has_progressed: bool,
     has_started: bool,
+    /// Whether exactly-once delivery has started or fallen back.
+    has_fenced: bool,
 }
 
 impl<'c> Publisher<'c> {
@@ -41,11 +45,13 @@ impl<'c> Publisher<'c> {
             config,
             context,
             run_id: Uuid::now_v7(),
-            producer: Producer::new(&config.common.sink),
+            producer: Producer::new(&config.common.sink)
+                .with_guarantee(Guarantee::requested(config.common, PositionKind::Rows)),
             tables: PolledTables::default(),
             held_topics: HeldTopics::default(),
             has_progressed: false,
             has_started: false,
+            has_fenced: false,
         }
     }
 
@@ -86,6 +92,7 @@ impl<'c> Publisher<'c> {
         let mut health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
         loop {
             let poll_loop = PollLoop {
+                is_exactly_once: self.producer.is_exactly_once(),
                 session,
                 tables: &mut self.tables.list,
                 unmarked: &mut self.tables.unmarked,
@@ -114,6 +121,15 @@ impl<'c> Publisher<'c> {
                     self.mark_and_unlock(session).await?;
                     continue;
                 }
+                Ok(LoopExit::Claimed) => {
+                    status.set_starting();
+                    tokio::select! {
+                        outcome = status.alive_during(Box::pin(self.fence(session))) => outcome?,
+                        () = stop.requested() => return Ok(()),
+                    }
+                    health = DeliveryHealth::start_stream(status, None, self.held_topics.reason());
+                    continue;
+                }
                 Ok(LoopExit::CatalogChanged) => {}
                 Err(error)
                     if self
@@ -129,7 +145,31 @@ impl<'c> Publisher<'c> {
                 return Ok(());
             };
             (catalog, translator) = inspection;
+            if let Some(journal) = self.producer.current().and_then(|it| it.row_journal()) {
+                journal.retain(|table, row| self.tables.unmarked.rows(table).contains(row));
+            }
         }
+    }
+
+    /// Replaces the producer with a transactional one, and resumes from the stored position.
+    async fn fence(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+        let (limits, status) = (&self.config.common.delivery, self.context.status);
+        if let Err(error) = self.producer.fence(limits, status).await {
+            // A refusal at the first claim is a failure to start.
+            self.has_started &= self.has_fenced || error.class() != ErrorClass::Fatal;
+            return Err(error);
+        }
+        self.has_fenced = true;
+        let delivery = self.producer.current();
+        if let Some(exactly_once) = delivery.and_then(|it| it.exactly_once.as_mut()) {
+            let journal = RowJournal::resume(exactly_once.stored_position())?;
+            exactly_once.journal = Journal::Rows(journal);
+            session.make_marks_durable().await?;
+        }
+        let now = Instant::now();
+        let tables = self.tables.list.iter_mut();
+        tables.for_each(|table| table.restart(now));
+        Ok(())
     }
 
     /// Ends the transaction that holds row locks, if there is one, after marking its delivered rows.
@@ -179,7 +219,7 @@ impl<'c> Publisher<'c> {
         };
         let PolledTables { list, unmarked, .. } = &mut self.tables;
         unmarked.set_acknowledgements(&outcome.acknowledgements);
-        unmarked.abandon_sent(outcome.suspects.is_some());
+        unmarked.abandon_sent(outcome.suspect_indexes);
         let now = Instant::now();
         list.iter_mut().for_each(|table| table.restart(now));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 use foldhash::fast::FixedState;
 
@@ -111,15 +112,19 @@ impl UnmarkedRows {
         rows.iter().for_each(|row| table.unmarked.remove(row.id()));
     }
 
-    /// Discards the unacknowledged rows of a closed producer, so that they are read again.
-    pub(super) fn abandon_sent(&mut self, has_rejection: bool) {
-        for SentRow {
-            table, handle: row, ..
-        } in self.sent.drain(..).flatten()
-        {
+    /// Discards the unacknowledged rows of a closed producer, so that they are read again. The
+    /// argument has the indexes of those that the broker may have rejected.
+    pub(super) fn abandon_sent(&mut self, suspects: Range<usize>) {
+        for (index, entry) in self.sent.drain(..).enumerate() {
+            let Some(SentRow {
+                table, handle: row, ..
+            }) = entry
+            else {
+                continue;
+            };
             let table = self.tables.entry(table).or_default();
             table.unmarked.remove(row.id());
-            if has_rejection {
+            if suspects.contains(&index) {
                 table.suspects.insert(row.id());
             }
         }
@@ -181,7 +186,7 @@ mod tests {
         assert_eq!(delivered, [row(1)]);
         assert!(unmarked.rows(first_table).contains(row(1).id()));
         unmarked.on_marked(first_table, &delivered);
-        unmarked.abandon_sent(true);
+        unmarked.abandon_sent(0..usize::MAX);
         assert!(!unmarked.has_rows(first_table) && unmarked.has_rows(second_table));
         let rows = [
             (first_table, 2),

@@ -135,6 +135,9 @@ impl PollLoop<'_, '_> {
             self.has_working_mark |= count > 0;
             table.on_marked(&rows, count, duration);
             self.unmarked.on_marked(id, &rows);
+            if let Some(journal) = self.delivery.row_journal() {
+                rows.iter().for_each(|row| journal.on_marked(id, row.id()));
+            }
             has_released_topic |= self.held_topics.on_delivered(id, &rows);
         }
         if has_released_topic {

@@ -43,6 +43,14 @@ impl PollLoop<'_, '_> {
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
         for row in &rows {
+            if let Some(journal) = self.delivery.row_journal() {
+                let digest = row.digest(table.mapping.relation())?;
+                if journal.on_row(table.id(), row.id(), digest) {
+                    self.status.metrics().skipped_duplicates.increment(1);
+                    self.unmarked.on_skipped(table.id(), row.handle.clone());
+                    continue;
+                }
+            }
             let key = table.key(row)?;
             let is_key_held = key.as_ref().is_some_and(|key| held_keys.contains(key));
             if is_key_held || table.blocked.is_blocked(row.id(), key.as_deref()) {

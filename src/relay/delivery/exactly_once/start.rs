@@ -1,0 +1,200 @@
+//! The start of exactly-once delivery, and the decision to fall back to at least once.
+
+use std::sync::Arc;
+
+use foldhash::HashSet;
+use serde_json::json;
+
+use super::transactions::Transactions;
+use super::{ExactlyOnce, Journal, is_own_position, refusal, restart};
+use crate::config::Common;
+use crate::relay::error::RelayError;
+use crate::relay::failpoint::{self, CrashPoint};
+use crate::sink::{
+    KafkaOptions, KafkaTransactions, PositionTopic, Reports, Sink, SinkError, SinkOptions,
+    StoredValue, TransactionOptions, TransactionSetupError,
+};
+
+/// The kind of source, which determines the key of the position.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum PositionKind {
+    Wal,
+    Rows,
+}
+
+impl PositionKind {
+    /// Returns where a connector stores its position. For the WAL, that is where Debezium does.
+    pub(crate) fn topic(self, config: &Common) -> PositionTopic {
+        let field = match self {
+            Self::Wal => "server",
+            Self::Rows => "outboxd_poll",
+        };
+        let key = json!([config.name, { field: config.topic_prefix }]);
+        PositionTopic {
+            name: config.offsets.position_topic().to_owned(),
+            key: key.to_string().into_bytes(),
+        }
+    }
+}
+
+/// A connector's request for exactly-once delivery, with the state that outlives its producers.
+#[derive(Clone)]
+pub(crate) struct Guarantee {
+    options: TransactionOptions,
+    pub(super) topic: PositionTopic,
+    /// Whether a transactional producer has started in this process, which rules out a fallback.
+    has_started: bool,
+    /// Whether the next producer tries each topic on its own, to find the one that is refused.
+    pub(in crate::relay::delivery) distrusts_topics: bool,
+}
+
+/// A sink whose producer has fenced its predecessors.
+pub(in crate::relay::delivery) struct FencedSink {
+    pub(in crate::relay::delivery) sink: Sink,
+    pub(in crate::relay::delivery) reports: Arc<Reports>,
+    pub(in crate::relay::delivery) exactly_once: Box<ExactlyOnce>,
+}
+
+impl Guarantee {
+    /// Returns the connector's request, if it has one.
+    pub(crate) fn requested(config: &Common, kind: PositionKind) -> Option<Self> {
+        let SinkOptions::Kafka(kafka) = &config.sink else {
+            return None;
+        };
+        Some(Self {
+            options: kafka.transactions()?,
+            topic: kind.topic(config),
+            has_started: false,
+            distrusts_topics: false,
+        })
+    }
+
+    /// Fences earlier producers and reads the position. The caller must hold the source's slot or
+    /// lock. Returns `None` if events are to be delivered at least once from now on.
+    ///
+    /// # Errors
+    /// Fails on a transient error, and on a refusal that permits no fallback.
+    pub(in crate::relay::delivery) async fn start(
+        &mut self,
+        options: &SinkOptions,
+    ) -> Result<Option<FencedSink>, RelayError> {
+        let SinkOptions::Kafka(kafka) = options else {
+            return Ok(None);
+        };
+        options.ready().await?;
+        let mut outcome = self.open(kafka).await?;
+        if outcome.as_ref().is_err_and(|error| !is_transient(error)) {
+            // The client also reports a missing feature if it loses a connection at the wrong time.
+            outcome = self.open(kafka).await?;
+        }
+        match outcome {
+            Ok(sink) => {
+                let (id, topic) = (&self.options.id, &self.topic.name);
+                if !std::mem::replace(&mut self.has_started, true) {
+                    tracing::info!(
+                        "Delivering exactly once, with transactional ID {id} and the position in topic {topic}."
+                    );
+                }
+                Ok(Some(sink))
+            }
+            Err(error) if is_transient(&error) => Err(transient(&error)),
+            Err(error) => self.fall_back(kafka, &error).await.map(|()| None),
+        }
+    }
+
+    async fn open(
+        &self,
+        kafka: &KafkaOptions,
+    ) -> Result<Result<FencedSink, TransactionSetupError>, SinkError> {
+        let reports = Arc::new(Reports::default());
+        let (sink, mut client) = KafkaTransactions::open(kafka, &self.options, reports.clone())?;
+        let (mut topics, stored) = match self.prepare(kafka, &mut client).await {
+            Ok(prepared) => prepared,
+            Err(error) => {
+                let _ = tokio::task::spawn_blocking(move || (client.abort(), sink.close())).await;
+                return Ok(Err(error));
+            }
+        };
+        if self.distrusts_topics {
+            topics.clear();
+        }
+        let exactly_once = Box::new(ExactlyOnce {
+            transactions: Transactions::new(topics, client.max_record_bytes()),
+            kafka: client,
+            guarantee: Self {
+                has_started: true,
+                ..self.clone()
+            },
+            stored,
+            sealed: Vec::new(),
+            journal: Journal::None,
+        });
+        Ok(Ok(FencedSink {
+            sink,
+            reports,
+            exactly_once,
+        }))
+    }
+
+    async fn prepare(
+        &self,
+        kafka: &KafkaOptions,
+        client: &mut KafkaTransactions,
+    ) -> Result<(HashSet<String>, StoredValue), TransactionSetupError> {
+        let topics = client.fence().await?;
+        failpoint::maybe_crash(CrashPoint::AfterFence);
+        let stored = client.load_position(kafka, &self.topic).await?;
+        if !self.has_started && !has_own_position(&stored) {
+            client.rewrite_position(&self.topic, &stored).await?;
+        }
+        Ok((topics, stored))
+    }
+
+    /// Warns that the guarantee is not provided, or fails if it has to be.
+    async fn fall_back(
+        &self,
+        kafka: &KafkaOptions,
+        cause: &TransactionSetupError,
+    ) -> Result<(), RelayError> {
+        let (option, topic) = (TransactionOptions::FALLBACK, &self.topic.name);
+        if !self.options.may_fall_back {
+            return Err(refusal(format!("{cause}; {option} is none")));
+        }
+        let (has_position, doubt) = match self.topic.read(kafka).await {
+            _ if self.has_started => (true, String::new()),
+            Ok(stored) => (stored.as_ref().is_some_and(has_own_position), String::new()),
+            Err(error) if is_transient(&error) => return Err(transient(&error)),
+            Err(_) => (
+                false,
+                format!(
+                    " Whether this connector has delivered exactly once before is unknown, because topic \
+                     {topic} cannot be read."
+                ),
+            ),
+        };
+        if has_position {
+            return Err(refusal(format!(
+                "{cause}. This connector has delivered exactly once, so it does not fall back; to give up \
+                 the guarantee, remove exactly.once.support and exactly.once.source.support"
+            )));
+        }
+        tracing::warn!(
+            "Exactly-once delivery is unavailable, so events are delivered at least once and a crash can \
+             cause duplicates: {cause}. Then restart outboxd.{doubt} To refuse to start instead, set \
+             {option}=none."
+        );
+        Ok(())
+    }
+}
+
+fn has_own_position(stored: &StoredValue) -> bool {
+    stored.value.as_deref().is_some_and(is_own_position)
+}
+
+fn is_transient(error: &TransactionSetupError) -> bool {
+    matches!(error, TransactionSetupError::Transient(_))
+}
+
+fn transient(error: &TransactionSetupError) -> RelayError {
+    SinkError::Refused(restart(error.to_string())).into()
+}

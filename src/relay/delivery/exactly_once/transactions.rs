@@ -1,0 +1,236 @@
+//! The state machine that groups records into Kafka transactions.
+//!
+//! It is synchronous and performs no I/O. A transaction is *open* until its position has been
+//! enqueued, *sealed* until all its records have been delivered, and then *committing*. Records
+//! that arrive meanwhile are queued and form the next one, so transactions grow with the load.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::ops::{Range, RangeInclusive};
+
+use foldhash::HashSet;
+
+use super::queued::QueuedRecord;
+use crate::model::{ErrorClass, OutgoingRecord, Sequence};
+use crate::relay::failpoint::{self, CrashPoint};
+use crate::sink::{DeliveryFailure, DeliveryReport, SinkError};
+
+/// The sequence number of every position record.
+pub(super) const POSITION: Sequence = Sequence(u64::MAX);
+
+/// The producer, as the state machine needs it.
+pub(super) trait Client {
+    /// Adds a record to the open transaction.
+    fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
+    -> Result<(), SinkError>;
+
+    /// Adds the position after all records accepted so far, with the number [`POSITION`].
+    fn enqueue_position(&mut self) -> Result<(), SinkError>;
+
+    /// Has a record reported as failed, which fails the producer.
+    fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure);
+
+    fn has_failed(&self) -> bool;
+
+    fn start_commit(&mut self);
+
+    /// Returns `true` once, when the commit has succeeded and the next transaction is open.
+    fn poll_commit(&mut self) -> bool;
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// The transaction has a single record that may be rejected or wait for its topic. Its position
+    /// follows only after its delivery, so that it blocks no consumer and is blamed for no other
+    /// failure.
+    Trial,
+    Sealed,
+    Committing,
+}
+
+/// The current transaction of a producer, and the records that wait for the next.
+pub(super) struct Transactions {
+    phase: Phase,
+    /// The sequence numbers of the transaction's records.
+    records: Range<u64>,
+    /// The number of those records that have not been delivered.
+    undelivered: usize,
+    is_position_delivered: bool,
+    queue: VecDeque<QueuedRecord>,
+    /// The topics whose first record needs no trial.
+    known_topics: HashSet<String>,
+    /// The size from which the client may reject a record, which it must do before the next.
+    max_queued_bytes: usize,
+    /// The first and last record that the brokers have rejected.
+    rejected: Option<RangeInclusive<u64>>,
+}
+
+impl Transactions {
+    /// An upper bound of the bytes that the client adds to a record or a header.
+    const OVERHEAD: usize = 128;
+
+    pub(super) fn new(known_topics: HashSet<String>, max_record_bytes: usize) -> Self {
+        Self {
+            phase: Phase::Open,
+            records: 0..0,
+            undelivered: 0,
+            is_position_delivered: false,
+            queue: VecDeque::new(),
+            known_topics,
+            max_queued_bytes: max_record_bytes,
+            rejected: None,
+        }
+    }
+
+    /// Accepts the next record. A suspect, or the first record for an unknown topic, gets a
+    /// transaction of its own.
+    ///
+    /// # Errors
+    /// Returns the client's errors, and [`SinkError::Full`] if the record must be offered again.
+    pub(super) fn enqueue(
+        &mut self,
+        client: &mut impl Client,
+        sequence: Sequence,
+        record: &OutgoingRecord<'_>,
+        is_suspect: bool,
+    ) -> Result<(), SinkError> {
+        let is_trial = is_suspect || !self.known_topics.contains(record.topic);
+        let is_open = self.phase == Phase::Open && self.queue.is_empty();
+        if is_open && (!is_trial || self.records.is_empty()) {
+            client.enqueue(sequence, record)?;
+            self.on_enqueued(sequence);
+            if is_trial {
+                self.phase = Phase::Trial;
+                // If the trial fails, so does the producer.
+                self.known_topics.insert(record.topic.to_owned());
+            }
+            return Ok(());
+        }
+        let size = record.size() + Self::OVERHEAD * (record.headers.len() + 1);
+        // A position always follows the last record accepted, so none may pass a trial.
+        if is_trial || self.phase == Phase::Trial || size >= self.max_queued_bytes {
+            return Err(SinkError::Full);
+        }
+        self.queue.push_back(QueuedRecord::new(sequence, record));
+        Ok(())
+    }
+
+    fn on_enqueued(&mut self, sequence: Sequence) {
+        if self.records.is_empty() {
+            self.records.start = sequence.0;
+        }
+        self.records.end = sequence.0 + 1;
+        self.undelivered += 1;
+    }
+
+    /// Takes the client's reports, and leaves those for the ack window: failures, and the deliveries
+    /// of a transaction that has been committed. Returns whether one has.
+    pub(super) fn advance(
+        &mut self,
+        client: &mut impl Client,
+        reports: &mut Vec<DeliveryReport>,
+    ) -> bool {
+        reports.retain(|report| self.on_report(report));
+        let is_committed = self.phase == Phase::Committing && client.poll_commit();
+        if is_committed {
+            failpoint::maybe_crash(CrashPoint::AfterCommit);
+            let records = std::mem::take(&mut self.records);
+            reports.extend(records.map(|number| DeliveryReport::delivered(Sequence(number))));
+            (self.phase, self.is_position_delivered) = (Phase::Open, false);
+        }
+        if !client.has_failed() {
+            self.step(client);
+        }
+        is_committed
+    }
+
+    /// Returns whether the ack window needs the report now.
+    fn on_report(&mut self, report: &DeliveryReport) -> bool {
+        let Sequence(number) = report.sequence;
+        match &report.outcome {
+            Ok(()) if report.sequence == POSITION => self.is_position_delivered = true,
+            Ok(()) => self.undelivered = self.undelivered.saturating_sub(1),
+            Err(_) if report.sequence == POSITION => {}
+            Err(failure) => {
+                if failure.class() == ErrorClass::Poison {
+                    let range = self.rejected.take().unwrap_or(number..=number);
+                    self.rejected = Some(number.min(*range.start())..=number.max(*range.end()));
+                }
+                return true;
+            }
+        }
+        false
+    }
+
+    fn step(&mut self, client: &mut impl Client) {
+        match self.phase {
+            Phase::Open => {
+                self.release_queue(client);
+                if self.queue.is_empty() && !self.records.is_empty() {
+                    self.seal(client);
+                }
+            }
+            Phase::Trial if self.undelivered == 0 => self.seal(client),
+            Phase::Sealed if self.undelivered == 0 && self.is_position_delivered => {
+                failpoint::maybe_crash(CrashPoint::BeforeCommit);
+                client.start_commit();
+                failpoint::maybe_crash(CrashPoint::DuringCommit);
+                self.phase = Phase::Committing;
+            }
+            Phase::Trial | Phase::Sealed | Phase::Committing => {}
+        }
+    }
+
+    fn release_queue(&mut self, client: &mut impl Client) {
+        while let Some(queued) = self.queue.front() {
+            let sequence = queued.sequence;
+            let outcome = queued.with_record(|record| client.enqueue(sequence, record));
+            if !is_accepted(client, sequence, outcome) {
+                return;
+            }
+            self.queue.pop_front();
+            self.on_enqueued(sequence);
+        }
+    }
+
+    fn seal(&mut self, client: &mut impl Client) {
+        failpoint::maybe_crash(CrashPoint::BeforePosition);
+        let outcome = client.enqueue_position();
+        if is_accepted(client, POSITION, outcome) {
+            self.phase = Phase::Sealed;
+        }
+    }
+
+    /// Returns whether the next step waits for a delivery report, which requires polling.
+    pub(super) fn awaits_reports(&self) -> bool {
+        !self.records.is_empty() && self.phase != Phase::Committing
+    }
+
+    /// Returns whether the brokers have accepted every event of the transaction, so that none of
+    /// them can be the cause of a failure.
+    pub(super) fn has_delivered_all(&self) -> bool {
+        self.undelivered == 0 && self.rejected.is_none()
+    }
+
+    /// Returns the first and last record that were rejected, if their reports have said so.
+    pub(super) fn rejected(&self) -> Option<RangeInclusive<u64>> {
+        self.rejected.clone()
+    }
+}
+
+/// Returns whether the client has accepted a record. A refusal becomes the record's report.
+fn is_accepted(
+    client: &mut impl Client,
+    sequence: Sequence,
+    outcome: Result<(), SinkError>,
+) -> bool {
+    match outcome {
+        Ok(()) => return true,
+        Err(SinkError::Refused(failure)) => client.reject(sequence, failure),
+        Err(_) => {}
+    }
+    false
+}

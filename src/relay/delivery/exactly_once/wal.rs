@@ -1,0 +1,394 @@
+//! The journal for PostgreSQL's WAL, which skips the rows up to the stored position.
+//!
+//! The slot lags behind the stored position, so the server sends some rows again. They may be
+//! skipped only if this is the WAL from which they were sent, which a restored database's is not,
+//! even with the same system identifier and timeline. They are therefore skipped tentatively, and
+//! nothing is confirmed until the stored transaction itself appears. If it does not, the stream
+//! restarts, and skips only what the timeline history shows to be common to both WALs.
+
+#[cfg(test)]
+mod tests;
+
+use openssl::sha::sha256;
+
+use super::restart;
+use super::wal_position::{self, DebeziumFields, MessageType, OwnFields, StoredPosition};
+use crate::model::{Begin, Lsn, Xid};
+use crate::relay::error::RelayError;
+use crate::sink::SinkError;
+use crate::source::postgres::{SystemIdentity, TimelineSwitch};
+
+/// The time by which a commit's timestamp can exceed that of a later commit, in microseconds.
+const COMMIT_TIME_TOLERANCE: i64 = 1_000_000;
+
+/// The stream that a journal follows.
+#[derive(Debug, Clone)]
+pub(crate) struct WalOrigin {
+    pub(crate) system: SystemIdentity,
+    pub(crate) slot: String,
+    /// The slot's confirmed position.
+    pub(crate) start: Lsn,
+}
+
+/// A stored position that an earlier stream did not find in the server's WAL.
+#[derive(Debug, Clone)]
+pub(crate) struct Divergence {
+    position: Vec<u8>,
+    /// Whether the stream passed the position. Otherwise it was beyond the end of the WAL, which
+    /// can also mean that the end was out of date.
+    is_certain: bool,
+    /// The server's timeline history.
+    pub(crate) history: Vec<TimelineSwitch>,
+}
+
+/// The place of a row in its transaction. Unlike a count of rows, it does not depend on which other
+/// tables and messages the stream contains.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct RowMark {
+    /// A position within the row's WAL record.
+    lsn: Lsn,
+    /// The row's number in that record, from 1. Only COPY writes several rows in one record.
+    number: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Transaction {
+    begin: Begin,
+    /// The identity of a non-transactional message, which has no ID and no stable time.
+    checksum: u32,
+}
+
+/// The transaction of the stored position, and its last row that was delivered.
+#[derive(Debug, Clone)]
+struct Anchor {
+    xid: u64,
+    commit_time: i64,
+    checksum: u32,
+    /// The commit position, which Debezium does not store.
+    commit_lsn: Option<Lsn>,
+    /// The position before which all other delivered transactions commit.
+    bound: Lsn,
+    row: RowMark,
+}
+
+#[derive(Debug, Clone)]
+enum Skip {
+    Nothing,
+    /// The rows before the anchor, tentatively.
+    Until {
+        anchor: Anchor,
+        has_skipped: bool,
+    },
+    /// The rows of the current transaction up to this one.
+    Through(RowMark),
+    /// The transactions that commit before this position and time.
+    Before {
+        lsn: Lsn,
+        time: i64,
+    },
+}
+
+/// The progress of a stream, relative to the stored position.
+#[derive(Debug)]
+pub(crate) struct WalJournal {
+    origin: WalOrigin,
+    skip: Skip,
+    /// The position from which the stream resumes.
+    resumed_from: Vec<u8>,
+    has_diverged: bool,
+    transaction: Option<Transaction>,
+    row: RowMark,
+    /// The current row's WAL record, as Debezium would store it.
+    record: Option<DebeziumFields>,
+    /// The last WAL record whose rows have all been handled.
+    complete: DebeziumFields,
+    previous_end: Lsn,
+    /// The row of the last record that was sent.
+    sent: Option<(Transaction, RowMark)>,
+}
+
+impl WalJournal {
+    /// Creates a journal that resumes from `stored`. `divergence` is kept between streams.
+    ///
+    /// # Errors
+    /// Fails if the position cannot be parsed, or the stream must restart to judge it.
+    pub(crate) fn resume(
+        origin: WalOrigin,
+        stored: Option<&[u8]>,
+        divergence: &mut Option<Divergence>,
+    ) -> Result<Self, RelayError> {
+        let resumed_from = stored.unwrap_or_default().to_vec();
+        divergence.take_if(|divergence| divergence.position != resumed_from);
+        let skip = match stored.map(wal_position::parse).transpose()?.flatten() {
+            None => Skip::Nothing,
+            Some(StoredPosition::Debezium(_)) if divergence.is_some() => Skip::Nothing,
+            Some(StoredPosition::Debezium(fields)) => Skip::until(Anchor::of_debezium(fields)),
+            Some(StoredPosition::Own(own)) => {
+                Skip::for_own_position(&own, &origin, &resumed_from, divergence)?
+            }
+        };
+        let start = origin.start.offset();
+        Ok(Self {
+            skip,
+            resumed_from,
+            has_diverged: false,
+            transaction: None,
+            row: RowMark::default(),
+            record: None,
+            complete: DebeziumFields {
+                lsn: start,
+                lsn_proc: Some(start),
+                lsn_commit: Some(start),
+                message_type: Some(MessageType::Commit),
+                xid: None,
+                ts_usec: Some(0),
+            },
+            previous_end: origin.start,
+            sent: None,
+            origin,
+        })
+    }
+
+    /// Starts a transaction, or a non-transactional message with this content.
+    pub(crate) fn begin(&mut self, begin: Begin, content: &[u8]) {
+        let checksum = match begin.xid {
+            Xid::NONE => sha256(content)
+                .first_chunk()
+                .map_or(0, |it| u32::from_be_bytes(*it)),
+            _ => 0,
+        };
+        let transaction = Transaction { begin, checksum };
+        match &self.skip {
+            Skip::Until { anchor, .. } if anchor.is(transaction) => {
+                self.skip = Skip::Through(anchor.row);
+            }
+            Skip::Before { lsn, time } => {
+                let is_later = begin.xid != Xid::NONE && begin.commit_time.unix_micros() > *time;
+                if begin.final_lsn >= *lsn || is_later {
+                    self.skip = Skip::Nothing;
+                }
+            }
+            Skip::Nothing | Skip::Until { .. } | Skip::Through(_) => {}
+        }
+        (self.transaction, self.row) = (Some(transaction), RowMark::default());
+    }
+
+    /// Moves to the next row message, and returns whether it was delivered before. `lsn` is the start
+    /// of its WAL record, or the end for a logical message.
+    ///
+    /// # Errors
+    /// Fails if rows were skipped that may not have been delivered.
+    pub(crate) fn on_row(&mut self, lsn: Lsn, is_message: bool) -> Result<bool, RelayError> {
+        let Some(Transaction { begin, .. }) = self.transaction else {
+            return Ok(false);
+        };
+        let (mark, message_type) = match is_message {
+            true => (lsn.previous(), MessageType::Message),
+            false => (lsn, MessageType::Insert),
+        };
+        if mark != self.row.lsn {
+            // Debezium cannot tell a message from a row that starts at its end.
+            let completed = self.record.filter(|record| record.lsn != lsn.offset());
+            self.complete = completed.unwrap_or(self.complete);
+            self.record = Some(DebeziumFields {
+                lsn: lsn.offset(),
+                lsn_proc: Some(lsn.offset()),
+                lsn_commit: Some(self.previous_end.offset()),
+                message_type: Some(message_type),
+                xid: (begin.xid != Xid::NONE).then_some(begin.xid.0.into()),
+                ts_usec: Some(begin.commit_time.unix_micros()),
+            });
+            (self.row.lsn, self.row.number) = (mark, 0);
+        }
+        self.row.number += 1;
+        match &mut self.skip {
+            Skip::Nothing => Ok(false),
+            Skip::Before { .. } => Ok(true),
+            Skip::Through(last) => Ok(self.row <= *last),
+            Skip::Until {
+                anchor,
+                has_skipped,
+            } if begin.final_lsn < anchor.bound => {
+                *has_skipped = true;
+                Ok(true)
+            }
+            Skip::Until { .. } => self.on_anchor_passed().map(|()| false),
+        }
+    }
+
+    /// Records that the current row's record, or its dead letter, was accepted for sending.
+    pub(super) fn on_sent(&mut self) {
+        self.sent = self.transaction.map(|transaction| (transaction, self.row));
+    }
+
+    /// Ends the transaction.
+    pub(crate) fn commit(&mut self, end: Lsn) {
+        self.complete = self.record.take().unwrap_or(self.complete);
+        (self.transaction, self.previous_end) = (None, end);
+        if let Skip::Through(_) = self.skip {
+            self.skip = Skip::Nothing;
+        }
+    }
+
+    /// Records that the server has sent every transaction that commits before `position`.
+    ///
+    /// # Errors
+    /// Fails if rows were skipped that may not have been delivered.
+    pub(crate) fn on_keepalive(&mut self, position: Lsn) -> Result<(), RelayError> {
+        let Skip::Until { anchor, .. } = &self.skip else {
+            return Ok(());
+        };
+        let end = anchor.commit_lsn.map(Lsn::next);
+        match self.is_tentative() && position >= end.unwrap_or(self.origin.system.wal_end) {
+            true => self.on_anchor_passed(),
+            false => Ok(()),
+        }
+    }
+
+    fn on_anchor_passed(&mut self) -> Result<(), RelayError> {
+        if self.is_tentative() {
+            self.has_diverged = true;
+            return Err(not_in_wal());
+        }
+        // The slot was at or past the stored position.
+        self.skip = Skip::Nothing;
+        Ok(())
+    }
+
+    /// Returns whether rows were skipped that are not yet known to have been delivered. No position
+    /// may be confirmed then.
+    pub(crate) fn is_tentative(&self) -> bool {
+        matches!(self.skip, Skip::Until { has_skipped, .. } if has_skipped)
+    }
+
+    /// Returns what the next stream must know if this one did not find the stored position.
+    pub(crate) fn divergence(&self) -> Option<Divergence> {
+        self.has_diverged.then(|| Divergence {
+            position: self.resumed_from.clone(),
+            is_certain: true,
+            history: Vec::new(),
+        })
+    }
+
+    /// Returns the position after the last record that was sent.
+    pub(super) fn position(&self) -> Option<Vec<u8>> {
+        let (Transaction { begin, checksum }, row) = self.sent?;
+        let own = OwnFields {
+            system_id: self.origin.system.system_id.clone(),
+            timeline: self.origin.system.timeline,
+            slot: self.origin.slot.clone(),
+            commit_lsn: begin.final_lsn.offset(),
+            xid: begin.xid.0,
+            commit_time: begin.commit_time.unix_micros(),
+            checksum,
+            row_lsn: row.lsn.offset(),
+            rows: row.number,
+        };
+        wal_position::serialize(self.complete, own)
+    }
+}
+
+impl Skip {
+    fn until(anchor: Option<Anchor>) -> Self {
+        anchor.map_or(Self::Nothing, |anchor| Self::Until {
+            anchor,
+            has_skipped: false,
+        })
+    }
+
+    fn for_own_position(
+        own: &OwnFields,
+        origin: &WalOrigin,
+        position: &[u8],
+        divergence: &mut Option<Divergence>,
+    ) -> Result<Self, RelayError> {
+        if own.system_id != origin.system.system_id || own.slot != origin.slot {
+            tracing::warn!(
+                "The position in Kafka belongs to another database system or slot, and is ignored. Delivery \
+                 starts at the slot's position. Connectors that share an offsets topic need different names."
+            );
+            return Ok(Self::Nothing);
+        }
+        let commit_lsn = Lsn::new(own.commit_lsn);
+        let is_beyond_wal = commit_lsn >= origin.system.wal_end;
+        let history = match divergence {
+            Some(divergence) if divergence.is_certain || is_beyond_wal => &divergence.history,
+            _ if !is_beyond_wal => return Ok(Self::until(Some(Anchor::of_own(own)))),
+            _ => {
+                *divergence = Some(Divergence {
+                    position: position.to_vec(),
+                    is_certain: false,
+                    history: Vec::new(),
+                });
+                return Err(not_in_wal());
+            }
+        };
+        let switch = history.iter().find(|it| it.timeline == own.timeline);
+        let Some(lsn) = switch.map(|it| it.end).filter(|end| *end <= commit_lsn) else {
+            tracing::warn!(
+                "The last delivered transaction, which committed at {commit_lsn}, is not in the server's WAL, \
+                 so the database was probably restored. Delivery starts at the slot's position, and events \
+                 after it that were delivered before the restore will be duplicated."
+            );
+            return Ok(Self::Nothing);
+        };
+        tracing::warn!(
+            "The transactions from {lsn} to {commit_lsn} were lost in a failover or restore, but their events \
+             were delivered. Delivery continues with the new timeline."
+        );
+        // The time guards against a copy of the database that diverged on the same timeline.
+        let time = own.commit_time.saturating_add(COMMIT_TIME_TOLERANCE);
+        Ok(Self::Before { lsn, time })
+    }
+}
+
+impl Anchor {
+    fn of_own(own: &OwnFields) -> Self {
+        let commit_lsn = Lsn::new(own.commit_lsn);
+        Self {
+            xid: own.xid.into(),
+            commit_time: own.commit_time,
+            checksum: own.checksum,
+            commit_lsn: Some(commit_lsn),
+            bound: commit_lsn,
+            row: RowMark {
+                lsn: Lsn::new(own.row_lsn),
+                number: own.rows,
+            },
+        }
+    }
+
+    /// Of the rows that share the offset's position, only the first is known to be delivered.
+    fn of_debezium(fields: DebeziumFields) -> Option<Self> {
+        let lsn = Lsn::new(fields.lsn.min(fields.lsn_proc.unwrap_or(fields.lsn)));
+        let (lsn, number) = match fields.message_type {
+            Some(MessageType::Insert) => (lsn, 1),
+            Some(MessageType::Message) => (lsn.previous(), 1),
+            Some(MessageType::Commit | MessageType::Other) | None => (lsn, 0),
+        };
+        Some(Self {
+            xid: fields.xid?,
+            commit_time: fields.ts_usec?,
+            checksum: 0,
+            commit_lsn: None,
+            bound: Lsn::new(fields.lsn_commit.unwrap_or_default()),
+            row: RowMark { lsn, number },
+        })
+    }
+
+    fn is(&self, Transaction { begin, checksum }: Transaction) -> bool {
+        let has_same_identity = match begin.xid {
+            Xid::NONE => checksum == self.checksum && self.commit_lsn.is_some(),
+            _ => begin.commit_time.unix_micros() == self.commit_time,
+        };
+        // Debezium may store the ID with its epoch.
+        has_same_identity
+            && u64::from(begin.xid.0) == self.xid & u64::from(u32::MAX)
+            && self.commit_lsn.is_none_or(|lsn| lsn == begin.final_lsn)
+    }
+}
+
+fn not_in_wal() -> RelayError {
+    let reason = "the position in Kafka is not in the server's WAL".to_owned();
+    SinkError::Refused(restart(reason)).into()
+}

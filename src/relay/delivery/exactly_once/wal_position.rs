@@ -1,0 +1,103 @@
+//! The stored position in PostgreSQL's WAL: Debezium's offset, with fields of outboxd's added.
+
+use serde::{Deserialize, Serialize};
+
+use super::{FORMAT, is_own_position, parse_own_position};
+use crate::relay::error::RelayError;
+
+/// The fields that Debezium reads (`PostgresOffsetContext`). They name a WAL record, all of whose
+/// rows Debezium skips when it resumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DebeziumFields {
+    pub(super) lsn: u64,
+    pub(super) lsn_proc: Option<u64>,
+    /// The end of the preceding transaction.
+    pub(super) lsn_commit: Option<u64>,
+    #[serde(rename = "messageType")]
+    pub(super) message_type: Option<MessageType>,
+    #[serde(rename = "txId", skip_serializing_if = "Option::is_none")]
+    pub(super) xid: Option<u64>,
+    /// The commit time in microseconds since the Unix epoch.
+    pub(super) ts_usec: Option<i64>,
+}
+
+/// The kind of message at Debezium's position (`ReplicationMessage.Operation`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(super) enum MessageType {
+    Insert,
+    Message,
+    Commit,
+    #[serde(other)]
+    Other,
+}
+
+/// The last row that outboxd has sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OwnFields {
+    #[serde(rename = "outboxd_system")]
+    pub(super) system_id: String,
+    #[serde(rename = "outboxd_timeline")]
+    pub(super) timeline: u32,
+    #[serde(rename = "outboxd_slot")]
+    pub(super) slot: String,
+    #[serde(rename = "outboxd_commit_lsn")]
+    pub(super) commit_lsn: u64,
+    /// The transaction's ID, or 0 for a non-transactional message.
+    #[serde(rename = "outboxd_xid")]
+    pub(super) xid: u32,
+    /// The commit time in microseconds since the Unix epoch.
+    #[serde(rename = "outboxd_commit_time")]
+    pub(super) commit_time: i64,
+    /// A checksum that identifies a non-transactional message, or 0.
+    #[serde(rename = "outboxd_checksum")]
+    pub(super) checksum: u32,
+    #[serde(rename = "outboxd_row_lsn")]
+    pub(super) row_lsn: u64,
+    /// The number of rows sent from the WAL record at `row_lsn`.
+    #[serde(rename = "outboxd_rows")]
+    pub(super) rows: u64,
+}
+
+/// A position that was read from the topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum StoredPosition {
+    Own(OwnFields),
+    Debezium(DebeziumFields),
+}
+
+/// Serialises a position as one flat object, which is all that Kafka Connect accepts.
+pub(super) fn serialize(debezium: DebeziumFields, own: OwnFields) -> Option<Vec<u8>> {
+    #[derive(Serialize)]
+    struct Position {
+        #[serde(flatten)]
+        debezium: DebeziumFields,
+        outboxd_format: u64,
+        #[serde(flatten)]
+        own: OwnFields,
+    }
+    let position = Position {
+        debezium,
+        outboxd_format: FORMAT,
+        own,
+    };
+    serde_json::to_vec(&position).ok()
+}
+
+/// Parses a position. Returns `None` for an offset of Debezium's that names no streamed row.
+///
+/// # Errors
+/// Fails if the position is outboxd's, but its format is unknown.
+pub(super) fn parse(value: &[u8]) -> Result<Option<StoredPosition>, RelayError> {
+    #[derive(Deserialize)]
+    struct SnapshotFields {
+        snapshot: Option<serde::de::IgnoredAny>,
+    }
+    if is_own_position(value) {
+        return Ok(Some(StoredPosition::Own(parse_own_position(value)?)));
+    }
+    let snapshot = serde_json::from_slice::<SnapshotFields>(value);
+    let is_streamed = snapshot.is_ok_and(|fields| fields.snapshot.is_none());
+    let fields = serde_json::from_slice(value).ok().filter(|_| is_streamed);
+    Ok(fields.map(StoredPosition::Debezium))
+}

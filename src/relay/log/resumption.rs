@@ -1,0 +1,85 @@
+//! The start of a stream that is delivered exactly once.
+
+use std::time::Instant;
+
+use super::disconnect::DisconnectSignal;
+use super::upstream::Upstream;
+use crate::config::Config;
+use crate::model::{ConfirmedLsn, ErrorChain};
+use crate::ops::ConnectorStatus;
+use crate::relay::delivery::exactly_once::{Divergence, Journal, WalJournal, WalOrigin};
+use crate::relay::delivery::{Delivery, Producer};
+use crate::relay::error::RelayError;
+use crate::relay::stop::Stop;
+use crate::source::postgres::{Server, SourceOptions, timeline_history};
+
+/// What earlier streams have found out about the stored position.
+#[derive(Default)]
+pub(super) struct Resumption {
+    divergence: Option<Divergence>,
+}
+
+impl Resumption {
+    /// Reads the timeline history if the next stream needs it. The stream must not have started,
+    /// because the server may have no second replication connection.
+    pub(super) async fn prepare(
+        &mut self,
+        source: &SourceOptions,
+        server: &Server,
+    ) -> Result<(), RelayError> {
+        let Some(divergence) = &mut self.divergence else {
+            return Ok(());
+        };
+        divergence.history = match timeline_history(source, server).await {
+            Ok(history) => history,
+            Err(error) if error.class().is_transient() => return Err(error.into()),
+            Err(error) => {
+                let error = ErrorChain(&error);
+                tracing::warn!(
+                    "The timeline history is unavailable, so no event is skipped: {error}."
+                );
+                Vec::new()
+            }
+        };
+        Ok(())
+    }
+
+    /// Makes a transactional delivery resume from its stored position.
+    pub(super) fn resume(
+        &mut self,
+        delivery: &mut Delivery,
+        origin: WalOrigin,
+    ) -> Result<(), RelayError> {
+        if let Some(exactly_once) = &mut delivery.exactly_once {
+            let stored = exactly_once.stored_position();
+            let journal = WalJournal::resume(origin, stored, &mut self.divergence)?;
+            exactly_once.journal = Journal::Wal(journal);
+        }
+        Ok(())
+    }
+
+    /// Remembers it if the stream that has ended did not find the stored position.
+    pub(super) fn on_stream_end(&mut self, delivery: &mut Delivery) {
+        if let Some(divergence) = delivery.wal_journal().and_then(|it| it.divergence()) {
+            self.divergence = Some(divergence);
+        }
+    }
+}
+
+/// Fences earlier producers while `upstream` holds the slot, which a standby therefore never does.
+pub(super) async fn fence(
+    producer: &mut Producer,
+    (config, status, stop): (&Config, &ConnectorStatus, &Stop),
+    upstream: &mut Upstream,
+    disconnect: &DisconnectSignal,
+) -> Result<(), RelayError> {
+    let fence = Box::pin(producer.fence(&config.delivery, status));
+    let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
+    tokio::select! {
+        outcome = fence => outcome?,
+        error = disconnect.wait(Some(Instant::now())) => return Err(error),
+        () = stop.requested() => return Err(RelayError::Overdue),
+    }
+    upstream.reset_idle_timer();
+    Ok(())
+}

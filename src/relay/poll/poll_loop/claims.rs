@@ -1,0 +1,65 @@
+//! The part of the polling loop that claims tables.
+
+use std::time::Instant;
+
+use super::PollLoop;
+use crate::model::ErrorClass;
+use crate::relay::error::RelayError;
+use crate::relay::poll::table::PolledTable;
+use crate::relay::poll::upkeep::Activity;
+use crate::source::DatabaseError;
+
+impl PollLoop<'_, '_> {
+    /// Returns whether rows may be read only after the producer has been replaced.
+    pub(super) fn needs_fence(&self) -> bool {
+        self.is_exactly_once && self.delivery.exactly_once.is_none()
+    }
+
+    /// Rebalances the shares. This also detects a lost claim.
+    pub(super) async fn claim(&mut self) -> Result<(), RelayError> {
+        let sizes: Vec<usize> = self.tables.iter().map(|it| it.share.size()).collect();
+        let surpluses = match self.is_exactly_once && !self.claim_first_table().await? {
+            true => vec![0; sizes.len()],
+            false => self.claim_tables(|_| true).await?,
+        };
+        for ((table, size), surplus) in self.tables.iter_mut().zip(sizes).zip(surpluses) {
+            table.on_claimed(size, surplus);
+        }
+        let now = Instant::now();
+        self.next_claim = now + Activity::of(self.tables, now).claim_interval();
+        Ok(())
+    }
+
+    async fn claim_tables(
+        &mut self,
+        is_wanted: impl Fn(&PolledTable) -> bool,
+    ) -> Result<Vec<usize>, RelayError> {
+        let tables = self.tables.iter_mut().filter(|table| is_wanted(table));
+        let mut shares: Vec<_> = tables.map(|table| &mut table.share).collect();
+        let claim = self.session.claim_all(&mut shares);
+        let timeout = self.session.stall_timeout();
+        Ok(self.health.watch_stall(timeout, claim).await?)
+    }
+
+    /// Tries to claim the table with the lowest ID, and returns whether this instance has it. Only
+    /// that instance may claim the others, because a transactional ID allows only one producer.
+    ///
+    /// # Errors
+    /// Fails, so that the session ends, if this instance has other tables but not that one.
+    async fn claim_first_table(&mut self) -> Result<bool, RelayError> {
+        let first = self.tables.iter().map(PolledTable::id).min();
+        let is_first = |table: &PolledTable| Some(table.id()) == first;
+        self.claim_tables(is_first).await?;
+        let claimed = self.tables.iter().filter(|it| !it.share.is_empty());
+        match claimed.map(PolledTable::id).min() {
+            None => Ok(false),
+            lowest if lowest == first => Ok(true),
+            Some(_) => {
+                self.session.deregister().await?;
+                let message =
+                    "another instance has claimed a new table, so it takes over all tables";
+                Err(DatabaseError::new(ErrorClass::Retry, message.to_owned()).into())
+            }
+        }
+    }
+}
