@@ -116,3 +116,22 @@ impl Outbox {
         assert_eq!(anomalies, Anomalies::default(), "of {rows} rows");
     }
 }
+
+impl Outbox {
+    /// Inserts `count` events of an aggregate type in one transaction, with five keys.
+    pub async fn insert(&self, aggregate_type: &str, count: usize) {
+        let sql = format!(
+            "INSERT INTO outbox SELECT gen_random_uuid(), '{aggregate_type}', n % 5, 't', '{{}}'
+             FROM generate_series(1, {count}) AS n"
+        );
+        self.database.execute(&sql).await;
+    }
+}
+
+/// Runs an instance until it crashes after its first commit, so that only Kafka has its progress.
+pub async fn crash_after_commit(setup: &mut Setup) {
+    let failpoint = ("FAILPOINTS".to_owned(), "after-commit=return".to_owned());
+    setup.environment.push(failpoint);
+    setup.spawn().wait_for_crash().await;
+    setup.environment.pop();
+}

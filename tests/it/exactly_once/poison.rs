@@ -1,0 +1,108 @@
+//! A rejected record aborts its transaction, but duplicates and reorders no other event.
+
+use super::fixture::{Outbox, Source};
+use crate::support::eventually;
+use crate::support::exactly_once::position_topic;
+use crate::support::services::Services;
+use crate::support::topic::{self, isolation};
+use crate::support::workload::Anomalies;
+
+const OVERSIZED_ID: &str = "00000000-0000-0000-0000-000000000052";
+
+async fn outbox_with_size_limit(source: Source) -> Outbox {
+    let outbox = Outbox::create(source, Services::shared()).await;
+    topic::create_with_max_message_bytes(outbox.kafka(), &outbox.topic("claim"), "3000").await;
+    outbox
+}
+
+/// Writes 100 events, of which the broker rejects the one in the middle.
+async fn insert_events(outbox: &Outbox) {
+    outbox.insert("claim", 50).await;
+    let sql = format!(
+        "INSERT INTO outbox VALUES ('{OVERSIZED_ID}', 'claim', '0', 't', to_jsonb(repeat('x', 5000)))"
+    );
+    outbox.database.execute(&sql).await;
+    outbox.insert("claim", 49).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_is_committed_once_in_place_of_its_event() {
+    for source in [Source::Wal, Source::Polling] {
+        let outbox = outbox_with_size_limit(source).await;
+        let mut setup = outbox.setup();
+        setup.set("outboxd.poison.policy", "dead-letter");
+        setup.set("outboxd.poison.topic", &outbox.topic("dead"));
+        insert_events(&outbox).await;
+        let mut outboxd = setup.spawn();
+        outboxd.wait_for_log("was sent to dead-letter topic").await;
+        outboxd.kill();
+        let _outboxd = setup.spawn();
+        let expected = Anomalies {
+            missing: 1,
+            ..Anomalies::default()
+        };
+        assert_eq!(outbox.verify("claim").await, (100, expected), "{source:?}");
+        let letters = isolation::read_committed(outbox.kafka(), &outbox.topic("dead"));
+        let ids: Vec<_> = letters.iter().map(topic::Record::id).collect();
+        assert_eq!(ids, [OVERSIZED_ID], "{source:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_event_is_delivered_once_after_a_crash_and_a_fix() {
+    for (source, message) in [
+        (Source::Wal, "Connector failed."),
+        (Source::Polling, "It will be retried."),
+    ] {
+        let outbox = outbox_with_size_limit(source).await;
+        let setup = outbox.setup();
+        insert_events(&outbox).await;
+        let mut outboxd = setup.spawn();
+        outboxd.wait_for_log(message).await;
+        assert!(outboxd.log().contains(OVERSIZED_ID), "{}", outboxd.log());
+        let records = isolation::read_committed(outbox.kafka(), &outbox.topic("claim"));
+        assert!(records.len() >= 50, "{}", outboxd.log());
+        outboxd.kill();
+        let topic = outbox.topic("claim");
+        topic::set_config(outbox.kafka(), &topic, "max.message.bytes", "1000000").await;
+        let _outboxd = setup.spawn();
+        outbox.assert_delivered_once("claim").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_topic_blocks_no_consumer_of_earlier_events() {
+    for source in [Source::Wal, Source::Polling] {
+        let outbox = Outbox::create(source, Services::shared()).await;
+        outbox.create_topic("claim").await;
+        let mut setup = outbox.setup();
+        setup.set("producer.override.allow.auto.create.topics", "false");
+        outbox.insert("claim", 10).await;
+        outbox.insert("absent", 1).await;
+        let mut outboxd = setup.spawn();
+        let claims = eventually("the earlier events are committed", async || {
+            let records = isolation::read_committed(outbox.kafka(), &outbox.topic("claim"));
+            (records.len() >= 10).then_some(records)
+        });
+        assert_eq!(claims.await.len(), 10);
+        outbox.create_topic("absent").await;
+        outbox.insert("claim", 10).await;
+        outbox.assert_delivered_once("claim").await;
+        outbox.assert_delivered_once("absent").await;
+        assert_eq!(outboxd.stop().await, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_position_is_not_blamed_on_an_event() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let positions = position_topic(&outbox.database);
+    topic::create_with_max_message_bytes(outbox.kafka(), &positions, "250").await;
+    let mut setup = outbox.setup();
+    setup.set("outboxd.poison.policy", "dead-letter");
+    outbox.insert("claim", 3).await;
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_log("the position cannot be stored").await;
+    topic::set_config(outbox.kafka(), &positions, "max.message.bytes", "1000000").await;
+    outbox.assert_delivered_once("claim").await;
+}

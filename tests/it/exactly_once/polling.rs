@@ -1,0 +1,77 @@
+//! Exactly-once delivery from several polled tables, and through leases.
+
+use super::fixture::{Outbox, Source, crash_after_commit};
+use crate::support::eventually;
+use crate::support::exactly_once::{self, READY_MESSAGE};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+use crate::support::topic::isolation;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_instance_takes_over_all_tables_and_marks_committed_rows() {
+    for lease_table in [None, Some("public.outboxd_leases")] {
+        let outbox = Outbox::create(Source::Polling, Services::shared()).await;
+        let database = &outbox.database;
+        outbox.create_topic("claim").await;
+        outbox.create_topic("copy").await;
+        let copy = "CREATE TABLE outbox_2 (LIKE outbox INCLUDING ALL)";
+        database.execute(copy).await;
+        let mut setup = Setup::new(database);
+        setup.use_polling();
+        setup.set("table.include.list", "public.outbox,public.outbox_2");
+        if let Some(table) = lease_table {
+            setup.set("outboxd.poll.lease.table", table);
+        }
+        setup.use_role_from_setup(database, &format!("{}_relay", database.name), "pw");
+        exactly_once::enable(&mut setup, database);
+        let insert_copies = "INSERT INTO outbox_2 SELECT gen_random_uuid(), 'copy', n, 't', '{}'
+            FROM generate_series(1, 10) AS n";
+        outbox.insert("claim", 10).await;
+        database.execute(insert_copies).await;
+        crash_after_commit(&mut setup).await;
+        if let Some(table) = lease_table {
+            // This saves the wait for the lease's expiry.
+            database.execute(&format!("DELETE FROM {table}")).await;
+        }
+
+        let mut instances = [setup.spawn(), setup.spawn()];
+        outbox.wait_until_delivered().await;
+        instances.sort_by_key(|instance| !instance.log().contains(READY_MESSAGE));
+        let [active, standby] = &mut instances;
+        standby.wait_for_log("publishing public.outbox_2").await;
+        assert!(!standby.log().contains("Publishing "), "{}", standby.log());
+        assert_eq!(active.stop().await, 0);
+        outbox.insert("claim", 10).await;
+        database.execute(insert_copies).await;
+        outbox.assert_delivered_once("claim").await;
+        eventually("the second table is marked", async || {
+            let sql = "SELECT count(*)::text FROM outbox_2 WHERE processed_on_utc IS NULL";
+            (database.query_text(sql).await? == "0").then_some(())
+        })
+        .await;
+        let copies = isolation::read_committed(outbox.kafka(), &outbox.topic("copy"));
+        assert_eq!(copies.len(), 20);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn marks_are_committed_synchronously() {
+    let outbox = Outbox::create(Source::Polling, Services::shared()).await;
+    let setup = outbox.setup();
+    let record_setting = "
+        CREATE FUNCTION record_setting() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN NEW.last_error = current_setting('synchronous_commit'); RETURN NEW; END $$;
+        CREATE TRIGGER record_setting BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION record_setting()";
+    outbox.database.execute(record_setting).await;
+    outbox.insert("claim", 1).await;
+    let _outboxd = setup.spawn();
+    outbox.wait_until_delivered().await;
+    let setting = outbox
+        .database
+        .query_text("SELECT last_error FROM outbox")
+        .await;
+    assert!(
+        matches!(setting.as_deref(), Some("on" | "local")),
+        "{setting:?}"
+    );
+}
