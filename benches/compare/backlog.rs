@@ -2,7 +2,7 @@
 
 use tokio_postgres::Client;
 
-use crate::contender::BenchRun;
+use crate::run::BenchRun;
 use crate::support::database::execute;
 use crate::testbed::Testbed;
 

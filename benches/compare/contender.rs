@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 
 use crate::backlog::Format;
+use crate::exactly_once;
 use crate::support::registry::SchemaRegistry;
 use crate::support::services::{dev_script_path, scratch_dir, send_signal};
-use crate::support::{WAIT_TIMEOUT, free_port, http};
-use crate::testbed::{Testbed, Topics};
+use crate::support::{WAIT_TIMEOUT, eventually, free_port, http};
+use crate::testbed::Testbed;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Contender {
@@ -25,6 +26,10 @@ pub enum Contender {
     DebeziumTuned,
     /// Debezium configured as in its documentation's examples.
     DebeziumDefault,
+    /// outboxd with its default settings and exactly-once delivery.
+    OutboxdExactlyOnce,
+    /// Tuned Debezium on a distributed worker with exactly-once delivery.
+    DebeziumExactlyOnce,
     /// A reader that discards the slot's data and blocks on the socket.
     EagerReader,
     /// A reader that discards the slot's data and reads every 10 ms.
@@ -40,9 +45,21 @@ impl Contender {
         Self::DebeziumTuned,
         Self::DebeziumDefault,
     ];
+    pub const EXACTLY_ONCE: [Self; 2] = [Self::OutboxdExactlyOnce, Self::DebeziumExactlyOnce];
 
     pub fn is_outboxd(self) -> bool {
-        matches!(self, Self::Outboxd | Self::OtherBuild)
+        matches!(
+            self,
+            Self::Outboxd | Self::OtherBuild | Self::OutboxdExactlyOnce
+        )
+    }
+
+    pub fn is_exactly_once(self) -> bool {
+        Self::EXACTLY_ONCE.contains(&self)
+    }
+
+    fn is_tuned(self) -> bool {
+        matches!(self, Self::DebeziumTuned | Self::DebeziumExactlyOnce)
     }
 
     pub fn name(self) -> &'static str {
@@ -51,6 +68,8 @@ impl Contender {
             Self::OtherBuild => "outboxd, other build",
             Self::DebeziumTuned => "Debezium, tuned",
             Self::DebeziumDefault => "Debezium, default",
+            Self::OutboxdExactlyOnce => "outboxd, exactly once",
+            Self::DebeziumExactlyOnce => "Debezium, exactly once",
             Self::EagerReader => "bare reader, eager",
             Self::PacedReader => "bare reader, paced",
             Self::Producer => "bare producer",
@@ -129,8 +148,14 @@ impl Relay {
             dir: scratch_dir("bench"),
             port: free_port(),
         };
-        std::fs::write(relay.file("connector"), relay.connector_properties(spec)).expect("a file");
-        std::fs::write(relay.file("worker"), relay.worker_properties(spec)).expect("a file");
+        let mut connector = relay.connector_properties(spec);
+        let mut worker = relay.worker_properties(spec);
+        if contender.is_exactly_once() {
+            connector += &exactly_once::connector_properties(contender, spec.goal);
+            worker += &exactly_once::worker_properties(contender, spec.prefix);
+        }
+        std::fs::write(relay.file("connector"), connector).expect("a file");
+        std::fs::write(relay.file("worker"), worker).expect("a file");
         relay
     }
 
@@ -166,14 +191,11 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         if spec.format == Format::ExpandedAvro {
             text += "transforms.outbox.table.expand.json.payload=true\n";
         }
-        text += match self.contender {
-            Contender::DebeziumTuned => {
-                "extended.headers.enabled=false\nmax.batch.size=20000\nmax.queue.size=100000\n"
-            }
-            Contender::DebeziumDefault => "",
-            _ => "extended.headers.enabled=false\n",
-        };
-        if self.contender == Contender::DebeziumTuned {
+        if self.contender != Contender::DebeziumDefault {
+            text += "extended.headers.enabled=false\n";
+        }
+        if self.contender.is_tuned() {
+            text += "max.batch.size=20000\nmax.queue.size=100000\n";
             let interval = if spec.goal == Goal::Latency { 1 } else { 10 };
             let _ = writeln!(text, "poll.interval.ms={interval}");
         }
@@ -211,7 +233,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
     fn command(&self) -> Command {
         let (connector, worker) = (self.file("connector"), self.file("worker"));
         let heap: &[&str] = match self.contender {
-            Contender::Outboxd | Contender::OtherBuild => {
+            contender if contender.is_outboxd() => {
                 let own = Path::new(env!("CARGO_BIN_EXE_outboxd"));
                 let mut command = Command::new(self.binary.as_deref().unwrap_or(own));
                 command
@@ -222,7 +244,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
                 command.env("OUTBOXD_HTTP_PORT", self.port.to_string());
                 return command;
             }
-            Contender::DebeziumTuned => &["-Xms2g", "-Xmx2g", "-XX:+UseParallelGC"],
+            contender if contender.is_tuned() => &["-Xms2g", "-Xmx2g", "-XX:+UseParallelGC"],
             // The defaults of Kafka's start script.
             _ => &[
                 "-Xms256M",
@@ -234,7 +256,10 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
             ],
         };
         let mut command = Command::new(dev_script_path("connect"));
-        command.arg("alone").arg(worker).arg(connector).args(heap);
+        match self.contender.is_exactly_once() {
+            true => command.arg("distributed").arg(worker).args(heap),
+            false => command.arg("alone").arg(worker).arg(connector).args(heap),
+        };
         command
     }
 
@@ -254,17 +279,37 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         RelayProcess::new(child)
     }
 
+    /// Creates the connector if the relay is a distributed worker, which reads no connector file.
+    pub async fn submit_connector(&self) {
+        if self.contender != Contender::DebeziumExactlyOnce {
+            return;
+        }
+        let text = std::fs::read_to_string(self.file("connector")).expect("the connector file");
+        let settings = text.lines().filter_map(|line| line.split_once('='));
+        let body = serde_json::Value::from_iter(settings).to_string();
+        eventually("Kafka Connect accepts the connector", async || {
+            let (code, response) = self.request("PUT", "config", &body).await?;
+            assert_ne!(code, 400, "{response}");
+            matches!(code, 200 | 201).then_some(())
+        })
+        .await;
+    }
+
+    /// Sends a request about the connector to Kafka Connect, unless it is not listening yet.
+    async fn request(&self, method: &str, endpoint: &str, body: &str) -> Option<(u16, String)> {
+        let address = format!("127.0.0.1:{}", self.port);
+        tokio::net::TcpStream::connect(&address).await.ok()?;
+        let path = format!("/connectors/outbox/{endpoint}");
+        Some(http::request(&address, method, &path, body).await)
+    }
+
     /// Returns whether Debezium reports its task as running. Always false for outboxd, which counts
     /// as running once it delivers.
     pub async fn is_running(&self) -> bool {
         if self.contender.is_outboxd() {
             return false;
         }
-        let address = format!("127.0.0.1:{}", self.port);
-        if tokio::net::TcpStream::connect(&address).await.is_err() {
-            return false;
-        }
-        let (_, body) = http::request(&address, "GET", "/connectors/outbox/status", "").await;
+        let (_, body) = self.request("GET", "status", "").await.unwrap_or_default();
         let task = body.split_once("\"tasks\":").map(|(_, tasks)| tasks);
         task.is_some_and(|task| task.contains("\"RUNNING\""))
     }
@@ -312,54 +357,5 @@ impl Drop for RelayProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-/// The slot and topics of one benchmark run.
-pub struct BenchRun<'s> {
-    pub testbed: &'s Testbed,
-    pub slot: String,
-    pub prefix: String,
-    pub topics: Topics,
-}
-
-impl<'s> BenchRun<'s> {
-    /// Creates the topics. The caller creates the slot.
-    pub async fn begin(testbed: &'s Testbed) -> Self {
-        Self::with_topic_count(testbed, None).await
-    }
-
-    /// Like [`Self::begin`], but with this many single-partition topics, if a count is given.
-    pub async fn with_topic_count(testbed: &'s Testbed, topic_count: Option<usize>) -> Self {
-        let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
-        let topics = match topic_count {
-            None => testbed.create_topics(&prefix).await,
-            Some(count) => {
-                let names = (0..count).map(|number| format!("{prefix}.type{number}"));
-                testbed.create_named_topics(names.collect(), 1).await
-            }
-        };
-        Self {
-            testbed,
-            slot: format!("turn_{prefix}"),
-            topics,
-            prefix,
-        }
-    }
-
-    pub fn relay_spec<'t>(&'t self, database: &'t str, goal: Goal) -> RelaySpec<'t> {
-        RelaySpec {
-            testbed: self.testbed,
-            database,
-            slot: &self.slot,
-            prefix: &self.prefix,
-            goal,
-            format: Format::Text,
-        }
-    }
-
-    pub async fn clean_up(self) {
-        self.testbed.drop_slot(&self.slot).await;
-        self.topics.delete().await;
     }
 }

@@ -9,16 +9,21 @@ use crate::contender::{Contender, Goal, Relay, RelayProcess, RelaySpec};
 use crate::machine;
 use crate::report::{DrainResult, Report};
 use crate::support::WAIT_TIMEOUT;
+use crate::support::topic::isolation;
 use crate::testbed::Testbed;
 
 /// Untuned Debezium is slow, so it runs on only two backlogs.
 const UNTUNED_BACKLOGS: [&str; 2] = ["single", "fifty"];
+const EXACTLY_ONCE_BACKLOGS: [&str; 2] = ["single", "fifty"];
 const BASELINE_BACKLOGS: [&str; 3] = ["single", "fifty", "1k"];
 const BASELINES: [Contender; 3] = [
     Contender::EagerReader,
     Contender::PacedReader,
     Contender::Producer,
 ];
+/// Transaction markers take up offsets, so a drain with transactions has ended only once its
+/// offsets have not changed for this long. The time is not counted.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
     let mut is_warm = false;
@@ -34,13 +39,19 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
                 run_baseline(&backlog, Contender::Producer).await;
                 run_relay(&backlog, Contender::Outboxd).await;
             }
+            if contenders
+                .iter()
+                .any(|contender| contender.is_exactly_once())
+            {
+                run_relay(&backlog, Contender::OutboxdExactlyOnce).await;
+            }
         }
         for _ in 0..options.runs {
             for &contender in &contenders {
                 machine::wait_until_idle(0.3).await;
-                let result = match Contender::RELAYS.contains(&contender) {
-                    true => run_relay(&backlog, contender).await,
-                    false => run_baseline(&backlog, contender).await,
+                let result = match BASELINES.contains(&contender) {
+                    true => run_baseline(&backlog, contender).await,
+                    false => run_relay(&backlog, contender).await,
                 };
                 println!("{result}");
                 report.drained.push(result);
@@ -59,6 +70,9 @@ fn select_contenders(shape: BacklogShape) -> Vec<Contender> {
     ];
     if UNTUNED_BACKLOGS.contains(&shape.name) {
         contenders.push(Contender::DebeziumDefault);
+    }
+    if EXACTLY_ONCE_BACKLOGS.contains(&shape.name) {
+        contenders.extend(Contender::EXACTLY_ONCE);
     }
     if BASELINE_BACKLOGS.contains(&shape.name) {
         contenders.extend(BASELINES);
@@ -107,29 +121,33 @@ async fn run_relay(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
     let before = CpuSnapshot::now(testbed);
     let own_cpu = machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
     let mut process = relay.start();
+    relay.submit_connector().await;
     let (mut ready, mut first, mut half) = (None, None, None);
     let mut stalls = StallTracker::default();
-    let done = loop {
+    let (mut last_count, mut done, mut relay_cpu) = (0, process.started, 0.0);
+    loop {
         let count = run.topics.count();
         let now = Instant::now();
         if ready.is_none() && (count > 0 || relay.is_running().await) {
             ready = Some(now);
         }
-        if count > 0 {
+        if count > last_count {
+            (last_count, done, relay_cpu) = (count, now, cpu(&process));
             first.get_or_insert(now);
+        }
+        if (1..events).contains(&count) {
             stalls.observe(backlog.confirmed_lsn(&run.slot).await);
         }
         if count >= events / 2 {
             half.get_or_insert((now, count, cpu(&process)));
         }
-        if count >= events {
-            break now;
+        if count >= events && (!contender.is_exactly_once() || now - done >= SETTLE_TIME) {
+            break;
         }
         let is_stuck = process.has_exited() || before.taken_at.elapsed() > 5 * WAIT_TIMEOUT;
         assert!(!is_stuck, "{count} of {events} events:\n{}", relay.log());
         tokio::time::sleep(Duration::from_millis(50)).await;
-    };
-    let relay_cpu = cpu(&process);
+    }
     let walsender = testbed
         .walsender(&run.slot)
         .await
@@ -144,7 +162,18 @@ async fn run_relay(backlog: &Backlog<'_>, contender: Contender) -> DrainResult {
     // Debezium confirms nothing after the last event unless it receives further changes.
     let is_outboxd = contender.is_outboxd();
     let confirmed = backlog.is_confirmed(&run.slot).await;
-    let delivered = run.topics.count();
+    let mut delivered = run.topics.count();
+    if contender.is_exactly_once() {
+        assert_eq!(delivered, last_count, "the drain had not ended");
+        let read = |topic: &String| isolation::read_committed(&testbed.kafka.address(), topic);
+        delivered = run
+            .topics
+            .names
+            .iter()
+            .map(|topic| read(topic).len() as u64)
+            .sum();
+        assert!(delivered >= events, "{delivered} of {events} events");
+    }
     run.clean_up().await;
 
     let since = |from: Option<Instant>| (done - from.expect("delivery started")).as_secs_f64();

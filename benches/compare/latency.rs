@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use crate::BenchOptions;
 use crate::backlog::SCHEMA;
-use crate::contender::{BenchRun, Contender, Goal, Relay, RelayProcess};
+use crate::contender::{Contender, Goal, Relay, RelayProcess};
 use crate::load::{self, Arrivals};
 use crate::machine;
 use crate::report::{LatencyResult, Report};
+use crate::run::BenchRun;
 use crate::support::eventually;
 use crate::testbed::Testbed;
 
@@ -52,6 +53,7 @@ pub async fn start_relay(
     sql.batch_execute(&slot).await.expect("a slot");
     let relay = Relay::new(contender, &run.relay_spec(DATABASE, goal));
     let process = relay.start();
+    relay.submit_connector().await;
     eventually("the relay reads the slot", async || {
         testbed.walsender(&run.slot).await
     })
@@ -117,8 +119,9 @@ pub async fn measure_at_rate(
 
 pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
     let duration = LOAD_DURATION.mul_f64(options.share);
+    let relays = [&Contender::RELAYS[..], &Contender::EXACTLY_ONCE].concat();
     for _ in 0..options.runs {
-        for contender in options.contenders(&Contender::RELAYS) {
+        for contender in options.contenders(&relays) {
             let (run, _relay, mut process) = start_relay(testbed, contender, Goal::Latency).await;
             let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &run.topics.names);
             let mut first = 0;

@@ -118,6 +118,7 @@ impl Arrivals {
         let consumer: BaseConsumer = client_config(kafka)
             .set("group.id", "compare")
             .set("enable.auto.commit", "false")
+            .set("isolation.level", "read_committed")
             .set("fetch.wait.max.ms", "500")
             .create()
             .expect("a consumer");

@@ -25,6 +25,7 @@ mod changes;
 mod contender;
 mod crash;
 mod drain;
+mod exactly_once;
 mod idle;
 mod latency;
 mod load;
@@ -32,6 +33,7 @@ mod machine;
 mod mapped;
 mod polling;
 mod report;
+mod run;
 mod summary;
 mod testbed;
 

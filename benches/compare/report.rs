@@ -4,15 +4,16 @@ use std::fmt::{self, Write as _};
 use std::path::Path;
 use std::time::Instant;
 
+use clap::ValueEnum as _;
 use serde::Serialize;
 
 use crate::BenchOptions;
 use crate::backlog::SHAPES;
 use crate::contender::Contender;
-use crate::machine;
 use crate::mapped::{self, MappedResult};
 use crate::polling::{self, IdleQueries};
 use crate::testbed::Testbed;
+use crate::{exactly_once, machine};
 
 /// The results of one benchmark invocation.
 #[derive(Debug, Serialize)]
@@ -244,6 +245,7 @@ impl Report {
         polling::write_idle_table(&mut text, &self.idle_queries);
         mapped::write_tables(&mut text, &self.mapped);
         self.latency_table(&mut text);
+        exactly_once::write_table(&mut text, self);
         self.crash_table(&mut text);
         self.idle_table(&mut text);
         text
@@ -273,7 +275,7 @@ impl Report {
             let tuned = select_runs(Contender::DebeziumTuned.name());
             let tuned_rate = median(tuned.iter().map(|run| run.per_second));
             let tuned_warm = median(tuned.iter().filter_map(|run| run.second_half_per_second));
-            for contender in ALL_CONTENDERS {
+            for contender in Contender::value_variants() {
                 let runs = select_runs(contender.name());
                 let Some(rate) = median(runs.iter().map(|run| run.per_second)) else {
                     continue;
@@ -383,7 +385,7 @@ impl Report {
             "\n| Signal at 1,000 events/s | Contender | Duplicates | Missing | Out of order | Delivery gap (s) | Shutdown (s) |\n|---|---|---|---|---|---|---|\n",
         );
         for signal in ["KILL", "TERM"] {
-            for contender in ALL_CONTENDERS {
+            for contender in Contender::value_variants() {
                 let is_match =
                     |run: &&CrashResult| run.signal == signal && run.contender == contender.name();
                 let runs: Vec<&CrashResult> = self.crashes.iter().filter(is_match).collect();
@@ -409,7 +411,7 @@ impl Report {
             return;
         }
         text.push_str("\n| Idle relay | Cores | Memory (MB) |\n|---|---|---|\n");
-        for contender in ALL_CONTENDERS {
+        for contender in Contender::value_variants() {
             let is_match = |run: &&IdleResult| run.contender == contender.name();
             let runs: Vec<&IdleResult> = self.idles.iter().filter(is_match).collect();
             if runs.is_empty() {
@@ -456,16 +458,6 @@ fn replace_generated_section(file: &str, tables: &str) {
     let text = format!("{before}{BEGIN_MARKER}{tables}{END_MARKER}{after}");
     std::fs::write(file, text).expect("the file is written");
 }
-
-const ALL_CONTENDERS: [Contender; 7] = [
-    Contender::Outboxd,
-    Contender::OtherBuild,
-    Contender::DebeziumTuned,
-    Contender::DebeziumDefault,
-    Contender::EagerReader,
-    Contender::PacedReader,
-    Contender::Producer,
-];
 
 pub fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.collect();

@@ -133,6 +133,7 @@ impl Testbed {
         let consumer: BaseConsumer = config
             .clone()
             .set("group.id", "compare")
+            .set("isolation.level", "read_committed")
             .create()
             .expect("a consumer");
         let topics = Topics {
@@ -162,7 +163,8 @@ pub struct Topics {
 }
 
 impl Topics {
-    /// Returns the total number of records, using one request for all partitions.
+    /// Returns the number of offsets that a `read_committed` consumer can read, using one request
+    /// for all partitions. Without transactions, this is the number of records.
     pub fn count(&self) -> u64 {
         self.try_count().expect("the end offsets")
     }

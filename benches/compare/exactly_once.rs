@@ -1,0 +1,108 @@
+//! The settings of the contenders that deliver exactly once, and their results against the targets.
+
+use std::fmt::Write as _;
+
+use crate::backlog::SHAPES;
+use crate::contender::{Contender, Goal};
+use crate::report::{Report, median};
+
+/// The rate whose latency is compared.
+const LATENCY_RATE: u32 = 1000;
+/// The contenders whose drain rate is compared, and the multiple of it that outboxd must reach.
+const DRAIN_TARGETS: [(Contender, f64); 2] = [
+    (Contender::DebeziumExactlyOnce, 2.0),
+    (Contender::Outboxd, 0.8),
+];
+
+/// Returns the connector's settings in addition to those of the same relay without transactions.
+pub fn connector_properties(contender: Contender, goal: Goal) -> String {
+    let own = match (contender, goal) {
+        (Contender::OutboxdExactlyOnce, _) => "outboxd.exactly.once.fallback=none",
+        (_, Goal::Latency) => "transaction.boundary=poll",
+        // The task sends nothing during a commit, so it is fastest with few of them.
+        (_, Goal::Throughput) => {
+            "transaction.boundary=interval\ntransaction.boundary.interval.ms=250"
+        }
+    };
+    format!("exactly.once.support=required\n{own}\n")
+}
+
+/// Returns the worker's additional settings. The names of its topics start with `prefix` and `-`.
+pub fn worker_properties(contender: Contender, prefix: &str) -> String {
+    let mut text = format!(
+        "exactly.once.source.support=enabled\ngroup.id={prefix}\noffset.storage.topic={prefix}-offsets\n"
+    );
+    if contender.is_outboxd() {
+        return text;
+    }
+    // Kafka Connect offers exactly once only in distributed mode. The short backoff matters when a
+    // transaction begins before the broker has completed the previous one.
+    let _ = write!(
+        text,
+        "config.storage.topic={prefix}-configs
+config.storage.replication.factor=1
+offset.storage.replication.factor=1
+offset.storage.partitions=1
+status.storage.topic={prefix}-status
+status.storage.replication.factor=1
+status.storage.partitions=1
+rest.advertised.host.name=127.0.0.1
+scheduled.rebalance.max.delay.ms=0
+producer.retry.backoff.ms=1
+"
+    );
+    text
+}
+
+/// Writes the ratios of outboxd's exactly-once medians to those of the other contenders.
+pub fn write_table(text: &mut String, report: &Report) {
+    let mut rows = String::new();
+    let mut write_row = |measure: &str, other: Contender, ratio: f64, target: &str, is_met| {
+        let (other, met) = (other.name(), if is_met { "yes" } else { "no" });
+        let _ = writeln!(
+            rows,
+            "| {measure} | {other} | {ratio:.2} | {target} | {met} |"
+        );
+    };
+    let ratio = |figure: &dyn Fn(&str) -> Option<f64>, other: Contender| {
+        Some(figure(Contender::OutboxdExactlyOnce.name())? / figure(other.name())?)
+    };
+    for shape in SHAPES {
+        let rate = |name: &str| {
+            let runs = report.drained.iter();
+            let runs = runs.filter(|run| run.backlog == shape.name && run.contender == name);
+            median(runs.map(|run| run.per_second))
+        };
+        for (other, target) in DRAIN_TARGETS {
+            if let Some(ratio) = ratio(&rate, other) {
+                let measure = format!("Events/s, {}", shape.description);
+                write_row(
+                    &measure,
+                    other,
+                    ratio,
+                    &format!("at least {target}"),
+                    ratio >= target,
+                );
+            }
+        }
+    }
+    let p50 = |name: &str| {
+        let runs = report.latencies.iter();
+        let runs = runs.filter(|run| run.per_second == LATENCY_RATE && run.contender == name);
+        median(runs.map(|run| run.p50))
+    };
+    let other = Contender::DebeziumExactlyOnce;
+    if let Some(ratio) = ratio(&p50, other) {
+        write_row(
+            "p50 at 1,000 events/s",
+            other,
+            ratio,
+            "under 1",
+            ratio < 1.0,
+        );
+    }
+    if !rows.is_empty() {
+        text.push_str("\n| outboxd, exactly once | Compared with | Ratio | Target | Met |\n|---|---|---|---|---|\n");
+        text.push_str(&rows);
+    }
+}

@@ -1,0 +1,56 @@
+//! The slot and topics of one benchmark run.
+
+use crate::backlog::Format;
+use crate::contender::{Goal, RelaySpec};
+use crate::support::topic;
+use crate::testbed::{Testbed, Topics};
+
+pub struct BenchRun<'s> {
+    pub testbed: &'s Testbed,
+    pub slot: String,
+    pub prefix: String,
+    pub topics: Topics,
+}
+
+impl<'s> BenchRun<'s> {
+    /// Creates the topics. The caller creates the slot.
+    pub async fn begin(testbed: &'s Testbed) -> Self {
+        Self::with_topic_count(testbed, None).await
+    }
+
+    /// Like [`Self::begin`], but with this many single-partition topics, if a count is given.
+    pub async fn with_topic_count(testbed: &'s Testbed, topic_count: Option<usize>) -> Self {
+        let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
+        let topics = match topic_count {
+            None => testbed.create_topics(&prefix).await,
+            Some(count) => {
+                let names = (0..count).map(|number| format!("{prefix}.type{number}"));
+                testbed.create_named_topics(names.collect(), 1).await
+            }
+        };
+        Self {
+            testbed,
+            slot: format!("turn_{prefix}"),
+            topics,
+            prefix,
+        }
+    }
+
+    pub fn relay_spec<'t>(&'t self, database: &'t str, goal: Goal) -> RelaySpec<'t> {
+        RelaySpec {
+            testbed: self.testbed,
+            database,
+            slot: &self.slot,
+            prefix: &self.prefix,
+            goal,
+            format: Format::Text,
+        }
+    }
+
+    pub async fn clean_up(self) {
+        self.testbed.drop_slot(&self.slot).await;
+        self.topics.delete().await;
+        let worker_topics = format!("{}-", self.prefix);
+        topic::delete_with_prefix(&self.testbed.kafka.address(), &worker_topics).await;
+    }
+}
