@@ -62,10 +62,11 @@ vectors: ## compares with java.util.regex and the Java Kafka client on random in
 	dev/install
 	dev/vectors $(SEED)
 
-chaos: ## injects faults under load and checks that no event is lost: SEED=n (or 1..20) MINUTES=m BROKERS=1|3 GAPS=1 SOURCE=poll|cosmos
+chaos: ## injects faults under load and checks that no event is lost: SEED=n (or 1..20) MINUTES=m BROKERS=1|3 GAPS=1 EXACTLY_ONCE=1 SOURCE=poll|cosmos
 	dev/install
 	@SEED="$(SEED)" MINUTES="$(MINUTES)" BROKERS="$(BROKERS)" GAPS="$(GAPS)" BREAK="$(BREAK)" SOURCE="$(SOURCE)" \
-		EVENTS="$(EVENTS)" KILLS="$(KILLS)" TABLE="$(TABLE)" INSTANCES="$(INSTANCES)" POOLER="$(POOLER)" dev/chaos
+		EVENTS="$(EVENTS)" KILLS="$(KILLS)" TABLE="$(TABLE)" INSTANCES="$(INSTANCES)" POOLER="$(POOLER)" \
+		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/chaos
 
 gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
 	dev/install

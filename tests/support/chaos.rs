@@ -1,5 +1,6 @@
 //! The parts that chaos tests share: fault schedules, connection faults and a supervisor.
 
+pub mod brokers;
 pub mod connections;
 pub mod lanes;
 pub mod supervisor;
@@ -19,6 +20,11 @@ pub fn setting<T: FromStr>(name: &str) -> Option<T> {
     let text = text.filter(|text| !text.is_empty())?;
     let value = text.parse();
     Some(value.unwrap_or_else(|_| panic!("{text} is not a valid value for {name}")))
+}
+
+/// Returns whether `dev/chaos` asks for exactly-once delivery.
+pub fn is_exactly_once() -> bool {
+    setting::<u8>("EXACTLY_ONCE").is_some_and(|value| value != 0)
 }
 
 /// Returns a random duration from a range of milliseconds.

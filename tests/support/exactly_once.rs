@@ -7,6 +7,13 @@ use super::outboxd::Setup;
 pub const READY_MESSAGE: &str = "Delivering exactly once";
 /// The text that is logged on a fallback.
 pub const FALLBACK_MESSAGE: &str = "delivered at least once";
+/// The failpoints that each Kafka transaction passes, in order.
+pub const COMMIT_FAILPOINTS: [&str; 4] = [
+    "before-position",
+    "before-commit",
+    "during-commit",
+    "after-commit",
+];
 
 /// Requests exactly-once delivery. The transactional ID and the position topic contain the name of
 /// the database, so that tests on the shared broker do not fence each other.

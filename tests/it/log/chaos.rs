@@ -5,7 +5,8 @@
 //! `make chaos SEED=n MINUTES=m` starts a longer run. `BROKERS=3` injects leader changes instead.
 //! `BREAK=confirm-on-enqueue` makes outboxd violate the rule under test. `GAPS=1` also removes
 //! events from the stream, which outboxd must report along with a command that replays them.
-//! `GAPS=only` injects one gap of each kind and no other faults.
+//! `GAPS=only` injects one gap of each kind and no other faults. `EXACTLY_ONCE=1` runs two replicas
+//! that use transactions, adds takeovers and coordinator faults, and tolerates no duplicate.
 
 mod outcome;
 mod sampler;
@@ -19,11 +20,14 @@ use self::outcome::{Deliveries, Outcome};
 use self::sampler::Sampler;
 use self::schedule::{Fault, GAP_KINDS};
 use self::testbed::Testbed;
-use crate::support::chaos::lanes::{Faults, run_lanes};
-use crate::support::chaos::setting;
+use crate::support::WAIT_TIMEOUT;
+use crate::support::chaos::brokers::Brokers;
+use crate::support::chaos::lanes::{Faults, alternate, run_lanes};
+use crate::support::chaos::supervisor::Supervisor;
+use crate::support::chaos::{is_exactly_once, setting};
 use crate::support::second_slot::SecondSlot;
+use crate::support::topic::isolation;
 use crate::support::workload::{self, Workload};
-use crate::support::{WAIT_TIMEOUT, topic};
 
 /// A run is inconclusive if fewer faults than this took effect.
 const MIN_EFFECTIVE_FAULTS: usize = 10;
@@ -36,6 +40,7 @@ struct ChaosRun {
     minutes: f64,
     brokers: usize,
     gaps: GapMode,
+    is_exactly_once: bool,
     /// A failpoint that makes outboxd violate a rule.
     failpoint: Option<String>,
 }
@@ -55,17 +60,14 @@ impl ChaosRun {
         Self {
             seed: setting("SEED").unwrap_or(seed),
             minutes: setting("MINUTES").unwrap_or(minutes),
-            brokers: match setting::<usize>("BROKERS") {
-                Some(3) => 3,
-                None | Some(1) => 1,
-                Some(other) => panic!("BROKERS must be 1 or 3, not {other}"),
-            },
+            brokers: Brokers::configured_count(),
             gaps: match setting::<String>("GAPS").as_deref() {
                 None => GapMode::Never,
                 Some("1") => GapMode::Mixed,
                 Some("only") => GapMode::Only,
                 Some(other) => panic!("GAPS must be 1 or only, not {other}"),
             },
+            is_exactly_once: is_exactly_once(),
             failpoint: setting("BREAK"),
         }
     }
@@ -73,7 +75,7 @@ impl ChaosRun {
     async fn run(&self) -> Outcome {
         println!("to reproduce: {self}");
         let mut random = fastrand::Rng::with_seed(self.seed);
-        let (testbed, mut database) = Testbed::start(self.brokers, self.failpoint.as_deref()).await;
+        let (testbed, mut database) = Testbed::start(self).await;
         let testbed = Arc::new(testbed);
         let second_slot = SecondSlot::create(&database).await;
         let writers = match self.gaps {
@@ -105,7 +107,7 @@ impl ChaosRun {
                 .await
                 .expect("missing events should be replayed");
         }
-        let records = topic::read_all(&database.services.kafka, &testbed.topic);
+        let records = isolation::read_committed(&database.services.kafka, &testbed.topic);
         let mut samples = sampler.stop().await;
         let log = second_slot.read(&database).await;
         let (events, wal_events) = (written.len(), log.events().count());
@@ -114,11 +116,18 @@ impl ChaosRun {
             sent.without_replayed(written),
             sent.log_without_replayed(log),
         );
+        let full_log: Vec<String> = testbed.replicas().map(Supervisor::log).collect();
         let testbed = Arc::into_inner(testbed).expect("all lanes should have finished");
         let moved = testbed.moved_lsns.into_inner().expect("mutex poisoned");
         samples.retain(|sample| !moved.contains(&sample.confirmed));
-        let full_log = testbed.supervisor.log();
-        let (exit_code, exit_counts) = testbed.supervisor.stop().await;
+        let (mut exit_code, mut exit_counts) = testbed.supervisor.stop().await;
+        if let Some(second) = testbed.second_replica {
+            let (code, counts) = second.stop().await;
+            exit_code = exit_code.max(code);
+            for (status, count) in counts {
+                *exit_counts.entry(status).or_default() += count;
+            }
+        }
         Outcome {
             chaos_run: self.clone(),
             faults,
@@ -138,7 +147,7 @@ impl ChaosRun {
             catch_up_time,
             exit_counts,
             exit_code,
-            log: full_log,
+            log: full_log.join("--- log of the second replica\n"),
         }
     }
 
@@ -154,6 +163,13 @@ impl ChaosRun {
         let relay = schedule::relay_lane(random.fork(), self.brokers);
         let mut services = |gaps| schedule::service_lane(random.fork(), self.brokers, gaps);
         match self.gaps {
+            GapMode::Never if self.is_exactly_once => {
+                let services = services(false);
+                vec![
+                    alternate(schedule::transaction_lane(random.fork()), relay),
+                    alternate(schedule::coordinator_lane(random.fork()), services),
+                ]
+            }
             GapMode::Never => vec![Box::new(relay), Box::new(services(false))],
             GapMode::Mixed => vec![Box::new(relay), Box::new(services(true))],
             GapMode::Only => vec![Box::new(schedule::gap_sequence(random.fork()))],
@@ -167,6 +183,9 @@ impl std::fmt::Display for ChaosRun {
         write!(f, "make chaos SEED={} MINUTES={}", self.seed, self.minutes)?;
         if self.brokers > 1 {
             write!(f, " BROKERS={}", self.brokers)?;
+        }
+        if self.is_exactly_once {
+            write!(f, " EXACTLY_ONCE=1")?;
         }
         match self.gaps {
             GapMode::Never => {}
@@ -208,6 +227,7 @@ async fn stream_gaps_are_reported_as_missing_events() {
         minutes: 0.5,
         brokers: 1,
         gaps: GapMode::Only,
+        is_exactly_once: false,
         failpoint: None,
     })
     .await;
@@ -221,6 +241,7 @@ async fn sampler_detects_confirmation_before_acknowledgement() {
         minutes: 0.2,
         brokers: 1,
         gaps: GapMode::Never,
+        is_exactly_once: false,
         failpoint: Some("confirm-on-enqueue".to_owned()),
     };
     let outcome = chaos_run.run().await;

@@ -6,7 +6,7 @@
 //!
 //! `make chaos SOURCE=poll SEED=n MINUTES=m` starts a longer run in each instance mode, which also
 //! has the takeovers that last 30 s. With `BREAK=confirm-on-enqueue`, outboxd marks rows too early,
-//! and the run must fail.
+//! and the run must fail. `EXACTLY_ONCE=1` adds coordinator faults and tolerates no duplicate.
 
 mod application;
 mod faults;
@@ -25,9 +25,11 @@ use self::application::Application;
 use self::table::Shape;
 use self::testbed::{Deployment, TAKEOVER_TIME, Testbed};
 use self::verdict::Verdict;
+use crate::support::chaos::brokers::{Brokers, CoordinatorFault};
 use crate::support::chaos::lanes::{FaultTarget, InjectedFaults, run_lanes};
-use crate::support::chaos::setting;
-use crate::support::topic;
+use crate::support::chaos::{is_exactly_once, setting};
+use crate::support::exactly_once;
+use crate::support::topic::isolation;
 
 /// A run is inconclusive if fewer faults than this took effect.
 const MIN_EFFECTIVE_FAULTS: usize = 12;
@@ -68,11 +70,16 @@ impl ChaosRun {
         let mut testbed = Arc::into_inner(testbed).expect("all lanes should have finished");
         let exits = testbed.stop_instances().await;
         let rows = table::read_rows(&database.client).await;
-        let records = topic::read_all(&database.services.kafka, &testbed.topic);
+        let records = isolation::read_committed(&database.services.kafka, &testbed.topic);
         let verdict = Verdict::new(&rows, &records);
 
         violations.extend(verdict.violations(self.deployment.mode != "any"));
         violations.extend(exits.violations);
+        if self.deployment.is_exactly_once {
+            violations.extend(exactly_once::find_fallback(&exits.logs));
+            let duplicates = verdict.duplicates;
+            violations.extend((duplicates > 0).then(|| format!("{duplicates} duplicates")));
+        }
         let mut pool_summary = String::new();
         if let Some(pool) = testbed.pool.take() {
             let leaks = pool.finish().await;
@@ -139,7 +146,12 @@ impl ChaosRun {
         }
         let required = ["migration"]
             .into_iter()
-            .chain(deployment.is_pooled.then_some("PgBouncer"));
+            .chain(deployment.is_pooled.then_some("PgBouncer"))
+            .chain(
+                deployment
+                    .is_exactly_once
+                    .then_some(CoordinatorFault::RESTARTED),
+            );
         let missing = required.filter(|kind| !faults.has_effective(kind));
         violations.extend(missing.map(|kind| format!("no {kind} fault took effect")));
         (faults, violations)
@@ -153,6 +165,8 @@ impl std::fmt::Display for ChaosRun {
             mode,
             shape,
             is_pooled,
+            brokers,
+            is_exactly_once,
             failpoint,
         } = &self.deployment;
         write!(
@@ -162,6 +176,12 @@ impl std::fmt::Display for ChaosRun {
             u8::from(*is_pooled),
             self.seed
         )?;
+        if *brokers > 1 {
+            write!(f, " BROKERS={brokers}")?;
+        }
+        if *is_exactly_once {
+            write!(f, " EXACTLY_ONCE=1")?;
+        }
         if let Some(minutes) = self.minutes {
             write!(f, " MINUTES={minutes}")?;
         }
@@ -197,6 +217,8 @@ async fn status_table_survives_late_commits_kills_and_faults() {
                 mode: mode.to_owned(),
                 shape: setting("TABLE").unwrap_or(shape),
                 is_pooled: setting::<u8>("POOLER").map_or(is_pooled, |pooler| pooler != 0),
+                brokers: Brokers::configured_count(),
+                is_exactly_once: is_exactly_once(),
                 failpoint: setting("BREAK"),
             },
         };

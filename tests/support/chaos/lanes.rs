@@ -68,6 +68,14 @@ impl<F> Iterator for Lane<F> {
     }
 }
 
+/// Merges two lanes whose faults must not overlap, taking from each in turn.
+pub fn alternate<F: Send + 'static>(
+    first: impl Iterator<Item = (Duration, F)> + Send + 'static,
+    second: impl Iterator<Item = (Duration, F)> + Send + 'static,
+) -> Faults<F> {
+    Box::new(first.zip(second).flat_map(<[_; 2]>::from))
+}
+
 /// The stop condition shared by all lanes.
 struct Schedule {
     deadline: Instant,

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use super::schedule::FROZEN_UNTIL_REPLACED;
 use super::{ChaosRun, GapMode};
+use crate::support::chaos::brokers::CoordinatorFault;
 use crate::support::chaos::lanes::InjectedFaults;
-use crate::support::missing_events;
 use crate::support::second_slot::CommitLog;
 use crate::support::topic::Record;
 use crate::support::workload::Anomalies;
+use crate::support::{exactly_once, missing_events};
 
 /// The records in the topic, split by how they were delivered.
 pub struct Deliveries {
@@ -66,7 +68,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns the violations found. Duplicates are allowed.
+    /// Returns the violations found. Duplicates are allowed unless delivery is exactly once.
     pub fn violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         for (oracle, verdict) in [
@@ -82,6 +84,9 @@ impl Outcome {
                     violations.push(format!("{count} events {problem} ({oracle} oracle)"));
                 }
             }
+        }
+        if self.chaos_run.is_exactly_once {
+            violations.extend(self.exactly_once_violations());
         }
         if self.premature_samples > 0 {
             violations.push(format!(
@@ -109,6 +114,17 @@ impl Outcome {
                 self.events, self.wal_events
             ));
         }
+        violations
+    }
+
+    fn exactly_once_violations(&self) -> Vec<String> {
+        let mut violations = Vec::from_iter(exactly_once::find_fallback(&self.log));
+        if self.sequence_verdict.duplicates > 0 {
+            violations.push(format!("{} duplicates", self.sequence_verdict.duplicates));
+        }
+        let required = [FROZEN_UNTIL_REPLACED, CoordinatorFault::RESTARTED].into_iter();
+        let missing = required.filter(|kind| !self.faults.has_effective(kind));
+        violations.extend(missing.map(|kind| format!("no '{kind}' fault took effect")));
         violations
     }
 

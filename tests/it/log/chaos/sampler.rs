@@ -35,6 +35,8 @@ impl Sampler {
         let stop = Arc::new(AtomicBool::new(false));
         let consumer = ClientConfig::new()
             .set("bootstrap.servers", &database.services.kafka)
+            // The markers of a transaction reach its partitions after the commit has succeeded.
+            .set("isolation.level", "read_uncommitted")
             .create()
             .expect("failed to create the Kafka consumer");
         let worker = Worker {

@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
+use crate::support::chaos::brokers::CoordinatorFault;
 use crate::support::chaos::connections::{Disruption, Endpoint};
 use crate::support::chaos::lanes::{FaultGenerator, Lane};
 use crate::support::chaos::milliseconds;
+use crate::support::exactly_once::COMMIT_FAILPOINTS;
+
+/// The label of [`Fault::FreezeUntilReplaced`].
+pub const FROZEN_UNTIL_REPLACED: &str = "outboxd frozen until replaced";
 
 /// A fault to inject, with its duration where applicable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +20,8 @@ pub enum Fault {
     Stop,
     /// outboxd is suspended (SIGSTOP).
     Suspend(Duration),
+    /// The active replica is suspended until this long after the other one has taken over.
+    FreezeUntilReplaced(Duration),
     /// outboxd crashes at the failpoint after passing it the given number of times.
     Crash(&'static str, u32),
     /// The connections to an endpoint are disrupted.
@@ -26,9 +33,12 @@ pub enum Fault {
     /// The server and all its backends are suspended.
     ServerSuspend(Duration),
     /// A broker is killed or stopped cleanly, then restarted.
-    BrokerRestart { kill: bool },
+    BrokerRestart {
+        kill: bool,
+    },
     /// A broker is suspended.
     BrokerSuspend(Duration),
+    Coordinator(CoordinatorFault),
     /// The topic's size limit is temporarily lowered, and a large event is written.
     LimitLowered,
     /// outboxd's role temporarily loses `LOGIN`, and its sessions are terminated.
@@ -62,6 +72,7 @@ impl Fault {
             Self::Kill => "outboxd killed".to_owned(),
             Self::Stop => "outboxd stopped and restarted".to_owned(),
             Self::Suspend(_) => "outboxd suspended".to_owned(),
+            Self::FreezeUntilReplaced(_) => FROZEN_UNTIL_REPLACED.to_owned(),
             Self::Crash(failpoint, _) => format!("outboxd crashed {}", failpoint.replace('-', " ")),
             Self::Connections(endpoint, mode) => mode.label(*endpoint),
             Self::TerminateWalsender => "walsender terminated".to_owned(),
@@ -70,6 +81,7 @@ impl Fault {
             Self::BrokerRestart { kill: true } => "broker killed and restarted".to_owned(),
             Self::BrokerRestart { kill: false } => "broker restarted".to_owned(),
             Self::BrokerSuspend(_) => "broker suspended".to_owned(),
+            Self::Coordinator(fault) => fault.label(),
             Self::LimitLowered => "topic limit lowered and raised".to_owned(),
             Self::LoginRevoked(_) => "login revoked and granted".to_owned(),
             Self::PublicationAltered(_) => "publication altered".to_owned(),
@@ -108,6 +120,37 @@ pub fn service_lane(random: fastrand::Rng, brokers: usize, gaps: bool) -> Lane<F
         ),
     };
     Lane::new(random, generator, kinds, Duration::from_millis(3000))
+}
+
+/// Creates a lane of the faults in outboxd that are specific to exactly-once delivery. It starts
+/// with a takeover, so that even a short run has one.
+pub fn transaction_lane(mut random: fastrand::Rng) -> impl Iterator<Item = (Duration, Fault)> {
+    let takeover = (milliseconds(&mut random, 1000..3000), freeze(&mut random));
+    let (kinds, max_delay) = (COMMIT_FAILPOINTS.len() + 3, Duration::from_millis(1500));
+    std::iter::once(takeover).chain(Lane::new(random, transaction_fault, kinds, max_delay))
+}
+
+pub fn coordinator_lane(random: fastrand::Rng) -> Lane<Fault> {
+    let generator: FaultGenerator<Fault> =
+        |random, kind| Fault::Coordinator(CoordinatorFault::generate(random, kind));
+    Lane::new(
+        random,
+        generator,
+        CoordinatorFault::KINDS,
+        Duration::from_millis(3000),
+    )
+}
+
+fn transaction_fault(random: &mut fastrand::Rng, kind: usize) -> Fault {
+    match kind {
+        0 | 1 => freeze(random),
+        2 => Fault::Crash("after-fence", 0),
+        _ => Fault::Crash(COMMIT_FAILPOINTS[kind - 3], random.u32(..20)),
+    }
+}
+
+fn freeze(random: &mut fastrand::Rng) -> Fault {
+    Fault::FreezeUntilReplaced(milliseconds(random, 0..2000))
 }
 
 /// Returns one gap of each kind, in quick succession.

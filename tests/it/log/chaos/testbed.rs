@@ -1,23 +1,25 @@
 //! Dedicated PostgreSQL and Kafka servers for a chaos run, and fault injection for them.
 
 mod gaps;
+mod replicas;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::Mutex;
 
+use super::ChaosRun;
 use super::schedule::Fault;
+use crate::support::chaos::brokers::Brokers;
 use crate::support::chaos::connections::{Endpoint, disrupt_connections};
 use crate::support::chaos::lanes::FaultTarget;
 use crate::support::chaos::supervisor::Supervisor;
 use crate::support::chaos::{Effect, wait_for_effect};
-use crate::support::cluster::DedicatedCluster;
 use crate::support::database::{self, TestDatabase};
 use crate::support::outboxd::Setup;
-use crate::support::proxy::{Fault as LinkFault, Framing, Proxy};
-use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
-use crate::support::topic;
+use crate::support::proxy::{Fault as LinkFault, Proxy};
+use crate::support::services::{DedicatedPostgres, Services};
 use crate::support::workload::mixed;
+use crate::support::{exactly_once, topic};
 
 pub const PARTITIONS: i32 = 3;
 
@@ -25,11 +27,10 @@ pub const PARTITIONS: i32 = 3;
 const SERVER_SETTINGS: [&str; 1] = ["wal_sender_timeout=5s"];
 /// The default `max.message.bytes` of a topic.
 const DEFAULT_MAX_MESSAGE_BYTES: &str = "1048588";
-/// The reason for skipping a fault that would terminate outboxd.
-const GAP_IN_PROGRESS: &str = "outboxd must keep running to detect a gap";
 
 pub struct Testbed {
     pub supervisor: Supervisor,
+    pub second_replica: Option<Supervisor>,
     pub topic: String,
     slot: String,
     role: String,
@@ -47,22 +48,11 @@ pub struct Testbed {
     postgres: DedicatedPostgres,
 }
 
-enum Brokers {
-    Single(DedicatedKafka, Proxy),
-    Cluster(DedicatedCluster),
-}
-
 impl Testbed {
     /// Starts the servers and outboxd.
-    pub async fn start(brokers: usize, failpoint: Option<&str>) -> (Self, TestDatabase) {
+    pub async fn start(run: &ChaosRun) -> (Self, TestDatabase) {
         let postgres = DedicatedPostgres::start_with(&SERVER_SETTINGS);
-        let brokers = match brokers {
-            1 => {
-                let proxy = Proxy::new(Framing::Kafka).await;
-                Brokers::Single(DedicatedKafka::start_behind_proxy(&proxy), proxy)
-            }
-            _ => Brokers::Cluster(tokio::task::block_in_place(DedicatedCluster::start)),
-        };
+        let brokers = Brokers::start(run.brokers).await;
         let services = Services {
             pg_port: postgres.port(),
             pg_ca: postgres.certificates_dir().join("ca.pem"),
@@ -70,8 +60,7 @@ impl Testbed {
         };
         let database = TestDatabase::with_outbox(services).await;
         let topic = format!("{}.load.events", database.name);
-        let replicas = brokers.count();
-        topic::create_replicated(&database.services.kafka, &topic, PARTITIONS, replicas).await;
+        brokers.create_topic(&topic, PARTITIONS).await;
         let (name, role) = (database.name.clone(), format!("{}_relay", database.name));
         database
             .execute(&format!(
@@ -81,21 +70,27 @@ impl Testbed {
             ))
             .await;
         let database_proxy = Proxy::with_postgres_target(postgres.port()).await;
-        let mut setup = Setup::new(&database);
-        setup.set("database.user", &role);
-        setup.set("database.password", "pw");
-        setup.use_database_proxy(&database_proxy);
-        if let Brokers::Single(_, proxy) = &brokers {
-            setup.use_kafka_proxy(proxy);
-        }
-        // Position headers distinguish streamed records from replayed ones, which have none.
-        setup.set("outboxd.position.headers", "true");
-        let setup = setup.with_bootstrap_override();
+        let new_setup = || {
+            let mut setup = Setup::new(&database);
+            setup.set("database.user", &role);
+            setup.set("database.password", "pw");
+            setup.use_database_proxy(&database_proxy);
+            brokers.use_proxy(&mut setup);
+            // Position headers distinguish streamed records from replayed ones, which have none.
+            setup.set("outboxd.position.headers", "true");
+            if run.is_exactly_once {
+                exactly_once::enable(&mut setup, &database);
+            }
+            setup.with_bootstrap_override()
+        };
+        let setup = new_setup();
         // Create the slot first: outboxd does not deliver events committed before the slot exists.
         assert_eq!(setup.start().await.stop().await, 0);
-        let permanent_failpoint = failpoint.map(|failpoint| format!("{failpoint}=return"));
+        let failpoint = run.failpoint.as_ref().map(|name| format!("{name}=return"));
+        let supervise = |setup| Supervisor::start(setup, failpoint.clone());
         let testbed = Self {
-            supervisor: Supervisor::start(setup, permanent_failpoint),
+            supervisor: supervise(setup),
+            second_replica: run.is_exactly_once.then(|| supervise(new_setup())),
             topic,
             slot: name,
             role,
@@ -113,97 +108,22 @@ impl Testbed {
     /// Clears all connection faults.
     pub fn clear_faults(&self) {
         self.database_proxy.set_fault(LinkFault::None);
-        if let Brokers::Single(_, proxy) = &self.brokers {
-            proxy.set_fault(LinkFault::None);
-        }
-    }
-
-    async fn terminate_outboxd(&self, signal: &str, expected: &str) -> Effect {
-        let _guard = self.restart_lock.try_lock().map_err(|_| GAP_IN_PROGRESS)?;
-        self.supervisor.terminate(signal, expected).await
-    }
-
-    async fn crash_at(&self, failpoint: &str, passes: u32) -> Effect {
-        let _guard = self.restart_lock.try_lock().map_err(|_| GAP_IN_PROGRESS)?;
-        self.supervisor
-            .set_next_failpoint(&format!("{failpoint}={passes}*off->return"));
-        self.supervisor.signal("TERM");
-        wait_for_effect("outboxd did not exit", || {
-            self.supervisor.has_next_started()
-        })
-        .await?;
-        let before = self.supervisor.exit_count();
-        let exited = wait_for_effect("outboxd did not reach the failpoint", || {
-            self.supervisor.exit_count() > before
-        })
-        .await;
-        if let Err(reason) = exited {
-            // Restart outboxd so that the failpoint does not trigger later.
-            self.supervisor.signal("TERM");
-            wait_for_effect("outboxd did not exit", || {
-                self.supervisor.exit_count() > before
-            })
-            .await?;
-            return Err(reason);
-        }
-        let status = self
-            .supervisor
-            .last_exit_status()
-            .map(|status| status.to_string());
-        match status {
-            Some(status) if status.starts_with("signal: 6") => Ok(format!("after {passes} passes")),
-            status => Err(format!("unexpected exit status: {status:?}")),
-        }
-    }
-
-    async fn restart_broker(&self, kill: bool) -> Effect {
-        let cluster = match &self.brokers {
-            Brokers::Single(kafka, _) => {
-                tokio::task::block_in_place(|| {
-                    kafka.stop(kill);
-                    kafka.restart();
-                });
-                return Ok("the broker restarted".to_owned());
-            }
-            Brokers::Cluster(cluster) => cluster,
-        };
-        let old = cluster.wait_for_leader(&self.topic, 0).await;
-        tokio::task::block_in_place(|| cluster.broker(old).stop(kill));
-        let new = cluster.wait_for_new_leader(old, &self.topic, 0).await;
-        tokio::task::block_in_place(|| cluster.broker(old).restart());
-        Ok(format!("leadership moved from broker {old} to {new}"))
-    }
-
-    async fn suspend_broker(&self, duration: Duration) -> Effect {
-        let cluster = match &self.brokers {
-            Brokers::Single(kafka, _) => {
-                tokio::task::block_in_place(|| kafka.suspend());
-                tokio::time::sleep(duration).await;
-                kafka.resume();
-                return Ok(format!("for {duration:.1?}"));
-            }
-            Brokers::Cluster(cluster) => cluster,
-        };
-        let old = cluster.wait_for_leader(&self.topic, 0).await;
-        tokio::task::block_in_place(|| cluster.broker(old).suspend());
-        let suspended_at = Instant::now();
-        let new = cluster.wait_for_new_leader(old, &self.topic, 0).await;
-        tokio::time::sleep(duration.saturating_sub(suspended_at.elapsed())).await;
-        cluster.broker(old).resume();
-        Ok(format!("leadership moved from broker {old} to {new}"))
+        self.brokers.set_link_fault(LinkFault::None);
     }
 
     async fn lower_size_limit(&self) -> Effect {
         let kafka = self.brokers.addresses();
-        let before = self.supervisor.log().len();
+        let rejections = || -> usize {
+            let logs = self.replicas().map(Supervisor::log);
+            logs.map(|log| log.matches("in-flight records was rejected").count())
+                .sum()
+        };
+        let before = rejections();
         topic::set_config(&kafka, &self.topic, "max.message.bytes", "5000").await;
         let mut session = self.session().await;
         // The seed does not matter, because the event ID is always unique.
         let written = mixed::insert_large_event(&mut session, &mut fastrand::Rng::new()).await;
-        let rejected = wait_for_effect("no record was rejected", || {
-            self.supervisor.log()[before..].contains("in-flight records was rejected")
-        })
-        .await;
+        let rejected = wait_for_effect("no record was rejected", || rejections() > before).await;
         topic::set_config(
             &kafka,
             &self.topic,
@@ -275,19 +195,20 @@ impl FaultTarget for Testbed {
             Fault::Kill => self.terminate_outboxd("KILL", "signal: 9").await,
             Fault::Stop => self.terminate_outboxd("TERM", "exit status: 0").await,
             Fault::Suspend(duration) => {
-                self.supervisor.signal("STOP");
+                let (active, _) = self.active_and_standby();
+                active.signal("STOP");
                 tokio::time::sleep(duration).await;
-                self.supervisor.signal("CONT");
+                active.signal("CONT");
                 Ok(format!("for {duration:.1?}"))
             }
             Fault::Crash(failpoint, passes) => self.crash_at(failpoint, passes).await,
-            Fault::Connections(endpoint, mode) => match (endpoint, &self.brokers) {
-                (Endpoint::Kafka, Brokers::Single(_, proxy)) => {
-                    disrupt_connections(proxy, mode).await
-                }
-                (Endpoint::Kafka, Brokers::Cluster(_)) => Err("no proxy is configured".to_owned()),
-                (Endpoint::Database, _) => disrupt_connections(&self.database_proxy, mode).await,
-            },
+            Fault::FreezeUntilReplaced(delay) => self.freeze_until_replaced(delay).await,
+            Fault::Connections(Endpoint::Kafka, mode) => {
+                self.brokers.disrupt_connections(mode).await
+            }
+            Fault::Connections(Endpoint::Database, mode) => {
+                disrupt_connections(&self.database_proxy, mode).await
+            }
             Fault::TerminateWalsender => {
                 let sql = "SELECT count(pg_terminate_backend(active_pid)) FROM pg_replication_slots WHERE slot_name = $1 AND active";
                 self.count_affected(sql, &self.slot, "walsender").await
@@ -305,28 +226,15 @@ impl FaultTarget for Testbed {
                 self.postgres.resume();
                 Ok(format!("for {duration:.1?}"))
             }
-            Fault::BrokerRestart { kill } => self.restart_broker(kill).await,
-            Fault::BrokerSuspend(duration) => self.suspend_broker(duration).await,
+            Fault::BrokerRestart { kill } => self.brokers.restart_leader(&self.topic, kill).await,
+            Fault::BrokerSuspend(duration) => {
+                self.brokers.suspend_leader(&self.topic, duration).await
+            }
+            Fault::Coordinator(fault) => self.brokers.disrupt_coordinator(fault).await,
             Fault::LimitLowered => self.lower_size_limit().await,
             Fault::LoginRevoked(duration) => self.revoke_login(duration).await,
             Fault::PublicationAltered(duration) => self.alter_publication(duration).await,
             Fault::Gap(gap) => self.inject_gap(gap).await,
-        }
-    }
-}
-
-impl Brokers {
-    fn addresses(&self) -> String {
-        match self {
-            Self::Single(kafka, _) => kafka.address(),
-            Self::Cluster(cluster) => cluster.bootstrap_servers(),
-        }
-    }
-
-    fn count(&self) -> i32 {
-        match self {
-            Self::Single(..) => 1,
-            Self::Cluster(_) => 3,
         }
     }
 }

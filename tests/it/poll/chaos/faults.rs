@@ -9,8 +9,9 @@ use fastrand::Rng;
 use super::migrations::{MIGRATIONS, Migration, SWAPS};
 use super::pool::{POOL_FAULTS, PoolFault};
 use super::testbed::{Deployment, INSTANCES};
+use crate::support::chaos::brokers::CoordinatorFault;
 use crate::support::chaos::connections::{Disruption, Endpoint};
-use crate::support::chaos::lanes::{FaultGenerator, Faults, Lane};
+use crate::support::chaos::lanes::{FaultGenerator, Faults, Lane, alternate};
 use crate::support::chaos::milliseconds;
 
 /// A fault to inject. An instance number selects the first instance from that one on that is
@@ -35,8 +36,9 @@ pub enum Fault {
     DatabaseConnections(usize, Disruption),
     /// The Kafka connections of all instances are disrupted.
     KafkaConnections(Disruption),
-    /// The broker is suspended, so that rows stay in flight and a backlog builds up.
+    /// A broker is suspended, so that rows stay in flight and a backlog builds up.
     BrokerSuspend(Duration),
+    Coordinator(CoordinatorFault),
     /// The topic's size limit is temporarily lowered, so that large rows block their keys.
     LimitLowered(Duration),
     /// The server is stopped in the given mode and restarted.
@@ -59,6 +61,7 @@ impl Fault {
             Self::DatabaseConnections(_, mode) => mode.label(Endpoint::Database),
             Self::KafkaConnections(mode) => mode.label(Endpoint::Kafka),
             Self::BrokerSuspend(_) => "broker suspended".to_owned(),
+            Self::Coordinator(fault) => fault.label(),
             Self::LimitLowered(_) => "topic limit lowered and raised".to_owned(),
             Self::ServerRestart(mode) => format!("server restarted ({mode})"),
             Self::Migration(migration) => format!("migration: {}", migration.label()),
@@ -129,7 +132,7 @@ pub fn short_lanes(random: &mut Rng, deployment: &Deployment) -> Vec<Faults<Faul
                 2500,
             ),
         },
-        service_lane(random, SERVICE_FAULTS.len()),
+        service_lane(random, deployment, SERVICE_FAULTS.len()),
         migration_lane(random, MIGRATIONS.len()),
     ];
     lanes.extend(deployment.is_pooled.then(|| pool_lane(random)));
@@ -151,7 +154,7 @@ pub fn takeovers(random: &mut Rng, deployment: &Deployment) -> Vec<Fault> {
 /// table, which would free the keys of a frozen instance without the timeout, nor disrupt Kafka
 /// connections, whose own timeouts are longer.
 pub fn takeover_lanes(random: &mut Rng, deployment: &Deployment) -> Vec<Faults<Fault>> {
-    let broker_lane = service_lane(random, BROKER_FAULTS);
+    let broker_lane = service_lane(random, deployment, BROKER_FAULTS);
     let mut lanes = vec![
         broker_lane,
         migration_lane(random, MIGRATIONS.len() - SWAPS),
@@ -160,13 +163,23 @@ pub fn takeover_lanes(random: &mut Rng, deployment: &Deployment) -> Vec<Faults<F
     lanes
 }
 
-fn service_lane(random: &mut Rng, kinds: usize) -> Faults<Fault> {
-    lane(
+fn service_lane(random: &mut Rng, deployment: &Deployment, kinds: usize) -> Faults<Fault> {
+    let services = lane(
         random,
         |random, kind| SERVICE_FAULTS[kind](random),
         kinds,
         4000,
-    )
+    );
+    if !deployment.is_exactly_once {
+        return services;
+    }
+    let coordinator = lane(
+        random,
+        |random, kind| Fault::Coordinator(CoordinatorFault::generate(random, kind)),
+        CoordinatorFault::KINDS,
+        4000,
+    );
+    alternate(coordinator, services)
 }
 
 fn migration_lane(random: &mut Rng, kinds: usize) -> Faults<Fault> {

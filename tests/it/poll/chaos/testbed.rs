@@ -11,14 +11,15 @@ use super::faults::Fault;
 use super::pool::Pool;
 use super::table::{self, Shape};
 use crate::support::chaos::Effect;
+use crate::support::chaos::brokers::Brokers;
 use crate::support::chaos::connections::disrupt_connections;
 use crate::support::chaos::lanes::FaultTarget;
 use crate::support::chaos::supervisor::Supervisor;
 use crate::support::database::{TestDatabase, connect_with_retry};
 use crate::support::outboxd::Setup;
-use crate::support::proxy::{Direction, Fault as LinkFault, Framing, Proxy};
-use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
-use crate::support::{eventually, topic};
+use crate::support::proxy::{Direction, Fault as LinkFault, Proxy};
+use crate::support::services::{DedicatedPostgres, Services};
+use crate::support::{eventually, exactly_once, topic};
 
 pub const INSTANCES: usize = 3;
 const PASSWORD: &str = "pw";
@@ -38,6 +39,8 @@ pub struct Deployment {
     pub shape: Shape,
     /// Whether they share a pool of PgBouncer in transaction mode.
     pub is_pooled: bool,
+    pub brokers: usize,
+    pub is_exactly_once: bool,
     /// A failpoint that makes outboxd violate a rule.
     pub failpoint: Option<String>,
 }
@@ -54,8 +57,7 @@ pub struct Testbed {
     database: String,
     shape: Shape,
     instances: Vec<Instance>,
-    kafka_proxy: Proxy,
-    kafka: DedicatedKafka,
+    brokers: Brokers,
     postgres: DedicatedPostgres,
 }
 
@@ -79,12 +81,11 @@ impl Testbed {
     /// Starts the servers and instances.
     pub async fn start(deployment: &Deployment) -> (Self, TestDatabase) {
         let postgres = DedicatedPostgres::start();
-        let kafka_proxy = Proxy::new(Framing::Kafka).await;
-        let kafka = DedicatedKafka::start_behind_proxy(&kafka_proxy);
+        let brokers = Brokers::start(deployment.brokers).await;
         let database = TestDatabase::empty(Services {
             pg_port: postgres.port(),
             pg_ca: postgres.certificates_dir().join("ca.pem"),
-            kafka: kafka.address(),
+            kafka: brokers.addresses(),
         })
         .await;
         database.execute(&deployment.shape.schema()).await;
@@ -94,11 +95,13 @@ impl Testbed {
             database: database.name.clone(),
             shape: deployment.shape,
             instances: Vec::new(),
-            kafka_proxy,
-            kafka,
+            brokers,
             postgres,
         };
-        topic::create(&testbed.kafka.address(), &testbed.topic, PARTITIONS).await;
+        testbed
+            .brokers
+            .create_topic(&testbed.topic, PARTITIONS)
+            .await;
         testbed.set_size_limit(DEFAULT_MAX_MESSAGE_BYTES).await;
         for index in 0..INSTANCES {
             let role = format!("relay_{}", if deployment.is_pooled { 0 } else { index });
@@ -108,7 +111,7 @@ impl Testbed {
             }
             let database_proxy = Proxy::with_postgres_target(testbed.client_port()).await;
             setup.use_database_proxy(&database_proxy);
-            setup.use_kafka_proxy(&testbed.kafka_proxy);
+            testbed.brokers.use_proxy(&mut setup);
             let failpoint = deployment
                 .failpoint
                 .as_ref()
@@ -159,11 +162,11 @@ impl Testbed {
     async fn freeze_until_replaced(&self, index: usize) -> Effect {
         let supervisor = &self.publisher(index).supervisor;
         // The instance then has records to send and rows to mark when it wakes up.
-        self.kafka_proxy
-            .set_fault(LinkFault::Stalled(Direction::Both));
+        self.brokers
+            .set_link_fault(LinkFault::Stalled(Direction::Both));
         sleep(Duration::from_secs(1)).await;
         supervisor.signal("STOP");
-        self.kafka_proxy.set_fault(LinkFault::None);
+        self.brokers.set_link_fault(LinkFault::None);
         let effect = self.wait_for_takeover().await;
         supervisor.signal("CONT");
         effect
@@ -213,7 +216,7 @@ impl Testbed {
     }
 
     async fn set_size_limit(&self, bytes: usize) {
-        let (kafka, bytes) = (self.kafka.address(), bytes.to_string());
+        let (kafka, bytes) = (self.brokers.addresses(), bytes.to_string());
         let settings = [("max.message.bytes", &*bytes), ARRIVAL_TIMESTAMPS];
         topic::set_configs(&kafka, &self.topic, &settings).await;
     }
@@ -256,13 +259,11 @@ impl FaultTarget for Testbed {
             Fault::DatabaseConnections(index, mode) => {
                 disrupt_connections(&self.publisher(index).database_proxy, mode).await
             }
-            Fault::KafkaConnections(mode) => disrupt_connections(&self.kafka_proxy, mode).await,
+            Fault::KafkaConnections(mode) => self.brokers.disrupt_connections(mode).await,
             Fault::BrokerSuspend(duration) => {
-                block_in_place(|| self.kafka.suspend());
-                sleep(duration).await;
-                self.kafka.resume();
-                Ok(format!("for {duration:.1?}"))
+                self.brokers.suspend_leader(&self.topic, duration).await
             }
+            Fault::Coordinator(fault) => self.brokers.disrupt_coordinator(fault).await,
             Fault::LimitLowered(duration) => self.lower_size_limit(duration).await,
             Fault::ServerRestart(mode) => {
                 block_in_place(|| {
@@ -310,6 +311,9 @@ fn set_up_role(database: &TestDatabase, role: &str, deployment: &Deployment) -> 
     setup.set("outboxd.poll.instances", &deployment.mode);
     if deployment.has_leases() {
         setup.set("outboxd.poll.lease.table", "public.outboxd_leases");
+    }
+    if deployment.is_exactly_once {
+        exactly_once::enable(&mut setup, database);
     }
     // No notification announces that a scheduled row has become due.
     setup.set("outboxd.poll.interval.ms", "500");

@@ -92,7 +92,7 @@ const ANOMALIES: [(Anomaly, &str); 6] = [
 #[derive(Default)]
 pub struct Verdict {
     deliverable: usize,
-    duplicates: usize,
+    pub duplicates: usize,
     /// The ids of the events that have each anomaly.
     anomalies: BTreeMap<Anomaly, Vec<String>>,
 }
