@@ -1,8 +1,8 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos gaps fuzz lint bench micro image image-test install-test release
+.PHONY: help build demo test unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-large gaps fuzz lint bench micro image image-test install-test release
 
 help: ## lists these targets
-	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
+	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
 build: ## builds target/release/outboxd
 	dev/install build
@@ -67,6 +67,13 @@ chaos: ## injects faults under load and checks that no event is lost: SEED=n (or
 	@SEED="$(SEED)" MINUTES="$(MINUTES)" BROKERS="$(BROKERS)" GAPS="$(GAPS)" BREAK="$(BREAK)" SOURCE="$(SOURCE)" \
 		EVENTS="$(EVENTS)" KILLS="$(KILLS)" TABLE="$(TABLE)" INSTANCES="$(INSTANCES)" POOLER="$(POOLER)" \
 		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/chaos
+
+exactly-once-kills: ## kills two replicas KILLS=200 times for each source, with and without exactly-once delivery, and counts duplicates; SEED=n repeats a run
+	@OUTBOXD_TEST_KILLS=$(or $(KILLS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::kills:: --show-output
+
+exactly-once-large: build ## kills a release build halfway through an INSERT and a COPY of ROWS=1000000 rows, and checks for duplicates and the limit of 64 MiB
+	@OUTBOXD_TEST_ROWS=$(or $(ROWS),1000000) OUTBOXD_TEST_RELEASE_BINARY="$(CURDIR)/target/release/outboxd" \
+	  dev/it exactly_once::large:: --show-output --jobs 1
 
 gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
 	dev/install

@@ -3,6 +3,8 @@
 mod failover;
 mod fixture;
 mod isolation;
+mod kills;
+mod large;
 mod poison;
 mod polling;
 mod position;
