@@ -113,6 +113,7 @@ fn expand_placeholder(
         Some(Placeholder::Ambiguous(diagnostic)) => {
             report.warning(&origin, key, diagnostic.message, diagnostic.remedy);
         }
+        Some(Placeholder::Unresolved(_)) if !options::is_essential(key, origin.layer()) => {}
         Some(Placeholder::Unresolved(diagnostic)) => {
             report.problem(&origin, key, diagnostic.message, diagnostic.remedy);
             entry.mark_invalid();
