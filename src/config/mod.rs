@@ -422,6 +422,11 @@ impl Common {
         }
     }
 
+    /// Returns how long the transaction of a killed instance can hide records from readers.
+    pub(crate) fn open_transaction_time(&self) -> Duration {
+        self.transactions().map_or(Duration::ZERO, |it| it.timeout)
+    }
+
     /// Returns a one-line description of the sink and its topics.
     pub(crate) fn destination(&self) -> String {
         let topics = self.transforms.describe_topics(&self.router.route);

@@ -61,12 +61,23 @@ pub(super) async fn find<O>(
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,
 ) -> OffsetLookup<O> {
+    find_except(config, |_| false, matches_source, parse).await
+}
+
+/// Like [`find`], but returns the latest offset in a topic that is not `is_ignored`. Compaction may
+/// have removed it.
+pub(super) async fn find_except<O>(
+    config: &Common,
+    is_ignored: fn(&[u8]) -> bool,
+    matches_source: impl Fn(&Value) -> bool,
+    parse: impl FnOnce(&Value) -> Option<O>,
+) -> OffsetLookup<O> {
     let offsets = match &config.offsets {
         OffsetStore::Elsewhere(store) => {
             Err(format!("reading offsets from {store} is not supported"))
         }
         OffsetStore::File(path) => read_file(path),
-        OffsetStore::Topic(topic) => read_topic(config, topic).await,
+        OffsetStore::Topic(topic) => read_topic(config, topic, is_ignored).await,
     };
     let offsets = match offsets {
         Ok(offsets) => offsets,
@@ -86,11 +97,16 @@ pub(super) async fn find<O>(
 
 type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
 
-async fn read_topic(config: &Common, topic: &str) -> Result<StoredOffsets, String> {
+async fn read_topic(
+    config: &Common,
+    topic: &str,
+    is_ignored: fn(&[u8]) -> bool,
+) -> Result<StoredOffsets, String> {
     let SinkOptions::Kafka(kafka) = &config.sink else {
         return Err("reading offsets from a topic requires a Kafka sink".to_owned());
     };
-    match sink::last_values(kafka, topic, READ_TIMEOUT).await {
+    let timeout = READ_TIMEOUT + config.open_transaction_time();
+    match sink::last_values_except(kafka, topic, timeout, is_ignored).await {
         Ok(Some(values)) => Ok(values),
         Ok(None) => Err(format!(
             "topic {topic} does not exist; use --worker to specify the worker file that sets offset.storage.topic"

@@ -9,6 +9,7 @@ use super::retention::{Changes, find_doubt};
 use crate::config::{AnyConfig, Config};
 use crate::model::{Lsn, RelationId, Xid, quantity, scale_interval};
 use crate::relay::audit::{Assumptions, Audit, MissingEvent, id_column};
+use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::RelayError;
 use crate::relay::event::ids::IdHash;
 use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope};
@@ -308,6 +309,8 @@ async fn was_read_by_debezium(config: &Config, gap: &Gap) -> bool {
     let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;
     };
-    let offset = offsets::find(config, |_| true, DebeziumOffset::parse).await;
+    // outboxd's own position also passes the events that nobody delivered.
+    let offset =
+        offsets::find_except(config, is_own_position, |_| true, DebeziumOffset::parse).await;
     matches!(offset, OffsetLookup::There(offset) if !offset.is_behind(Lsn::new(position)))
 }

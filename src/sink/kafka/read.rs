@@ -164,23 +164,33 @@ pub async fn last_values(
     topic: &str,
     timeout: Duration,
 ) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
-    let latest_values = HashMap::new();
+    last_values_except(options, topic, timeout, |_| false).await
+}
+
+/// Like [`last_values`], as if the records whose values are `is_ignored` had not been written.
+pub(crate) async fn last_values_except(
+    options: &KafkaOptions,
+    topic: &str,
+    timeout: Duration,
+    is_ignored: fn(&[u8]) -> bool,
+) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
     let full_range = TimeWindow::default();
     let task = read_topic(
         options,
         topic,
         full_range,
         timeout,
-        latest_values,
-        |latest_values, record| {
+        (HashMap::new(), is_ignored),
+        |(latest_values, is_ignored), record| {
             let key = record.key().unwrap_or_default().to_vec();
             match record.value() {
+                Some(value) if is_ignored(value) => None,
                 Some(value) => latest_values.insert(key, value.to_vec()),
                 None => latest_values.remove(&key),
             };
             ControlFlow::Continue(())
         },
     );
-    let (latest_values, extent) = task.await?;
+    let ((latest_values, _), extent) = task.await?;
     Ok(extent.map(|_| latest_values))
 }

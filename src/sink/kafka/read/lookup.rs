@@ -21,6 +21,8 @@ use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The time after which a wait for an open transaction is logged.
+const OPEN_TRANSACTION_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) type KafkaConsumer = BaseConsumer<QuietContext>;
 
@@ -174,15 +176,21 @@ impl Operation<'_> {
 
     /// Waits until no open transaction hides a record before these end offsets.
     fn wait_until_visible(&self, ends: &BTreeMap<Partition, i64>) -> Result<(), ReadError> {
+        let mut notice_at = Some(Instant::now() + OPEN_TRANSACTION_NOTICE_DELAY);
         self.retry(|_| {
             let queries = ends.keys().map(|partition| (partition, Offset::End));
             let stable = self.list_offsets(&self.consumers.committed, queries)?;
             match ends.iter().find(|(at, end)| stable.get(*at) < Some(*end)) {
                 None => Ok(()),
-                Some(((topic, partition), _)) => Err(ReadError::OpenTransaction {
-                    topic: topic.clone(),
-                    partition: *partition,
-                }),
+                Some(((topic, partition), _)) => {
+                    if notice_at.take_if(|at| *at <= Instant::now()).is_some() {
+                        tracing::info!("Waiting for an open transaction in topic {topic} to end.");
+                    }
+                    Err(ReadError::OpenTransaction {
+                        topic: topic.clone(),
+                        partition: *partition,
+                    })
+                }
             }
         })
     }
