@@ -104,7 +104,12 @@ pub(super) async fn check_connector(config: &AnyConfig) -> Vec<Finding> {
         RelayMode::Log(config) => config.cleanup_after,
         RelayMode::Cdc(_) | RelayMode::Poll(_) => None,
     };
-    check_with_sink(config, cleanup_after, Box::pin(database)).await
+    let (mut findings, guarantee) = tokio::join!(
+        check_with_sink(config, cleanup_after, Box::pin(database)),
+        Box::pin(findings::check_exactly_once(config.mode()))
+    );
+    findings.extend(guarantee.findings);
+    findings
 }
 
 /// Runs the `database` check concurrently with the broker check and merges their findings.

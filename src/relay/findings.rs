@@ -4,11 +4,13 @@
 //! source or its relay loop.
 
 mod broker;
+mod exactly_once;
 mod read_permissions;
 mod registry;
 mod service_bus;
 
 pub use broker::{check_broker, topics};
+pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
 pub(crate) use read_permissions::check_read_permissions;
 pub(crate) use registry::check_registries;
 pub use service_bus::check_service_bus;

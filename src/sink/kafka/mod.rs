@@ -1,6 +1,7 @@
 //! The Kafka sink, which is the only module that depends on rdkafka.
 
 mod access;
+mod acls;
 mod auto_create;
 mod blocking;
 mod context;
@@ -40,7 +41,7 @@ pub use probe::KafkaProbe;
 pub use ranges::{SettingValidity, validate_setting};
 #[cfg(test)]
 pub(crate) use read::PartitionState;
-pub(crate) use read::{Compaction, Offsets, Span, TopicReader, TopicState};
+pub(crate) use read::{Compaction, Offsets, Span, TopicReader, TopicState, last_values_except};
 pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
 pub(crate) use transactions::{
     KafkaTransactions, PositionTopic, StoredValue, TransactionSetupError, probe_transactions,

@@ -2,9 +2,11 @@
 //!
 //! - `setup` fences earlier producers, and tells a refusal from a transient error.
 //! - `position_topic` reads, creates and tests the topic that stores the position.
+//! - `write_probe` tests the permission to write to it, for `outboxd check`.
 
 mod position_topic;
 mod setup;
+mod write_probe;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -3,6 +3,7 @@
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
+use crate::sink::kafka::acls;
 use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// An error that prevents reading topics to the end.
@@ -46,18 +47,8 @@ fn refusal(error: impl std::fmt::Display) -> BrokerError {
     }
 }
 
-/// Returns the command that allows the client to read these topics. The broker decides the name of
-/// an authenticated client, so that name is a placeholder.
+/// Returns the command that allows the client to read these topics.
 pub(super) fn grant_command(config: &ClientConfig, topics: &[String]) -> String {
-    let protocol = config.get("security.protocol");
-    let principal = match protocol.is_none_or(|name| name.eq_ignore_ascii_case("plaintext")) {
-        true => "ANONYMOUS",
-        false => "YOUR_PRINCIPAL",
-    };
-    format!(
-        "kafka-acls.sh --bootstrap-server {} --add --allow-principal User:{principal} --operation Read \
-         --operation Describe --operation DescribeConfigs --topic {}",
-        config.get("bootstrap.servers").unwrap_or_default(),
-        topics.join(" --topic ")
-    )
+    let operations = ["Read", "Describe", "DescribeConfigs"];
+    acls::grant_command(config, &operations, "topic", topics)
 }

@@ -10,7 +10,9 @@ use super::setup::{SETUP_TIMEOUT, TransactionSetupError};
 use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
 use crate::sink::KafkaOptions;
 use crate::sink::kafka::access::KafkaClientSettings;
+use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::errors::transaction_error_parts;
+use crate::sink::kafka::inspect::cancellable_metadata;
 use crate::sink::kafka::read::{ReadError, latest_value};
 
 /// The replication factor of a new topic, if there are enough brokers. It is Kafka Connect's.
@@ -52,6 +54,65 @@ impl PositionTopic {
             error => TransactionSetupError::Transient(format!("cannot read the position: {error}")),
         })
     }
+
+    /// Tests whether the topic can be created, without creating it.
+    pub(crate) async fn validate_creation(
+        &self,
+        kafka: &KafkaOptions,
+    ) -> Result<(), TransactionSetupError> {
+        self.create(kafka, true).await
+    }
+
+    async fn create(
+        &self,
+        kafka: &KafkaOptions,
+        is_dry_run: bool,
+    ) -> Result<(), TransactionSetupError> {
+        use RDKafkaErrorCode::*;
+        use TransactionSetupError::{Denied, Transient, Unsupported};
+        let (name, settings) = (&self.name, KafkaClientSettings::load(kafka));
+        let describe = |reason: &dyn std::fmt::Display| {
+            format!(
+                "topic {name}, which stores the position, does not exist and cannot be created ({reason}); \
+                 create it with cleanup.policy=compact"
+            )
+        };
+        if settings.tokens.is_some() {
+            // rdkafka's admin client never serves the token callback.
+            let reason = "outboxd cannot create topics with an access token";
+            return Err(Unsupported(describe(&reason)));
+        }
+        let listed = settings.clone();
+        let listing = run_blocking(move |is_cancelled| {
+            cancellable_metadata(&listed, SETUP_TIMEOUT, is_cancelled)
+        });
+        let (metadata, _) = listing.await?.map_err(|it| Transient(describe(&it)))?;
+        let brokers = metadata.brokers().len();
+        let factor = i32::try_from(brokers.clamp(1, REPLICATION_FACTOR)).unwrap_or(1);
+        let topic = NewTopic::new(name, 1, TopicReplication::Fixed(factor))
+            .set("cleanup.policy", "compact")
+            .set("segment.bytes", SEGMENT_BYTES);
+        let admin = settings.admin_client();
+        let admin = admin.map_err(|error| Transient(describe(&error)))?;
+        let options = AdminOptions::new()
+            .request_timeout(Some(SETUP_TIMEOUT))
+            .validate_only(is_dry_run);
+        let results = admin.create_topics(&[topic], &options).await;
+        let results = results.map_err(|error| Transient(describe(&error)))?;
+        let Some((_, code)) = results.into_iter().find_map(Result::err) else {
+            if !is_dry_run {
+                tracing::info!("Created topic {name}, which stores the position.");
+            }
+            return Ok(());
+        };
+        Err(match code {
+            TopicAlreadyExists => return Ok(()),
+            TopicAuthorizationFailed | ClusterAuthorizationFailed => Denied(describe(&code)),
+            PolicyViolation | InvalidConfig | InvalidTopic | InvalidRequest
+            | UnsupportedVersion => Unsupported(describe(&code)),
+            _ => Transient(describe(&code)),
+        })
+    }
 }
 
 impl KafkaTransactions {
@@ -64,7 +125,7 @@ impl KafkaTransactions {
         if let Some(stored) = topic.read(kafka).await? {
             return Ok(stored);
         }
-        self.create_topic(&topic.name).await?;
+        topic.create(kafka, false).await?;
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             match topic.read(kafka).await? {
@@ -76,51 +137,6 @@ impl KafkaTransactions {
             "topic {} was created, but the brokers do not list it yet",
             topic.name
         )))
-    }
-
-    async fn create_topic(&self, name: &str) -> Result<(), TransactionSetupError> {
-        use RDKafkaErrorCode::*;
-        use TransactionSetupError::{Denied, Transient, Unsupported};
-        let describe = |reason: &dyn std::fmt::Display| {
-            format!(
-                "topic {name}, which stores the position, does not exist and cannot be created ({reason}); \
-                 create it with cleanup.policy=compact"
-            )
-        };
-        if self.client_settings.tokens.is_some() {
-            // rdkafka's admin client never serves the token callback.
-            let reason = "outboxd cannot create topics with an access token";
-            return Err(Unsupported(describe(&reason)));
-        }
-        let brokers = self.repeat(
-            SETUP_TIMEOUT,
-            |_| true,
-            |producer| {
-                let metadata = producer.client().fetch_metadata(None, CALL_TIMEOUT * 5)?;
-                Ok(metadata.brokers().len())
-            },
-        );
-        let brokers = brokers.await?.map_err(|it| Transient(describe(&it)))?;
-        let factor = i32::try_from(brokers.clamp(1, REPLICATION_FACTOR)).unwrap_or(1);
-        let topic = NewTopic::new(name, 1, TopicReplication::Fixed(factor))
-            .set("cleanup.policy", "compact")
-            .set("segment.bytes", SEGMENT_BYTES);
-        let admin = self.client_settings.admin_client();
-        let admin = admin.map_err(|error| Transient(describe(&error)))?;
-        let options = AdminOptions::new().request_timeout(Some(SETUP_TIMEOUT));
-        let results = admin.create_topics(&[topic], &options).await;
-        let results = results.map_err(|error| Transient(describe(&error)))?;
-        let Some((_, code)) = results.into_iter().find_map(Result::err) else {
-            tracing::info!("Created topic {name}, which stores the position.");
-            return Ok(());
-        };
-        Err(match code {
-            TopicAlreadyExists => return Ok(()),
-            TopicAuthorizationFailed | ClusterAuthorizationFailed => Denied(describe(&code)),
-            PolicyViolation | InvalidConfig | InvalidTopic | InvalidRequest
-            | UnsupportedVersion => Unsupported(describe(&code)),
-            _ => Transient(describe(&code)),
-        })
     }
 
     /// Tests the permission to store a position, by committing the stored value again.
