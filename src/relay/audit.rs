@@ -5,10 +5,11 @@
 //! - `proof` defines when a record proves a row, and `ledger` applies that to many rows.
 //! - `rows` reads the tables, `search` the topics, and `pending` what is still to be delivered.
 //! - `verdict` and `compaction` judge the rows that have no record.
-//! - `find` and `trace` locate individual events.
+//! - `find` and `trace` locate individual events, and `latest` the most recent ones.
 
 mod compaction;
 mod find;
+mod latest;
 mod ledger;
 mod pending;
 pub(super) mod proof;
@@ -389,7 +390,8 @@ fn kafka_options(config: &Common) -> Result<&crate::sink::KafkaOptions, RelayErr
 }
 
 async fn open_topics(config: &Common) -> Result<TopicReader, RelayError> {
-    let reader = TopicReader::open(kafka_options(config)?, READ_TIMEOUT);
+    let timeout = READ_TIMEOUT + config.open_transaction_time();
+    let reader = TopicReader::open(kafka_options(config)?, timeout);
     reader.await.map_err(read_error)
 }
 

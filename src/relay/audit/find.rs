@@ -3,18 +3,17 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::proof::{Digest, Evidence, connector_name};
+use super::Audit;
+use super::latest::read_latest;
+use super::proof::Digest;
 use super::rows::{AuditedRow, Order, Output, for_each_row};
 use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
 use super::verdict::{Assumptions, Verdict};
-use super::{Audit, open_topics, read_error};
 use crate::config::{AnyConfig, Common};
 use crate::model::{TableName, canonical_uuid};
 use crate::relay::error::RelayError;
-use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::replay::{Replay, Selection};
-use crate::sink::{Span, TimeWindow};
 use crate::source::postgres::SourceError;
 
 /// The number of rows per table whose topics are searched for an event that has no row.
@@ -145,29 +144,7 @@ impl Whereabouts {
         topics: &[String],
         limit: usize,
     ) -> Result<Vec<Self>, RelayError> {
-        let span = Span::Time(TimeWindow {
-            last: i64::try_from(limit).ok(),
-            ..TimeWindow::default()
-        });
-        let spans = topics.iter().map(|topic| (topic.clone(), span.clone()));
-        let trace = Trace {
-            matches_all: true,
-            ..Trace::default()
-        };
-        let reader = open_topics(config).await?;
-        let state = (trace, connector_name(config));
-        let read = reader.read(spans.collect(), state, |(trace, connector), record| {
-            if let Some(evidence) =
-                Evidence::of_record(record, connector, &mut RecordDecoder::default())
-            {
-                trace.add(record, &evidence);
-            }
-            Continue(())
-        });
-        let ((Trace { mut records, .. }, _), _) = read.await.map_err(read_error)?;
-        records
-            .sort_by_key(|record| std::cmp::Reverse((record.place.timestamp, record.place.offset)));
-        records.truncate(limit);
+        let records = read_latest(config, topics, limit).await?;
         let mut events = Vec::new();
         assign_records(&mut events, &[], records);
         Ok(events)
