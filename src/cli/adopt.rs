@@ -16,6 +16,11 @@ use crate::config::{Common, OffsetStore, RelayMode, Source};
 use crate::relay::OffsetLookup;
 use crate::relay::findings::Finding;
 
+/// The description of a connector that does not deliver exactly once. Only the worker's settings,
+/// which may not be known, tell whether Debezium did.
+const GUARANTEE_ENDS: &str =
+    "at least once. If Debezium delivered exactly once, that guarantee ends.";
+
 /// `outboxd adopt`
 #[derive(Debug, Args)]
 pub(super) struct AdoptArgs {

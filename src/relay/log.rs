@@ -28,6 +28,7 @@ mod stream_wait;
 mod upstream;
 
 pub use adopt::Adoption;
+pub(crate) use adopt::{Handover, Rollback};
 pub(super) use connector::WalConnector;
 pub(super) use peek::peek_copy;
 pub use peek::{PeekedEvent, peek};

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{set_offset_command, stop_instructions};
+use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
 use crate::cli::{Exit, print_line, try_block_on};
 use crate::config::{FirstChange, OffsetStore, SqlServerConfig};
 use crate::relay::recovery_command::command;
@@ -49,7 +49,7 @@ fn format_summary(config: &SqlServerConfig, adoption: &ChangesAdoption) -> Strin
         _ => super::describe_duplicates(adoption.repeats),
     };
     format!(
-        "connector {}, database {} at {}\n\nDebezium's offset   {offset}\noutboxd's position  {stored_position}\nduplicates          {duplicates}\n",
+        "connector {}, database {} at {}\n\nDebezium's offset   {offset}\noutboxd's position  {stored_position}\nduplicates          {duplicates}\ndelivery            {GUARANTEE_ENDS}\n",
         config.name, adoption.database, adoption.server
     )
 }

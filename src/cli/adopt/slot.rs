@@ -2,27 +2,38 @@
 
 use serde_json::json;
 
-use super::{set_offset_command, stop_instructions};
+use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
 use crate::cli::{Exit, print_error, print_line, try_block_on};
-use crate::config::{Config, OffsetStore};
-use crate::model::Lsn;
+use crate::config::{Config, OffsetStore, RelayMode};
+use crate::model::{Lsn, Severity, quantity};
+use crate::relay::findings::{GuaranteeReport, Outlook, check_exactly_once};
 use crate::relay::recovery_command::command;
-use crate::relay::{Adoption, OffsetLookup};
+use crate::relay::{Adoption, Handover, Rollback};
 
 pub(super) fn adopt(config: &Config) -> Exit {
-    let adoption = match try_block_on(Adoption::inspect(config)) {
-        Ok(adoption) => adoption,
+    let inspect = async {
+        let guarantee = check_exactly_once(RelayMode::Log(config));
+        let (handover, guarantee) = tokio::join!(Handover::inspect(config), guarantee);
+        handover.map(|handover| (handover, guarantee))
+    };
+    let (handover, guarantee) = match try_block_on(Box::pin(inspect)) {
+        Ok(result) => result,
         Err(exit) => return exit,
     };
+    let adoption = &handover.adoption;
     if adoption.is_active() {
-        return print_error(&slot_in_use_message(config, &adoption), Exit::Preflight);
+        return print_error(&slot_in_use_message(config, adoption), Exit::Preflight);
     }
-    print_line(&format_summary(config, &adoption));
+    print_line(&format_summary(config, &handover, &guarantee));
     let exit = super::print_verdict(
-        &takeover_blockers(config, &adoption),
+        &takeover_blockers(config, adoption, &guarantee),
         "Never run both at the same time: a slot supports only one consumer.",
     );
-    print_line(&format_steps(config, adoption.confirmed()));
+    print_line(&format_steps(
+        config,
+        adoption.confirmed(),
+        &handover.rollback,
+    ));
     exit
 }
 
@@ -46,30 +57,53 @@ fn slot_in_use_message(config: &Config, adoption: &Adoption) -> String {
 }
 
 /// Summarises Debezium's offset, the slot's position and the expected duplicates.
-fn format_summary(config: &Config, adoption: &Adoption) -> String {
-    let source = &config.source;
+fn format_summary(config: &Config, handover: &Handover, guarantee: &GuaranteeReport) -> String {
+    let (source, adoption) = (&config.source, &handover.adoption);
     let offset = super::describe_offset(config, &adoption.offset, |offset| {
-        offset.processed.to_string()
+        match handover.is_own_position {
+            true => format!("{}, written by outboxd", offset.processed),
+            false => offset.processed.to_string(),
+        }
     });
     let slot = match (&adoption.slot, adoption.confirmed()) {
         (None, _) => "does not exist".to_owned(),
         (Some(_), None) => "has no position yet".to_owned(),
         (Some(_), Some(confirmed)) => format!("confirmed up to {confirmed}, inactive"),
     };
-    let duplicates = match (&adoption.offset, adoption.confirmed()) {
-        (OffsetLookup::There(offset), Some(confirmed)) if offset.is_behind(confirmed) => {
+    let duplicates = match (guarantee.outlook, handover.exactly_once_repeats) {
+        _ if handover.is_confirmed => {
             "none: the slot is past Debezium's offset, so outboxd or another consumer has advanced it".to_owned()
         }
+        (Outlook::ExactlyOnce, Some(count @ 1..)) => format!(
+            "{}; the offset does not tell how many rows of its COPY were delivered",
+            super::describe_duplicates(Some(count))
+        ),
+        (Outlook::ExactlyOnce, Some(0)) => super::describe_duplicates(Some(0)),
         _ => super::describe_duplicates(adoption.repeats),
     };
+    let delivery = match guarantee.outlook {
+        Outlook::ExactlyOnce => "exactly once".to_owned(),
+        Outlook::NotRequested => format!(
+            "{GUARANTEE_ENDS} To keep it, pass the worker's file with --worker or set exactly.once.support=required."
+        ),
+        Outlook::AtLeastOnce => format!("{GUARANTEE_ENDS} Run outboxd check for the reason."),
+        Outlook::Refused => "none, because exactly-once delivery is unavailable".to_owned(),
+        Outlook::Unknown => {
+            "may be only at least once. Run outboxd check for the reason.".to_owned()
+        }
+    };
     format!(
-        "connector {}, database {} at {}\n\nDebezium's offset  {offset}\nslot {:<13} {slot}\nduplicates         {duplicates}\n",
+        "connector {}, database {} at {}\n\nDebezium's offset  {offset}\nslot {:<13} {slot}\nduplicates         {duplicates}\ndelivery           {delivery}\n",
         config.name, source.database, adoption.server, source.slot
     )
 }
 
 /// Returns the reasons why taking over is unsafe.
-fn takeover_blockers(config: &Config, adoption: &Adoption) -> Vec<String> {
+fn takeover_blockers(
+    config: &Config,
+    adoption: &Adoption,
+    guarantee: &GuaranteeReport,
+) -> Vec<String> {
     let mut blockers = Vec::new();
     if adoption.slot.is_none() {
         blockers.push(format!(
@@ -78,17 +112,21 @@ fn takeover_blockers(config: &Config, adoption: &Adoption) -> Vec<String> {
             config.source.slot
         ));
     }
-    let (offset, obstacles) = (&adoption.offset, &adoption.obstacles);
+    let errors = guarantee
+        .findings
+        .iter()
+        .filter(|finding| finding.severity == Severity::Error);
+    let obstacles: Vec<_> = adoption.obstacles.iter().chain(errors).cloned().collect();
     blockers.extend(super::common_blockers(
-        offset,
+        &adoption.offset,
         |offset| offset.in_snapshot,
-        obstacles,
+        &obstacles,
     ));
     blockers
 }
 
 /// Returns the takeover and rollback instructions.
-fn format_steps(config: &Config, confirmed: Option<Lsn>) -> String {
+fn format_steps(config: &Config, confirmed: Option<Lsn>, plan: &Rollback) -> String {
     let [check, run, adopt] = ["check", "run", "adopt"].map(|name| command(config, name, ""));
     let takeover = format!("To take over\n  1. Keep Debezium stopped.\n  2. {check}\n  3. {run}\n");
     let name = &config.name;
@@ -98,12 +136,19 @@ fn format_steps(config: &Config, confirmed: Option<Lsn>) -> String {
             let offset = json!({
                 "lsn": lsn, "lsn_proc": lsn, "lsn_commit": lsn, "messageType": "COMMIT", "txId": 0, "ts_usec": 0
             });
+            let step = match plan.offset {
+                Some(_) => "Set Debezium's offset to outboxd's last committed position. A worker without \
+                            exactly-once support\n     would read an aborted position, and skip events."
+                    .to_owned(),
+                None => format!(
+                    "Set Debezium's offset to the slot's position (now {confirmed}). The old offset precedes the \
+                     oldest\n     WAL on the server, so Debezium would fail to start."
+                ),
+            };
             let partition = json!({"server": config.topic_prefix});
             format!(
-                "  3. Set Debezium's offset to the slot's position (now {confirmed}). The old offset precedes the \
-                 oldest\n     WAL on the server, so Debezium would fail to start.\n\n{}\n\n  \
-                 4. curl -X PUT http://CONNECT:8083/connectors/{name}/resume\n",
-                set_offset_command(name, &partition, &offset)
+                "  3. {step}\n\n{}\n\n  4. curl -X PUT http://CONNECT:8083/connectors/{name}/resume\n",
+                set_offset_command(name, &partition, plan.offset.as_ref().unwrap_or(&offset))
             )
         }
         (OffsetStore::Topic(_), None) => {
@@ -121,8 +166,17 @@ fn format_steps(config: &Config, confirmed: Option<Lsn>) -> String {
             )
         }
     };
+    let duplicates = match plan.repeats {
+        None => String::new(),
+        Some(0) => "\nDebezium will then send no event again.\n".to_owned(),
+        Some(count) => format!(
+            "\nDebezium will then send at most {} again. To avoid that, run outboxd until it has caught \
+             up, and stop it\nwith SIGTERM.\n",
+            quantity(count, "event", "events")
+        ),
+    };
     format!(
         "{takeover}\nTo roll back\n  1. Stop outboxd with SIGTERM so that it confirms the delivered events.\n  \
-         2. Run {adopt} again to get the final position.\n{rollback}"
+         2. Run {adopt} again to get the final position.\n{rollback}{duplicates}"
     )
 }

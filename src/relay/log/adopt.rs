@@ -1,15 +1,18 @@
 //! Inspects a Debezium connector's slot and offset before outboxd takes over.
 
-use std::ops::ControlFlow;
+mod overlap;
+
+use serde_json::Value;
 
 use super::findings;
 use super::findings::SlotUse;
-use super::peek::{PeekedEvent, peek};
+use super::peek::peek;
 use crate::config::Config;
 use crate::model::{Finding, Lsn, Severity};
 use crate::relay::error::RelayError;
-use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
+use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::postgres::{Database, SlotFacts};
+use overlap::{Overlap, StoredOffset};
 
 /// The state of a Debezium connector that outboxd is about to replace.
 pub struct Adoption {
@@ -27,36 +30,35 @@ pub struct Adoption {
     pub repeats: Option<u64>,
 }
 
+/// An [`Adoption`], with what exactly-once delivery changes about the switch in each direction.
+pub(crate) struct Handover {
+    pub(crate) adoption: Adoption,
+    /// Whether outboxd has written the offset, as its position for exactly-once delivery.
+    pub(crate) is_own_position: bool,
+    /// Whether the slot is past the offset.
+    pub(crate) is_confirmed: bool,
+    /// Like [`Adoption::repeats`], if outboxd resumes from the offset instead of the slot.
+    pub(crate) exactly_once_repeats: Option<u64>,
+    pub(crate) rollback: Rollback,
+}
+
+/// The position at which Debezium should resume.
+#[derive(Default)]
+pub(crate) struct Rollback {
+    /// The offset, if it is to be ahead of the slot.
+    pub(crate) offset: Option<Value>,
+    /// The maximum number of events that Debezium sends again. It is known only if outboxd has
+    /// stored its position.
+    pub(crate) repeats: Option<u64>,
+}
+
 impl Adoption {
     /// Reads the slot and Debezium's offset without changing anything.
     ///
     /// # Errors
     /// Fails if the database cannot be queried.
     pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
-        let database = Database::connect(&config.source).await?;
-        let facts = database.facts(&config.source).await?;
-        let all_findings = findings::check_database(&facts, config, SlotUse::Unknown);
-        let mut adoption = Self {
-            server: database.server().to_string(),
-            slot: facts.stream.slot,
-            offset: OffsetLookup::None,
-            obstacles: all_findings
-                .into_iter()
-                .filter(|finding| finding.severity == Severity::Error)
-                .collect(),
-            repeats: None,
-        };
-        if adoption.is_active() {
-            return Ok(adoption);
-        }
-        adoption.offset = offsets::find(config, |_| true, DebeziumOffset::parse).await;
-        if let OffsetLookup::There(offset) = adoption.offset
-            && adoption.confirmed().is_some()
-            && adoption.obstacles.is_empty()
-        {
-            adoption.repeats = Some(count_delivered(config, offset).await?);
-        }
-        Ok(adoption)
+        Ok(Handover::inspect(config).await?.adoption)
     }
 
     /// Returns whether a server process is reading the slot.
@@ -70,25 +72,68 @@ impl Adoption {
     }
 }
 
-/// Counts the events that Debezium has delivered and the slot still retains.
-///
-/// The count covers every transaction up to the last one that Debezium completed, plus the next
-/// transaction up to the last row that Debezium processed. Rows within a transaction are in WAL
-/// order, and transactions are in commit order.
-async fn count_delivered(config: &Config, offset: DebeziumOffset) -> Result<u64, RelayError> {
-    let last_commit = offset.commit.unwrap_or(Lsn::ZERO);
-    let mut count = 0;
-    let mut current_transaction = None;
-    let mut on_event = |event: PeekedEvent| {
-        if event.lsn >= last_commit && *current_transaction.get_or_insert(event.lsn) != event.lsn {
-            return ControlFlow::Break(());
+impl Handover {
+    /// Reads the slot and the stored offset without changing anything.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be queried.
+    pub(crate) async fn inspect(config: &Config) -> Result<Self, RelayError> {
+        let database = Database::connect(&config.source).await?;
+        let facts = database.facts(&config.source).await?;
+        let mut obstacles = findings::check_database(&facts, config, SlotUse::Unknown);
+        obstacles.retain(|finding| finding.severity == Severity::Error);
+        let mut handover = Self {
+            adoption: Adoption {
+                server: database.server().to_string(),
+                slot: facts.stream.slot,
+                offset: OffsetLookup::None,
+                obstacles,
+                repeats: None,
+            },
+            is_own_position: false,
+            is_confirmed: false,
+            exactly_once_repeats: None,
+            rollback: Rollback::default(),
+        };
+        if handover.adoption.is_active() {
+            return Ok(handover);
         }
-        if event.lsn >= last_commit && event.at > offset.processed {
-            return ControlFlow::Break(());
+        handover.adoption.offset = match offsets::find(config, |_| true, StoredOffset::parse).await
+        {
+            OffsetLookup::There(stored) => {
+                handover.compare(config, &stored).await?;
+                OffsetLookup::There(stored.offset)
+            }
+            OffsetLookup::None => OffsetLookup::None,
+            OffsetLookup::Unknown(reason) => OffsetLookup::Unknown(reason),
+        };
+        Ok(handover)
+    }
+
+    /// Compares the offset with the slot and the events that it retains.
+    async fn compare(&mut self, config: &Config, stored: &StoredOffset) -> Result<(), RelayError> {
+        self.is_own_position = stored.last_row.is_some();
+        let Some(confirmed) = self.adoption.confirmed() else {
+            return Ok(());
+        };
+        self.is_confirmed = stored.is_behind(confirmed);
+        if self.is_confirmed && self.is_own_position {
+            self.rollback.repeats = Some(0);
         }
-        count += 1;
-        ControlFlow::Continue(())
-    };
-    peek(config, &mut on_event).await?;
-    Ok(count)
+        if !self.adoption.obstacles.is_empty() {
+            return Ok(());
+        }
+        let mut overlap = Overlap::new(stored);
+        peek(config, &mut |event| overlap.add(event.lsn, event.at)).await?;
+        self.adoption.repeats = Some(overlap.delivered);
+        self.exactly_once_repeats = Some(overlap.exactly_once_repeats());
+        if self.is_own_position && !self.is_confirmed {
+            // Debezium resumes only from a row that the server sends again.
+            self.rollback = Rollback {
+                offset: (overlap.through_offset > 0).then(|| stored.debezium_fields.clone()),
+                repeats: Some(overlap.delivered - overlap.through_offset),
+            };
+        }
+        Ok(())
+    }
 }
