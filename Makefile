@@ -49,9 +49,9 @@ golden: ## compares output byte for byte with recordings of Debezium; CASE=name 
 	dev/install kafka registry 17
 	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: --nocapture
 
-cutover: ## tests switching from Debezium to outboxd and back under load, also with Avro, and prints the results
+cutover: ## tests switching from Debezium to outboxd and back under load, also with Avro and exactly once, and prints the results
 	dev/install converter registry 17
-	dev/with-services cargo test --features failpoints --test it -- log::cutover:: --nocapture
+	dev/with-services cargo test --features failpoints --test it -- log::cutover:: exactly_once::adopt:: --nocapture
 
 take-over: ## measures the delivery gap when a standby takes over from a stopped, killed or disconnected instance, ROUNDS=20 times each
 	dev/install

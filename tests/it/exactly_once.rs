@@ -1,6 +1,9 @@
 //! Tests of exactly-once delivery to Kafka, from the WAL and from polled tables.
 
+mod aborted;
+mod adopt;
 mod failover;
+mod fallback;
 mod fixture;
 mod isolation;
 mod kills;

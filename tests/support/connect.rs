@@ -24,6 +24,11 @@ impl ConnectWorker {
         Self::start_with(kafka, &["avro"])
     }
 
+    /// Starts a worker whose source connectors deliver exactly once.
+    pub fn start_exactly_once(kafka: &DedicatedKafka) -> Self {
+        Self::start_with(kafka, &["exactly-once"])
+    }
+
     fn start_with(kafka: &DedicatedKafka, arguments: &[&str]) -> Self {
         let dir = scratch_dir("connect");
         let start = ["start", dir.to_str().unwrap(), &kafka.address()];
@@ -93,6 +98,19 @@ impl ConnectWorker {
             "{method} {path}: {code}: {response}"
         );
         response
+    }
+
+    /// Sets the offset with the request that `outboxd adopt` has printed, and resumes the connector.
+    pub async fn roll_back(&self, adopt_output: &str) {
+        let (_, body) = adopt_output
+            .split_once("-d '")
+            .expect("the output should contain a request body");
+        let (body, _) = body
+            .split_once('\'')
+            .expect("the request body should have a closing quote");
+        self.connector_request("PATCH", "offsets", body).await;
+        self.connector_request("PUT", "resume", "").await;
+        self.wait_until_running().await;
     }
 
     /// Stops the connector, which keeps its offsets and releases its slot.

@@ -143,6 +143,18 @@ impl TestDatabase {
         }
     }
 
+    /// Waits until the slot no longer retains any WAL written before this call.
+    pub async fn wait_for_wal_release(&self) {
+        let now = self.wal_end().await;
+        eventually("the slot releases the old WAL", async || {
+            self.execute("CHECKPOINT").await;
+            let restart_lsn = self.slot_column("restart_lsn").await.unwrap();
+            let is_past = format!("SELECT ('{restart_lsn}'::pg_lsn > '{now}'::pg_lsn)::text");
+            (self.query_text(&is_past).await.as_deref() == Some("true")).then_some(())
+        })
+        .await;
+    }
+
     /// Inserts one event in its own transaction and returns its ID.
     pub async fn insert_event(&self, aggregate_id: &str, payload: &str) -> uuid::Uuid {
         let id = uuid::Uuid::new_v4();

@@ -52,34 +52,13 @@ impl Cutover {
         })
         .await
     }
-
-    /// Waits until the slot no longer retains any WAL written before this call.
-    async fn wait_for_wal_release(&self) {
-        let now = self.database.wal_end().await;
-        eventually("the slot releases the old WAL", async || {
-            self.database.execute("CHECKPOINT").await;
-            let restart_lsn = self.database.slot_column("restart_lsn").await.unwrap();
-            let is_past = format!("SELECT ('{restart_lsn}'::pg_lsn > '{now}'::pg_lsn)::text");
-            (self.database.query_text(&is_past).await.as_deref() == Some("true")).then_some(())
-        })
-        .await;
-    }
 }
 
 /// Moves Debezium's offset to the slot as `adopt` advises, and resumes the connector.
 async fn return_to_debezium(setup: &Setup, connect: &ConnectWorker) {
     let output = setup.run_command("adopt", &[]);
     output.assert_exit(0, &["the slot is past Debezium's offset"]);
-    let (_, body) = output
-        .stdout
-        .split_once("-d '")
-        .expect("the output should contain a request body");
-    let (body, _) = body
-        .split_once('\'')
-        .expect("the request body should have a closing quote");
-    connect.connector_request("PATCH", "offsets", body).await;
-    connect.connector_request("PUT", "resume", "").await;
-    connect.wait_until_running().await;
+    connect.roll_back(&output.stdout).await;
 }
 
 /// Asserts that `peek` output matches Debezium's records, partitions and order. Returns the count.
@@ -173,7 +152,7 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
         .wait_for_phase(i64::try_from(after_debezium.len()).unwrap())
         .await;
     // This makes Debezium's stored offset unusable.
-    cutover.wait_for_wal_release().await;
+    database.wait_for_wal_release().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     let after_outboxd = cutover.records();
     let ids: HashSet<String> = after_outboxd.iter().map(Record::id).collect();

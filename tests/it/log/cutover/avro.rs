@@ -79,7 +79,7 @@ async fn cutover_and_rollback_add_no_schema_version() {
     let mut outboxd = setup.start().await;
     cutover.wait_for_phase(delivered).await;
     assert_eq!(keys_and_values(send_samples(&cutover).await), from_debezium);
-    cutover.wait_for_wal_release().await;
+    cutover.database.wait_for_wal_release().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(registry.schemas(&database.name).await, schemas);
 

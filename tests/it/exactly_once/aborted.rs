@@ -1,0 +1,135 @@
+//! `audit`, `find`, gaps and cleanup on topics with aborted records and transaction markers.
+
+use outboxd::config::{self, Environment};
+use outboxd::relay::Whereabouts;
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, Producer};
+
+use super::fixture::{Outbox, Source};
+use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+use crate::support::topic::isolation::{self, Isolation};
+use crate::support::{WAIT_TIMEOUT, eventually, exactly_once, topic};
+
+const COMMITTED: usize = 5;
+
+async fn insert(outbox: &Outbox, key: &str, rows: usize) {
+    let sql = format!(
+        "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+         SELECT gen_random_uuid(), 'claim', '{key}', 'T', '{{}}' FROM generate_series(1, {rows})"
+    );
+    outbox.database.execute(&sql).await;
+}
+
+/// Delivers some events, each in its own transaction, and then has a crash abort the records of
+/// further rows with the key `aborted`. Returns the IDs in the aborted records.
+async fn abort_events(setup: &mut Setup, outbox: &Outbox, rows: usize) -> Vec<String> {
+    let (kafka, topic) = (outbox.kafka(), outbox.topic("claim"));
+    topic::create(kafka, &topic, 1).await;
+    let mut outboxd = setup.start().await;
+    for _ in 0..COMMITTED {
+        insert(outbox, "committed", 1).await;
+        outbox.wait_until_delivered().await;
+    }
+    assert_eq!(outboxd.stop().await, 0);
+    insert(outbox, "aborted", rows).await;
+    setup.environment = vec![("FAILPOINTS".to_owned(), "before-commit=return".to_owned())];
+    setup.spawn().wait_for_crash().await;
+    setup.environment.clear();
+    outbox.database.wait_until_slot_is_free().await;
+
+    // Otherwise the transaction would stay open until it times out.
+    let fence: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", kafka)
+        .set(
+            "transactional.id",
+            exactly_once::transactional_id(&outbox.database),
+        )
+        .create()
+        .unwrap();
+    fence.init_transactions(WAIT_TIMEOUT).unwrap();
+    assert_eq!(isolation::read_committed(kafka, &topic).len(), COMMITTED);
+    let written = isolation::read_visible(kafka, &topic, Isolation::ReadUncommitted);
+    let aborted: Vec<String> = written.iter().skip(COMMITTED).map(|it| it.id()).collect();
+    assert!(!aborted.is_empty());
+    aborted
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aborted_record_proves_nothing_to_audit_find_or_cleanup() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let mut setup = outbox.at_least_once_setup();
+    exactly_once::enable(&mut setup, &outbox.database);
+    let aborted = abort_events(&mut setup, &outbox, 30).await;
+    let audit = setup.run_command("audit", &["--all"]);
+    audit.assert_exit(0, &["delivered      5\n", "pending        30\n"]);
+
+    // The latest events precede the aborted records, and a marker follows each.
+    let brokers = [format!("bootstrap.servers={}", outbox.kafka())];
+    let file = setup.write_connector_file();
+    let loaded = config::load(&file, None, &brokers, &Environment::default()).unwrap();
+    let topics = [outbox.topic("claim")];
+    let latest = Whereabouts::latest(&loaded.config, &topics, 3)
+        .await
+        .unwrap();
+    let committed = isolation::read_committed(outbox.kafka(), &topics[0]);
+    let expected = committed.iter().rev().take(3).map(|record| record.id());
+    let found: Vec<String> = latest.into_iter().map(|event| event.id).collect();
+    assert_eq!(found, expected.collect::<Vec<_>>());
+
+    // The first aborted event is not sent again, so it has only its aborted record.
+    let withhold = "withhold-event=1*return->off".to_owned();
+    setup.environment = vec![("FAILPOINTS".to_owned(), withhold)];
+    let mut outboxd = setup.start().await;
+    outbox.wait_until_delivered().await;
+    assert_eq!(outboxd.stop().await, 0);
+    setup.environment.clear();
+    let audit = setup.run_command("audit", &["--all"]);
+    audit.assert_exit(
+        1,
+        &["delivered      34\n", "missing        1\n", &aborted[0]],
+    );
+    let find = setup.run_command("find", &[&aborted[0]]);
+    find.assert_exit(1, &["is not in any topic"]);
+
+    setup.set("outboxd.cleanup.after", "1 second");
+    let role = format!("{}_relay", outbox.database.name);
+    setup.use_role_from_setup(&outbox.database, &role, "pw");
+    let mut outboxd = setup.start().await;
+    insert(&outbox, "later", 1).await;
+    eventually("only the undelivered row remains", async || {
+        let sql = "SELECT string_agg(id::text, ' ') FROM outbox";
+        let ids = outbox.database.query_text(sql).await;
+        (ids.expect("a row") == aborted[0]).then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0);
+    assert_eq!(outboxd.warnings_except_timeouts(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gap_counts_events_with_only_aborted_records_as_missing() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let mut setup = outbox.setup();
+    abort_events(&mut setup, &outbox, 4).await;
+    let name = &outbox.database.name;
+    let consume = format!(
+        "SELECT count(*) FROM pg_logical_slot_get_binary_changes('{name}', NULL, NULL,
+         'proto_version', '1', 'publication_names', '{name}')"
+    );
+    outbox.database.execute(&consume).await;
+    // The position after this event must not pass for the offset of a Debezium that read the slot.
+    insert(&outbox, "later", 1).await;
+    let mut outboxd = setup.start().await;
+    let gap = wait_for_open_gap(&outboxd, "missing").await;
+    assert_eq!(gap.missing, 4, "{gap:?}");
+    outbox.wait_until_delivered().await;
+    let audit = setup.run_command("audit", &["--gap", &gap.id]);
+    audit.assert_exit(1, &["missing        4\n"]);
+    let audit = setup.run_command("audit", &["--gap", &gap.id, "--send"]);
+    audit.assert_exit(0, &[]);
+    wait_until_gaps_close(&outboxd).await;
+    outbox.assert_delivered_once("claim").await;
+    assert_eq!(outboxd.stop().await, 0);
+}

@@ -1,0 +1,216 @@
+//! What `check` and `run` do if the brokers refuse exactly-once delivery.
+
+use super::fixture::{Outbox, Source};
+use crate::support::exactly_once::{self, FALLBACK_MESSAGE, READY_MESSAGE, find_fallback};
+use crate::support::outboxd::{CommandOutput, Outboxd, Setup};
+use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::runbook::RunbookRunner;
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::{eventually, topic};
+
+const FALLBACK: &str = "outboxd.exactly.once.fallback";
+const PROVIDED: &str = "ok: Events will be delivered exactly once";
+const NOT_PROVIDED: &str = "warning: Events will be delivered at least once";
+
+/// Allows operations on resources, which denies all others that no other ACL allows.
+fn allow(kafka: &DedicatedKafka, principal: &str, operations: &str, resources: &str) {
+    let operations = operations.replace(' ', " --operation ");
+    let rule = format!("--add --allow-principal {principal} --operation {operations} {resources}");
+    kafka.run_tool("acls", &rule.split(' ').collect::<Vec<_>>());
+}
+
+/// Runs `check` until it prints this text, because ACLs take effect asynchronously.
+async fn wait_for_finding(setup: &Setup, text: &str) -> CommandOutput {
+    eventually(&format!("check prints {text}"), async || {
+        Some(setup.run_command("check", &[])).filter(|output| output.stdout.contains(text))
+    })
+    .await
+}
+
+/// Selects the transactional ID's group and the position's topic.
+fn select(setup: &mut Setup, group: &str, topic: &str) {
+    setup.worker = Some(format!(
+        "exactly.once.source.support=enabled\ngroup.id={group}\noffset.storage.topic={topic}\n"
+    ));
+}
+
+async fn deliver_event(outbox: &Outbox) {
+    let sql = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+               VALUES (gen_random_uuid(), 'claim', 'key', 'T', '{}')";
+    outbox.database.execute(sql).await;
+    outbox.wait_until_delivered().await;
+}
+
+async fn start(outbox: &Outbox, setup: &Setup) -> Outboxd {
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_log(outbox.source.active_message()).await;
+    deliver_event(outbox).await;
+    outboxd
+}
+
+/// Asserts that `run` delivers with a warning that gives the reason, unless it must refuse.
+async fn assert_falls_back(outbox: &Outbox, setup: &mut Setup, reason: &str) {
+    let mut outboxd = start(outbox, setup).await;
+    let warnings = outboxd.warnings_and_errors();
+    let is_fallback = |line: &String| line.contains(FALLBACK_MESSAGE) && line.contains(reason);
+    assert!(warnings.iter().any(is_fallback), "{}", outboxd.log());
+    assert!(!outboxd.log().contains(READY_MESSAGE));
+    assert_eq!(outboxd.metric("outboxd_exactly_once").await, Some(0.0));
+    assert_eq!(outboxd.stop().await, 0);
+
+    setup.set(FALLBACK, "none");
+    assert_refuses(setup, &[reason, "is none"]);
+    setup.connector.remove(FALLBACK);
+}
+
+fn assert_refuses(setup: &Setup, fragments: &[&str]) {
+    let (code, log) = setup.run_until_exit();
+    assert_eq!(code, 3, "{log}");
+    assert!(fragments.iter().all(|it| log.contains(it)), "{log}");
+}
+
+/// One test covers all cases, so that they share a broker.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
+    let kafka = DedicatedKafka::start_with(&[
+        "--prop",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--prop",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    let outbox = Outbox::create(Source::Wal, Services::shared().with_kafka(&kafka)).await;
+    let mut setup = outbox.at_least_once_setup();
+    for name in ["no-read", "no-write"] {
+        topic::create_with_config(outbox.kafka(), name, 1, &[("cleanup.policy", "compact")]).await;
+    }
+    // Create on the cluster would apply to every topic.
+    allow(&kafka, "User:*", "ClusterAction Alter", "--cluster");
+    let locked =
+        "--resource-pattern-type prefixed --topic locked --transactional-id locked --group outboxd";
+    allow(&kafka, "User:nobody", "All", locked);
+    allow(
+        &kafka,
+        "User:*",
+        "Write",
+        "--topic no-read --topic no-create",
+    );
+    allow(
+        &kafka,
+        "User:*",
+        "Read DescribeConfigs",
+        "--topic no-write --topic no-create",
+    );
+
+    for (topic, finding, reason) in [
+        (
+            "no-write",
+            "authorised to write to",
+            "authorised to write to",
+        ),
+        ("no-read", "authorised to read", "authorised to read"),
+        ("no-create", "authorised to create", "cannot be created"),
+    ] {
+        select(&mut setup, "open", topic);
+        let check = wait_for_finding(&setup, finding).await;
+        check.assert_exit(0, &[NOT_PROVIDED, &format!("--topic {topic}")]);
+        assert_falls_back(&outbox, &mut setup, reason).await;
+    }
+    assert_eq!(topic::count(outbox.kafka(), "no-write"), 0);
+
+    select(&mut setup, "locked", "locked.offsets");
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(
+        0,
+        &[
+            "Cannot tell whether events",
+            "locked-test-0-check",
+            NOT_PROVIDED,
+        ],
+    );
+    assert_falls_back(&outbox, &mut setup, "transactional ID locked-test-0;").await;
+    let adopt = setup.run_command("adopt", &[]);
+    adopt.assert_exit(0, &["that guarantee ends"]);
+
+    let commands = check.stdout.lines().filter(|line| line.contains(" locked"));
+    for (_, arguments) in commands.filter_map(|line| line.split_once("--bootstrap-server ")) {
+        kafka.run_tool("acls", &arguments.split(' ').skip(1).collect::<Vec<_>>());
+    }
+    wait_for_finding(&setup, PROVIDED).await;
+    assert!(!topic::exists(outbox.kafka(), "locked.offsets"));
+    let mut outboxd = start(&outbox, &setup).await;
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(0, &[PROVIDED, "has outboxd's position"]);
+    assert_eq!(find_fallback(&outboxd.log()), None);
+    outbox.assert_delivered_once("claim").await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    // With a stored position, a missing permission is no reason to fall back.
+    select(&mut setup, "locked-too", "locked.offsets");
+    assert_refuses(&setup, &["does not fall back", "runbook exactly-once"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_that_cannot_store_transactions_causes_a_fallback() {
+    const SETTING: &str = "transaction.state.log.replication.factor";
+    let kafka = DedicatedKafka::start_with(&["--prop", &format!("{SETTING}=3")]);
+    let outbox = Outbox::create(Source::Polling, Services::shared().with_kafka(&kafka)).await;
+    let mut setup = outbox.setup();
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(0, &[NOT_PROVIDED, SETTING]);
+    assert_falls_back(&outbox, &mut setup, SETTING).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreachable_broker_causes_no_fallback() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let proxy = Proxy::with_target(outbox.kafka(), Framing::Kafka).await;
+    proxy.set_fault(Fault::Cut);
+    let mut setup = outbox.setup();
+    setup.use_kafka_proxy(&proxy);
+    let mut outboxd = setup.spawn();
+    let check = setup.run_command("check", &[]);
+    assert!(
+        check.stdout.contains("Cannot tell whether events"),
+        "{check}"
+    );
+    outboxd
+        .wait_for_log("exactly-once delivery is interrupted")
+        .await;
+    proxy.set_fault(Fault::None);
+    outboxd.wait_for_log(READY_MESSAGE).await;
+    deliver_event(&outbox).await;
+    assert_eq!(find_fallback(&outboxd.log()), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_neither_fences_a_running_instance_nor_stores_anything() {
+    for source in [Source::Wal, Source::Polling] {
+        let outbox = Outbox::create(source, Services::shared()).await;
+        let mut setup = outbox.setup().with_bootstrap_override();
+        // The runbook's commands get only the file.
+        setup.arguments.clear();
+        setup.set("group.id", &outbox.database.name);
+        let mut outboxd = start(&outbox, &setup).await;
+        let positions = exactly_once::position_topic(&outbox.database);
+        let count = || topic::isolation::read_committed(outbox.kafka(), &positions).len();
+        let before = count();
+        let mut runbook = RunbookRunner::open("exactly-once", &outbox.database, &setup);
+        runbook.set_instance(&outboxd).await;
+        let check = runbook.run_next("outboxd check");
+        assert!(
+            check.contains(PROVIDED) && check.contains("has outboxd's position"),
+            "{check}"
+        );
+        assert!(runbook.run_next("/metrics").trim_end().ends_with(" 1"));
+        runbook.assert_finished();
+        assert_eq!(count(), before);
+        deliver_event(&outbox).await;
+        assert_eq!(outboxd.stop().await, 0);
+        let log = outboxd.log();
+        assert!(
+            !log.contains("transaction failed") && !log.contains("taken over"),
+            "{log}"
+        );
+        assert_eq!(log.matches(source.active_message()).count(), 1, "{log}");
+    }
+}
