@@ -130,6 +130,12 @@ impl Runbook {
         if reason.contains("is throttling this client") {
             return "throttling";
         }
+        if ["cannot deliver exactly once", "transactional ID"]
+            .iter()
+            .any(|it| reason.contains(it))
+        {
+            return "exactly-once";
+        }
         let topic_phrases = ["create the topic", "Write and Describe"];
         match topic_phrases.iter().any(|phrase| reason.contains(phrase)) {
             true => "topic-missing",
