@@ -9,12 +9,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use foldhash::HashSet;
-use openssl::sha::Sha256;
 use smallvec::SmallVec;
 
 use super::HeldRows;
-use crate::model::Relation;
-use crate::source::table::{FetchSize, InvalidRow, StoredRow};
+use crate::source::table::{FetchSize, StoredRow};
 use number_set::NumberSet;
 
 /// The end of a value in an encoded key. This byte never occurs in UTF-8.
@@ -132,30 +130,7 @@ impl PolledRow {
     pub const fn id(&self) -> &RowId {
         self.handle.id()
     }
-
-    /// Returns the digest of this row version. It is stored, so every release must compute the same.
-    pub(crate) fn digest(&self, table: &Relation) -> Result<RowDigest, InvalidRow> {
-        let mut hasher = Sha256::new();
-        hasher.update(&table.id.0.to_be_bytes());
-        hasher.update(&self.handle.version.to_be_bytes());
-        let mut add = |value: &str| {
-            hasher.update(value.as_bytes());
-            hasher.update(&[VALUE_TERMINATOR]);
-        };
-        self.id().values().for_each(|value| add(&value));
-        // NULLs are left out, so that a new column changes nothing.
-        for index in 0..table.columns.len() {
-            self.values.get(index)?.into_iter().for_each(&mut add);
-        }
-        Ok(RowDigest(
-            hasher.finish().first_chunk().copied().unwrap_or_default(),
-        ))
-    }
 }
-
-/// The identity of a row version, including its content. It holds across restarts and restores.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct RowDigest(pub(crate) [u8; 12]);
 
 /// A set of rows of one table.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource};
 use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
@@ -15,7 +15,7 @@ use super::{ConsumedRecord, Span, TopicState};
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
-use crate::sink::{BrokerError, KafkaOptions};
+use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
 
 /// A reader of any number of topics. Clones share its clients, and their reads take turns.
 #[derive(Clone)]
@@ -54,7 +54,13 @@ impl TopicReader {
         wait_for_token(&settings).await?;
         run_blocking(move |is_cancelled| {
             // This reports why a connection fails, where a consumer would only time out.
-            cancellable_metadata(&settings, timeout, is_cancelled)?;
+            let started_at = Instant::now();
+            let connect = || cancellable_metadata(&settings, timeout, is_cancelled);
+            connect().or_else(|error| match error.kind {
+                // One reset connection must not make an audit's result unknown.
+                BrokerErrorKind::Unreachable if started_at.elapsed() < timeout => connect(),
+                _ => Err(error),
+            })?;
             let admin = settings.tokens.is_none().then(|| settings.admin_client());
             Ok(Self(Arc::new(Clients {
                 admin: admin.and_then(Result::ok),
