@@ -34,12 +34,31 @@ pub(in crate::sink::kafka) async fn latest_value(
             timeout,
             is_cancelled,
         };
-        let outcome = search(&operation, topic, &key);
+        let outcome = search_until_stable(&operation, &topic, &key);
         // Closing a consumer takes a while, and delivery is waiting for the result.
         runtime.spawn_blocking(move || drop(consumers));
         outcome
     })
     .await
+}
+
+/// Searches until two results agree. A partition's new leader can briefly report an end that
+/// precedes the latest value, and the client does not say at which offset a read has ended.
+fn search_until_stable(
+    operation: &Operation<'_>,
+    topic: &str,
+    key: &[u8],
+) -> Result<Option<StoredValue>, ReadError> {
+    const MAX_SEARCHES: usize = 4;
+    let mut latest = search(operation, topic.to_owned(), key)?;
+    // A running instance changes the value all the time, but then any value will do.
+    for _ in 1..MAX_SEARCHES {
+        let previous = std::mem::replace(&mut latest, search(operation, topic.to_owned(), key)?);
+        if previous == latest {
+            break;
+        }
+    }
+    Ok(latest)
 }
 
 fn search(
