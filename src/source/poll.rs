@@ -6,6 +6,7 @@
 
 mod batch;
 mod cursor;
+mod digest;
 mod facts;
 pub(crate) mod findings;
 mod held;
@@ -20,11 +21,11 @@ mod status;
 mod transactions;
 
 pub use crate::model::KeySource;
-pub(crate) use batch::RowDigest;
 pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
 };
 pub use cursor::Cursor;
+pub(crate) use digest::RowDigest;
 pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
 pub(in crate::source) use held::{NullOrder, sorts_up_to};

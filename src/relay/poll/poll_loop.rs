@@ -188,7 +188,7 @@ impl PollLoop<'_, '_> {
             self.claim().await?;
         }
         if let Some(journal) = self.delivery.row_journal()
-            && self.tables.iter().all(PolledTable::has_nothing_to_read)
+            && self.tables.iter().all(PolledTable::has_read_every_row)
         {
             journal.on_caught_up();
         }

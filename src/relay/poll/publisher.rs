@@ -145,10 +145,21 @@ impl<'c> Publisher<'c> {
                 return Ok(());
             };
             (catalog, translator) = inspection;
-            if let Some(journal) = self.producer.current().and_then(|it| it.row_journal()) {
-                journal.retain(|table, row| self.tables.unmarked.rows(table).contains(row));
+            if self.has_untracked_rows() {
+                // They are read again, and only the stored position tells which are committed.
+                let outcome = self.producer.close().await;
+                self.on_producer_closed(outcome);
             }
         }
+    }
+
+    /// Returns whether a migration has invalidated the IDs of rows that were sent exactly once.
+    fn has_untracked_rows(&mut self) -> bool {
+        let journal = self.producer.current().and_then(|it| it.row_journal());
+        let mut rows = journal
+            .into_iter()
+            .flat_map(|journal| RowJournal::unmarked(journal));
+        rows.any(|(table, row)| !self.tables.unmarked.rows(*table).contains(row))
     }
 
     /// Replaces the producer with a transactional one, and resumes from the stored position.

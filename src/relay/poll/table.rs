@@ -136,6 +136,11 @@ impl PolledTable {
         self.has_reached_end || self.share.is_empty()
     }
 
+    /// Returns whether a read has reached the end since rows were last changed in flight.
+    pub(super) fn has_read_every_row(&self) -> bool {
+        self.has_reached_end && !self.is_stale
+    }
+
     /// Returns why rows are delayed, if an operator must act.
     pub(super) fn problem(&self) -> Option<String> {
         let problem = self.frozen_instance.clone();

@@ -16,25 +16,29 @@ async fn one_instance_takes_over_all_tables_and_marks_committed_rows() {
         outbox.create_topic("copy").await;
         let copy = "CREATE TABLE outbox_2 (LIKE outbox INCLUDING ALL)";
         database.execute(copy).await;
-        let mut setup = Setup::new(database);
-        setup.use_polling();
-        setup.set("table.include.list", "public.outbox,public.outbox_2");
-        if let Some(table) = lease_table {
-            setup.set("outboxd.poll.lease.table", table);
-        }
-        setup.use_role_from_setup(database, &format!("{}_relay", database.name), "pw");
-        exactly_once::enable(&mut setup, database);
+        let instance_setup = || {
+            let mut setup = Setup::new(database);
+            setup.use_polling();
+            setup.set("table.include.list", "public.outbox,public.outbox_2");
+            if let Some(table) = lease_table {
+                setup.set("outboxd.poll.lease.table", table);
+            }
+            setup.use_role_from_setup(database, &format!("{}_relay", database.name), "pw");
+            exactly_once::enable(&mut setup, database);
+            setup
+        };
+        let mut setups = [instance_setup(), instance_setup()];
         let insert_copies = "INSERT INTO outbox_2 SELECT gen_random_uuid(), 'copy', n, 't', '{}'
             FROM generate_series(1, 10) AS n";
         outbox.insert("claim", 10).await;
         database.execute(insert_copies).await;
-        crash_after_commit(&mut setup).await;
+        crash_after_commit(&mut setups[0]).await;
         if let Some(table) = lease_table {
             // This saves the wait for the lease's expiry.
             database.execute(&format!("DELETE FROM {table}")).await;
         }
 
-        let mut instances = [setup.spawn(), setup.spawn()];
+        let mut instances = setups.each_ref().map(Setup::spawn);
         outbox.wait_until_delivered().await;
         instances.sort_by_key(|instance| !instance.log().contains(READY_MESSAGE));
         let [active, standby] = &mut instances;
@@ -74,4 +78,18 @@ async fn marks_are_committed_synchronously() {
         matches!(setting.as_deref(), Some("on" | "local")),
         "{setting:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn committed_rows_are_recognised_after_a_rewrite() {
+    let outbox = Outbox::create(Source::Polling, Services::shared()).await;
+    outbox.create_topic("claim").await;
+    let mut setup = outbox.setup();
+    outbox.insert("claim", 10).await;
+    crash_after_commit(&mut setup).await;
+    let rewrite =
+        "ALTER TABLE outbox ADD noise float DEFAULT random(); UPDATE outbox SET type = type";
+    outbox.database.execute(rewrite).await;
+    let _outboxd = setup.spawn();
+    outbox.assert_delivered_once("claim").await;
 }

@@ -1,7 +1,7 @@
 //! The journal for polled tables, whose position lists the rows that are sent but not yet marked.
 //!
-//! Rows are listed by a digest of their version and content, not by their key. A key can be used
-//! again, after a restore for example, and a row must never be marked in place of another.
+//! Rows are listed by a digest that covers their content, because a key can be used again,
+//! after a restore for example, and a row must never be marked in place of another.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -29,8 +29,8 @@ type RowKey = (RelationId, RowId);
 /// The rows that must not be sent again although they may be pending.
 #[derive(Debug, Default)]
 pub(crate) struct RowJournal {
-    /// The rows of the stored position that have not been read, each with its rank by age. Most of
-    /// them were marked, which shows only when the end of the pending rows is reached.
+    /// Committed rows that may have to be read again, each with its rank by age. Most of them
+    /// were marked, which shows only when the end of the pending rows is reached.
     inherited: HashMap<RowDigest, usize>,
     next_rank: usize,
     unmarked: HashMap<RowKey, RowDigest>,
@@ -84,19 +84,18 @@ impl RowJournal {
         }
     }
 
-    /// Records that a row's mark is durable.
-    pub(crate) fn on_marked(&mut self, table: RelationId, id: &RowId) {
-        self.unmarked.remove(&(table, id.clone()));
-    }
-
-    /// Treats the rows that will not be marked under their current IDs like inherited ones.
-    pub(crate) fn retain(&mut self, mut is_tracked: impl FnMut(RelationId, &RowId) -> bool) {
-        let untracked = self
-            .unmarked
-            .extract_if(|(table, id), _| !is_tracked(*table, id));
-        for digest in untracked.map(|(_, digest)| digest).collect::<Vec<_>>() {
+    /// Records that a mark is durable. If it may have missed the row, because another session has
+    /// rewritten it, the row is recognised when it is read again.
+    pub(crate) fn on_marked(&mut self, table: RelationId, id: &RowId, may_be_pending: bool) {
+        let digest = self.unmarked.remove(&(table, id.clone()));
+        if let Some(digest) = digest.filter(|_| may_be_pending) {
             self.inherit(digest);
         }
+    }
+
+    /// Returns the rows that have been sent and await their marks.
+    pub(crate) fn unmarked(&self) -> impl Iterator<Item = &RowKey> {
+        self.unmarked.keys()
     }
 
     /// Records that every pending row has been read, so the remaining inherited rows are marked.
@@ -158,7 +157,7 @@ mod tests {
         let mut journal = RowJournal::default();
         send(&mut journal, 1..=4);
         journal.on_last_rejected();
-        journal.on_marked(TABLE, &id(1));
+        journal.on_marked(TABLE, &id(1), false);
         // This row is waiting for capacity.
         read(&mut journal, 5);
         assert_eq!(recognised(&journal, 1..=5), [2, 3]);
@@ -177,10 +176,10 @@ mod tests {
     }
 
     #[test]
-    fn row_of_a_migrated_table_is_recognised_when_it_is_read_again() {
+    fn row_that_its_mark_has_missed_is_recognised_when_it_is_read_again() {
         let mut journal = RowJournal::default();
         send(&mut journal, 1..=2);
-        journal.retain(|_, row| *row == id(1));
+        journal.on_marked(TABLE, &id(2), true);
         assert!(read(&mut journal, 2));
     }
 

@@ -136,7 +136,9 @@ impl PollLoop<'_, '_> {
             table.on_marked(&rows, count, duration);
             self.unmarked.on_marked(id, &rows);
             if let Some(journal) = self.delivery.row_journal() {
-                rows.iter().for_each(|row| journal.on_marked(id, row.id()));
+                let has_missed = count < rows.len() as u64;
+                rows.iter()
+                    .for_each(|row| journal.on_marked(id, row.id(), has_missed));
             }
             has_released_topic |= self.held_topics.on_delivered(id, &rows);
         }

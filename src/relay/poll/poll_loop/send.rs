@@ -13,7 +13,7 @@ use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
 use crate::sink::SinkError;
-use crate::source::poll::PolledRow;
+use crate::source::poll::{PolledRow, RowDigest};
 use crate::translate::{Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
@@ -44,7 +44,7 @@ impl PollLoop<'_, '_> {
         let mut held_keys = HashSet::new();
         for row in &rows {
             if let Some(journal) = self.delivery.row_journal() {
-                let digest = row.digest(table.mapping.relation())?;
+                let digest = RowDigest::of(&table.mapping, row)?;
                 if journal.on_row(table.id(), row.id(), digest) {
                     self.status.metrics().skipped_duplicates.increment(1);
                     self.unmarked.on_skipped(table.id(), row.handle.clone());
