@@ -28,8 +28,8 @@ pub(crate) struct Producer {
     schemas: SchemaCache,
     /// The request for exactly-once delivery, unless there is none or it has fallen back.
     guarantee: Option<Guarantee>,
-    /// The rejected event and the suspects of the last transactional delivery, which ends with
-    /// every attempt.
+    /// The rejected event and the suspects of the last transactional delivery from the WAL, which
+    /// ends with every attempt.
     rejection: (Option<StuckEvent>, Option<Suspects>),
 }
 
@@ -83,6 +83,14 @@ impl Producer {
     /// a new delivery, from [`Self::fence`].
     pub(crate) fn is_exactly_once(&self) -> bool {
         self.guarantee.is_some()
+    }
+
+    /// Records that the source remembers exactly-once delivery, so that an unreadable position
+    /// permits no fallback.
+    pub(crate) fn expect_position(&mut self) {
+        if let Some(guarantee) = &mut self.guarantee {
+            guarantee.was_provided = true;
+        }
     }
 
     /// Replaces the delivery with a transactional one, or gives up the guarantee. The caller must
@@ -259,7 +267,7 @@ impl Producer {
 
     async fn retire(&mut self, mut delivery: Delivery) {
         self.history = delivery.take_acknowledged_history();
-        if delivery.exactly_once.is_some() {
+        if delivery.wal_journal().is_some() {
             let stuck = delivery.rejected.take().or(delivery.stuck.take());
             self.rejection = (stuck, delivery.suspects);
         }

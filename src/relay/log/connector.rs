@@ -168,8 +168,12 @@ impl<'c> WalConnector<'c> {
         let limits = &self.config.delivery;
         let disconnect = self.monitor.disconnect(limits.server_shutdown_grace);
         if self.producer.is_exactly_once() {
-            let context = (self.config, self.status, stop);
-            resumption::fence(&mut self.producer, context, &mut upstream, &disconnect).await?;
+            let context = RunContext {
+                stop,
+                ..self.context()
+            };
+            let (source, stream) = ((self.config, &prepared), (&mut upstream, &disconnect));
+            resumption::fence(&mut self.producer, context, source, stream).await?;
         }
         let suspects = self.suspects.take();
         let delivery = self.producer.open(limits, self.status, suspects).await?;
@@ -270,6 +274,12 @@ impl<'c> WalConnector<'c> {
                 () = stop.requested() => return Err(RelayError::Overdue),
             }
             self.producer.close().await;
+        }
+        if self.producer.is_exactly_once() {
+            tracing::info!(
+                "Exactly-once delivery begins after the snapshot. If the snapshot is interrupted, its rows \
+                 will be duplicated."
+            );
         }
         let delivery = self.producer.open(limits, self.status, suspects).await?;
         let snapshot = InitialSnapshot {

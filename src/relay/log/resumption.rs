@@ -3,15 +3,16 @@
 use std::time::Instant;
 
 use super::disconnect::DisconnectSignal;
+use super::gaps::Stored;
+use super::prepare::PreparedStream;
 use super::upstream::Upstream;
 use crate::config::Config;
 use crate::model::{ConfirmedLsn, ErrorChain};
-use crate::ops::ConnectorStatus;
 use crate::relay::delivery::exactly_once::{Divergence, Journal, WalJournal, WalOrigin};
 use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::RelayError;
-use crate::relay::stop::Stop;
-use crate::source::postgres::{Server, SourceOptions, timeline_history};
+use crate::relay::supervisor::RunContext;
+use crate::source::postgres::{Database, Server, SourceOptions, timeline_history};
 
 /// What earlier streams have found out about the stored position.
 #[derive(Default)]
@@ -69,11 +70,28 @@ impl Resumption {
 /// Fences earlier producers while `upstream` holds the slot, which a standby therefore never does.
 pub(super) async fn fence(
     producer: &mut Producer,
-    (config, status, stop): (&Config, &ConnectorStatus, &Stop),
-    upstream: &mut Upstream,
-    disconnect: &DisconnectSignal,
+    RunContext { status, stop, .. }: RunContext<'_>,
+    (config, prepared): (&Config, &PreparedStream),
+    (upstream, disconnect): (&mut Upstream, &DisconnectSignal),
 ) -> Result<(), RelayError> {
-    let fence = Box::pin(producer.fence(&config.delivery, status));
+    let fence = Box::pin(async {
+        let publication = prepared.publication.as_ref();
+        let comment = publication.and_then(|it| it.comment.as_deref());
+        let was_provided = Stored::parse(comment, &config.source.slot)
+            .gaps
+            .exactly_once;
+        if was_provided {
+            producer.expect_position();
+        }
+        producer.fence(&config.delivery, status).await?;
+        let may_alter = publication.is_none_or(|it| it.may_alter);
+        if producer.is_exactly_once() && may_alter && !was_provided {
+            let database = Database::connect_to(&config.source, &prepared.server).await?;
+            let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
+            Stored::update(&database, &config.source, remember).await?;
+        }
+        Ok::<_, RelayError>(())
+    });
     let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
     tokio::select! {
         outcome = fence => outcome?,

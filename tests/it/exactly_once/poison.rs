@@ -35,6 +35,7 @@ async fn dead_letter_is_committed_once_in_place_of_its_event() {
         insert_events(&outbox).await;
         let mut outboxd = setup.spawn();
         outboxd.wait_for_log("was sent to dead-letter topic").await;
+        outboxd.wait_for_ready_status(200).await;
         outboxd.kill();
         let _outboxd = setup.spawn();
         let expected = Anomalies {

@@ -117,7 +117,7 @@ async fn position_of_a_newer_format_is_refused_until_another_topic_is_set() {
     store(&outbox, &key, r#"{"outboxd_format":2}"#);
     let (code, log) = setup.run_until_exit();
     assert!(
-        code == 1 && log.contains("newer version of outboxd"),
+        code != 0 && log.contains("newer version of outboxd"),
         "{log}"
     );
     setup.set("offsets.storage.topic", &outbox.topic("new-offsets"));

@@ -44,6 +44,8 @@ pub(crate) struct Guarantee {
     pub(super) topic: PositionTopic,
     /// Whether a transactional producer has started in this process, which rules out a fallback.
     has_started: bool,
+    /// Whether the source remembers that an earlier process has delivered exactly once.
+    pub(in crate::relay::delivery) was_provided: bool,
     /// Whether the next producer tries each topic on its own, to find the one that is refused.
     pub(in crate::relay::delivery) distrusts_topics: bool,
 }
@@ -65,6 +67,7 @@ impl Guarantee {
             options: kafka.transactions()?,
             topic: kind.topic(config),
             has_started: false,
+            was_provided: false,
             distrusts_topics: false,
         })
     }
@@ -93,6 +96,12 @@ impl Guarantee {
                 if !std::mem::replace(&mut self.has_started, true) {
                     tracing::info!(
                         "Delivering exactly once, with transactional ID {id} and the position in topic {topic}."
+                    );
+                }
+                if self.was_provided && sink.exactly_once.stored_position().is_none() {
+                    tracing::info!(
+                        "Topic {topic} has no position for this connector. If one was deleted, the events \
+                         since the slot's position will be duplicated."
                     );
                 }
                 Ok(Some(sink))
@@ -164,6 +173,7 @@ impl Guarantee {
             _ if self.has_started => (true, String::new()),
             Ok(stored) => (stored.as_ref().is_some_and(has_own_position), String::new()),
             Err(error) if is_transient(&error) => return Err(transient(&error)),
+            Err(_) if self.was_provided => (true, String::new()),
             Err(_) => (
                 false,
                 format!(

@@ -39,6 +39,9 @@ pub(crate) struct StoredGaps {
     pub(super) checkpoint: Option<Checkpoint>,
     pub(crate) open: Vec<Gap>,
     pub(crate) dismissed: Vec<Dismissal>,
+    /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) exactly_once: bool,
 }
 
 /// The state up to which the publication has been checked.
