@@ -25,7 +25,7 @@ pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
 };
 pub use cursor::Cursor;
-pub(crate) use digest::RowDigest;
+pub(crate) use digest::{RowDigest, RowHasher};
 pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
 pub(in crate::source) use held::{NullOrder, sorts_up_to};

@@ -4,54 +4,72 @@ use openssl::sha::Sha256;
 use uuid::Uuid;
 
 use super::{PolledRow, TableMapping};
+use crate::model::{Column, TypeOid};
 use crate::source::table::InvalidRow;
-
-/// The end of each value. This byte never occurs in UTF-8.
-const TERMINATOR: u8 = 0xff;
 
 /// The identity of a row's event. It is stored, so every release must compute the same value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RowDigest(pub(crate) [u8; 12]);
 
-impl RowDigest {
-    /// Computes the digest from the table's name, and the row's key and content.
-    pub(crate) fn of(table: &TableMapping, row: &PolledRow) -> Result<Self, InvalidRow> {
-        let (columns, id_column) = (&table.relation().columns, &table.event_columns().id);
-        let event_id = columns.iter().position(|column| column.name == *id_column);
-        let event_id = event_id.map(|index| row.values.get(index)).transpose()?;
-        Self::compute(
-            &table.name().to_string(),
-            row,
-            columns.len(),
-            event_id.flatten(),
-        )
+/// The computation of the digests of one table, from its name and a row's key and event. A
+/// migration that leaves the event's bytes as they are does not change the result.
+pub(crate) struct RowHasher {
+    table: String,
+    /// The indexes of the event's columns, ordered by name, and whether each has type `bytea`.
+    columns: Vec<(usize, bool)>,
+    event_id: Option<usize>,
+}
+
+impl RowHasher {
+    pub(crate) fn new(table: &TableMapping) -> Self {
+        let events = table.event_columns();
+        let columns = table.relation().columns.iter().enumerate();
+        let columns = columns.filter(|(index, _)| events.used.contains(index));
+        Self::for_columns(table.name().to_string(), columns.collect(), &events.id)
     }
 
-    fn compute(
-        table: &str,
-        row: &PolledRow,
-        columns: usize,
-        event_id: Option<&str>,
-    ) -> Result<Self, InvalidRow> {
+    fn for_columns(table: String, mut columns: Vec<(usize, &Column)>, id_column: &str) -> Self {
+        columns.sort_by_key(|(_, column)| &column.name);
+        let event_id = columns.iter().find(|(_, column)| column.name == id_column);
+        let describe = |(index, it): &(usize, &Column)| (*index, it.type_oid == TypeOid::BYTEA);
+        Self {
+            table,
+            event_id: event_id.map(|(index, _)| *index),
+            columns: columns.iter().map(describe).collect(),
+        }
+    }
+
+    pub(crate) fn digest(&self, row: &PolledRow) -> Result<RowDigest, InvalidRow> {
         let mut hasher = Sha256::new();
-        let mut add = |value: &str| {
-            hasher.update(value.as_bytes());
-            hasher.update(&[TERMINATOR]);
+        let mut add = |value: Option<&[u8]>| {
+            let length = value.map_or(u64::MAX, |value| value.len() as u64);
+            hasher.update(&length.to_be_bytes());
+            hasher.update(value.unwrap_or_default());
         };
-        add(table);
+        add(Some(self.table.as_bytes()));
         // A UUID names one event, whatever rewrites its row. Any other ID can be used again for a
         // new event with the same content, which only the version tells apart.
-        if event_id.is_none_or(|id| Uuid::try_parse(id).is_err()) {
-            add(&row.handle.version().to_string());
+        let event_id = self.event_id.map(|index| row.values.get(index));
+        let is_uuid = |id: &str| Uuid::try_parse(id).is_ok();
+        let version = row.handle.version().to_be_bytes();
+        add((!event_id.transpose()?.flatten().is_some_and(is_uuid)).then_some(&version));
+        for value in row.id().values() {
+            add(Some(value.as_bytes()));
         }
-        row.id().values().for_each(|value| add(&value));
-        // NULLs are left out, so that a new column changes nothing.
-        for index in 0..columns {
-            row.values.get(index)?.into_iter().for_each(&mut add);
+        for (index, is_bytea) in &self.columns {
+            let value = row.values.get(*index)?;
+            let decoded = value.filter(|_| *is_bytea).and_then(decode_bytea);
+            add(decoded.as_deref().or(value.map(str::as_bytes)));
         }
         let digest = hasher.finish().first_chunk().copied();
-        Ok(Self(digest.unwrap_or_default()))
+        Ok(RowDigest(digest.unwrap_or_default()))
     }
+}
+
+fn decode_bytea(text: &str) -> Option<Vec<u8>> {
+    let pairs = text.strip_prefix(r"\x")?.as_bytes().chunks(2);
+    let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
+    pairs.map(byte).collect()
 }
 
 #[cfg(test)]
@@ -60,27 +78,50 @@ mod tests {
     use crate::source::poll::{RowHandle, RowId};
     use crate::source::table::StoredRow;
 
-    const UUID: &str = "00000000-0000-0000-0000-000000000001";
+    const UUID: (&str, TypeOid, &str) = ("id", TypeOid::TEXT, "00000000000000000000000000000001");
+    const NUMBER: (&str, TypeOid, &str) = ("id", TypeOid::INT8, "7");
+    const PAYLOAD: (&str, TypeOid, &str) = ("payload", TypeOid::TEXT, "{}");
 
-    fn digest(version: i64, values: &[Option<&str>]) -> RowDigest {
-        let texts = values.iter().map(|value| value.map(str::to_owned));
+    fn digest(version: i64, values: &[(&str, TypeOid, &str)]) -> RowDigest {
+        let column = |(name, type_oid, _): &(&str, TypeOid, &str)| Column {
+            name: (*name).to_owned(),
+            type_oid: *type_oid,
+            type_modifier: -1,
+            is_key: false,
+        };
+        let columns: Vec<Column> = values.iter().map(column).collect();
+        let hasher =
+            RowHasher::for_columns("t".to_owned(), columns.iter().enumerate().collect(), "id");
+        let texts = values.iter().map(|(.., text)| Some((*text).to_owned()));
         let handle = RowHandle::new(RowId::from_number(7), version);
         let row = PolledRow::new(handle, StoredRow::from_texts(texts.collect()));
-        RowDigest::compute("public.outbox", &row, values.len(), values[0]).unwrap()
+        hasher.digest(&row).unwrap()
     }
 
     #[test]
     fn version_counts_unless_the_event_has_a_uuid() {
-        let (event, numbered) = ([Some(UUID), Some("{}")], [Some("7"), Some("{}")]);
-        assert_eq!(digest(1, &event), digest(2, &event));
-        assert_ne!(digest(1, &event), digest(1, &[Some(UUID), Some("[]")]));
-        assert_ne!(digest(1, &numbered), digest(2, &numbered));
+        assert_eq!(digest(1, &[UUID, PAYLOAD]), digest(2, &[UUID, PAYLOAD]));
+        assert_ne!(digest(1, &[NUMBER, PAYLOAD]), digest(2, &[NUMBER, PAYLOAD]));
     }
 
     #[test]
-    fn digest_is_the_documented_hash() {
-        let text = b"public.outbox\xff1\xff7\xff7\xff{}\xff";
-        let expected = &openssl::sha::sha256(text)[..12];
-        assert_eq!(digest(1, &[Some("7"), None, Some("{}")]).0, expected);
+    fn content_counts_but_not_the_type_or_place_of_its_column() {
+        let original = digest(1, &[UUID, PAYLOAD]);
+        assert_eq!(
+            original,
+            digest(1, &[("payload", TypeOid::BYTEA, r"\x7b7d"), UUID])
+        );
+        assert_ne!(
+            original,
+            digest(1, &[UUID, ("payload", TypeOid::TEXT, "[]")])
+        );
+    }
+
+    #[test]
+    fn stored_format_is_stable() {
+        let parts: [&[u8]; 5] = [b"t", &1_i64.to_be_bytes(), b"7", b"7", b"{}"];
+        let framed = parts.map(|part| [&(part.len() as u64).to_be_bytes(), part].concat());
+        let expected = openssl::sha::sha256(&framed.concat());
+        assert_eq!(digest(1, &[NUMBER, PAYLOAD]).0, expected[..12]);
     }
 }

@@ -13,7 +13,7 @@ use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
 use crate::sink::SinkError;
-use crate::source::poll::{PolledRow, RowDigest};
+use crate::source::poll::{PolledRow, RowHasher};
 use crate::translate::{Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
@@ -42,14 +42,14 @@ impl PollLoop<'_, '_> {
         self.delivery.begin(begin)?;
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
+        let hasher = self.is_exactly_once.then(|| RowHasher::new(&table.mapping));
         for row in &rows {
-            if let Some(journal) = self.delivery.row_journal() {
-                let digest = RowDigest::of(&table.mapping, row)?;
-                if journal.on_row(table.id(), row.id(), digest) {
-                    self.status.metrics().skipped_duplicates.increment(1);
-                    self.unmarked.on_skipped(table.id(), row.handle.clone());
-                    continue;
-                }
+            if let Some((journal, hasher)) = self.delivery.row_journal().zip(hasher.as_ref())
+                && journal.on_row(table.id(), row.id(), hasher.digest(row)?)
+            {
+                self.status.metrics().skipped_duplicates.increment(1);
+                self.unmarked.on_skipped(table.id(), row.handle.clone());
+                continue;
             }
             let key = table.key(row)?;
             let is_key_held = key.as_ref().is_some_and(|key| held_keys.contains(key));
