@@ -3,27 +3,28 @@
 use serde_json::json;
 
 use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
-use crate::cli::{Exit, print_error, print_line, try_block_on};
+use crate::cli::{Exit, block_on, print_error, print_line, try_block_on};
 use crate::config::{Config, OffsetStore, RelayMode};
 use crate::model::{Lsn, Severity, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook, check_exactly_once};
 use crate::relay::recovery_command::command;
 use crate::relay::{Adoption, Handover, Rollback};
+use crate::sink::SinkOptions;
 
 pub(super) fn adopt(config: &Config) -> Exit {
-    let inspect = async {
-        let guarantee = check_exactly_once(RelayMode::Log(config));
-        let (handover, guarantee) = tokio::join!(Handover::inspect(config), guarantee);
-        handover.map(|handover| (handover, guarantee))
-    };
-    let (handover, guarantee) = match try_block_on(Box::pin(inspect)) {
-        Ok(result) => result,
+    let handover = match try_block_on(Handover::inspect(config)) {
+        Ok(handover) => handover,
         Err(exit) => return exit,
     };
     let adoption = &handover.adoption;
     if adoption.is_active() {
         return print_error(&slot_in_use_message(config, adoption), Exit::Preflight);
     }
+    // By now, any transaction that a killed instance left open has ended.
+    let guarantee = match block_on(check_exactly_once(RelayMode::Log(config))) {
+        Ok(guarantee) => guarantee,
+        Err(error) => return print_error(&error, Exit::Failed),
+    };
     print_line(&format_summary(config, &handover, &guarantee));
     let exit = super::print_verdict(
         &takeover_blockers(config, adoption, &guarantee),
@@ -83,8 +84,11 @@ fn format_summary(config: &Config, handover: &Handover, guarantee: &GuaranteeRep
     };
     let delivery = match guarantee.outlook {
         Outlook::ExactlyOnce => "exactly once".to_owned(),
+        Outlook::NotRequested if !matches!(config.sink, SinkOptions::Kafka(_)) => {
+            GUARANTEE_ENDS.to_owned()
+        }
         Outlook::NotRequested => format!(
-            "{GUARANTEE_ENDS} To keep it, pass the worker's file with --worker or set exactly.once.support=required."
+            "{GUARANTEE_ENDS} To keep it, pass the worker's file with --worker or set exactly.once.support=required, and run outboxd check."
         ),
         Outlook::AtLeastOnce => format!("{GUARANTEE_ENDS} Run outboxd check for the reason."),
         Outlook::Refused => "none, because exactly-once delivery is unavailable".to_owned(),
