@@ -42,6 +42,8 @@ struct Evidence {
     /// The reasons why it may be.
     doubts: Vec<(String, Fix)>,
     has_own_position: bool,
+    /// The topic on which a permission could not be tested.
+    untested_topic: Option<String>,
     findings: Vec<Finding>,
 }
 
@@ -109,10 +111,9 @@ impl Evidence {
             Ok(Some(stored)) => return self.probe_existing(kafka, reader, topic, &stored).await,
             Ok(None) => match topic.validate_creation(kafka).await {
                 Ok(()) => {
-                    return self.findings.push(Finding::ok(format!(
-                        "Topic {name} will be created to store the position. `run` then tests the permissions \
-                         Read and Write on it."
-                    )));
+                    self.untested_topic = Some(name.clone());
+                    let message = format!("Topic {name} will be created to store the position.");
+                    return self.findings.push(Finding::ok(message));
                 }
                 Err(Denied(_)) => ("create the missing", true),
                 Err(error) => return self.add_error(&error),
@@ -144,8 +145,14 @@ impl Evidence {
             Some(_) => format!("Topic {name} has Debezium's offset, from which outboxd resumes."),
             None => format!("Topic {name} has no position for this connector yet."),
         }));
-        let untested = || format!("only `run` can test the permission Write on topic {name}");
-        match reader.compaction(std::slice::from_ref(name)).await.get(name) {
+        let compaction = reader
+            .compaction(std::slice::from_ref(name))
+            .await
+            .remove(name);
+        if !matches!(compaction, Some(Compaction::Enabled { .. })) {
+            self.untested_topic = Some(name.clone());
+        }
+        match compaction {
             Some(Compaction::Enabled { .. }) => match topic.probe_write(kafka, stored.partition).await {
                 Ok(()) => {}
                 Err(Denied(_)) => self.add_denial(kafka, name, "write to", false),
@@ -154,13 +161,12 @@ impl Evidence {
             Some(Compaction::Disabled) => self.findings.push(Finding::warning(
                 format!(
                     "Topic {name} is not compacted, so it grows with every transaction, and its retention can \
-                     delete the position, which causes duplicates. Also, {}.",
-                    untested()
+                     delete the position, which causes duplicates."
                 ),
                 advice("set the topic's cleanup.policy to compact"),
             )),
             Some(Compaction::Withheld) | None => self.findings.push(Finding::warning(
-                format!("Cannot tell whether topic {name} is compacted, and {}.", untested()),
+                format!("Cannot tell whether topic {name} is compacted."),
                 match kafka.tokens {
                     Some(_) => advice("make sure that the topic's cleanup.policy is compact"),
                     None => grant_topic(kafka, name, false),
@@ -229,9 +235,12 @@ impl Evidence {
             Finding::with_fix(severity, format!("{consequence}, because {reason}."), fix)
         }));
         if outlook == Outlook::ExactlyOnce {
+            let proviso = self.untested_topic.map_or_else(String::new, |topic| {
+                format!(", provided that the client may read and write topic {topic}, which only `run` can test")
+            });
             findings.push(Finding::ok(format!(
                 "Events will be delivered exactly once, with transactional ID {}, to consumers that set \
-                 isolation.level=read_committed.",
+                 isolation.level=read_committed{proviso}.",
                 options.id
             )));
         }
