@@ -4,14 +4,16 @@
 
 use std::time::Duration;
 
-use crate::config::{Common, RelayMode};
+use crate::config::{Common, Config, RelayMode};
 use crate::model::{Finding, Fix, Severity, advice};
 use crate::relay::delivery::exactly_once::{PositionKind, is_own_position};
+use crate::relay::log::gaps::Stored;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
 use crate::sink::{
     self, Compaction, KafkaOptions, PositionTopic, SinkOptions, StoredValue, TopicReader,
     TransactionOptions, TransactionSetupError,
 };
+use crate::source::postgres::{Database, SourceError};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The suffix of the transactional ID that is tried. A connector's own ID ends in a number.
@@ -42,6 +44,8 @@ struct Evidence {
     /// The reasons why it may be.
     doubts: Vec<(String, Fix)>,
     has_own_position: bool,
+    /// Whether the client may not read the position.
+    is_position_hidden: bool,
     /// The topic on which a permission could not be tested.
     untested_topic: Option<String>,
     findings: Vec<Finding>,
@@ -74,7 +78,21 @@ pub(crate) async fn check_exactly_once(mode: RelayMode<'_>) -> GuaranteeReport {
                 .push(("Kafka is unavailable".to_owned(), fix));
         }
     }
+    if let RelayMode::Log(config) = mode
+        && evidence.is_position_hidden
+    {
+        evidence.has_own_position = was_provided(config).await.unwrap_or_default();
+    }
     evidence.into_report(&options)
+}
+
+/// Returns whether the database remembers exactly-once delivery. Other findings report its errors.
+async fn was_provided(config: &Config) -> Result<bool, SourceError> {
+    let database = Database::connect(&config.source).await?;
+    let publication = database.stream_facts(&config.source).await?.publication;
+    let comment = publication.and_then(|publication| publication.comment);
+    let stored = Stored::parse(comment.as_deref(), &config.source.slot);
+    Ok(stored.gaps.exactly_once)
 }
 
 impl Evidence {
@@ -120,6 +138,7 @@ impl Evidence {
             },
             // Without any permission, the client cannot tell whether the topic exists.
             Err(Denied(_)) => {
+                self.is_position_hidden = true;
                 let cluster = sink::inspect_kafka(kafka, BROKER_TIMEOUT).await;
                 (
                     "read",

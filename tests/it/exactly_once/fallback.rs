@@ -85,8 +85,7 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
     }
     // Create on the cluster would apply to every topic.
     allow(&kafka, "User:*", "ClusterAction Alter", "--cluster");
-    let locked =
-        "--resource-pattern-type prefixed --topic locked --transactional-id locked --group outboxd";
+    let locked = "--resource-pattern-type prefixed --topic locked --transactional-id locked";
     allow(&kafka, "User:nobody", "All", locked);
     allow(
         &kafka,
@@ -147,6 +146,14 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
     // With a stored position, a missing permission is no reason to fall back.
     select(&mut setup, "locked-too", "locked.offsets");
     assert_refuses(&setup, &["does not fall back", "runbook exactly-once"]);
+    // The database remembers that there is one, even if it cannot be read.
+    select(&mut setup, "locked", "no-read");
+    assert_refuses(&setup, &["does not fall back"]);
+    let check = setup.run_command("check", &[]);
+    assert!(
+        check.stdout.contains("error: This connector has delivered"),
+        "{check}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
