@@ -127,7 +127,7 @@ fn impossible_request_warns_or_is_refused() {
         ("outboxd.sink.type", "servicebus"),
         ("outboxd.servicebus.namespace", "shop"),
     ];
-    let cases: [(SourceKind, &[(&str, &str)], &str); 11] = [
+    let cases: [(SourceKind, &[_], &str); 11] = [
         (SourceKind::SqlServerCdc, &[], "only PostgreSQL"),
         (SourceKind::SqlServerPoll, &[], "only PostgreSQL"),
         (SourceKind::Cosmos, &[], "only PostgreSQL"),

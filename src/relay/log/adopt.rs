@@ -58,7 +58,7 @@ impl Adoption {
     /// # Errors
     /// Fails if the database cannot be queried.
     pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
-        Ok(Handover::inspect(config).await?.adoption)
+        Ok(Box::pin(Handover::inspect(config)).await?.adoption)
     }
 
     /// Returns whether a server process is reading the slot.
