@@ -39,7 +39,7 @@ const FORMAT: u64 = 1;
 pub(crate) enum Journal {
     /// The source has not provided its journal yet, and must not send anything.
     None,
-    Wal(WalJournal),
+    Wal(Box<WalJournal>),
     Rows(RowJournal),
 }
 

@@ -54,7 +54,7 @@ impl Resumption {
         if let Some(exactly_once) = &mut delivery.exactly_once {
             let stored = exactly_once.stored_position();
             let journal = WalJournal::resume(origin, stored, &mut self.divergence)?;
-            exactly_once.journal = Journal::Wal(journal);
+            exactly_once.journal = Journal::Wal(Box::new(journal));
         }
         Ok(())
     }
