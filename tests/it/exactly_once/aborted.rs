@@ -6,6 +6,7 @@ use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, Producer};
 
 use super::fixture::{Outbox, Source};
+use crate::support::database::execute;
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
@@ -54,6 +55,17 @@ async fn abort_events(setup: &mut Setup, outbox: &Outbox, rows: usize) -> Vec<St
     let aborted: Vec<String> = written.iter().skip(COMMITTED).map(|it| it.id()).collect();
     assert!(!aborted.is_empty());
     aborted
+}
+
+/// Lets another client take the slot's pending events.
+async fn consume_slot(outbox: &Outbox) {
+    outbox.database.wait_until_slot_is_free().await;
+    let name = &outbox.database.name;
+    let sql = format!(
+        "SELECT count(*) FROM pg_logical_slot_get_binary_changes('{name}', NULL, NULL,
+         'proto_version', '1', 'publication_names', '{name}')"
+    );
+    outbox.database.execute(&sql).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,23 +125,35 @@ async fn gap_counts_events_with_only_aborted_records_as_missing() {
     let outbox = Outbox::create(Source::Wal, Services::shared()).await;
     let mut setup = outbox.setup();
     abort_events(&mut setup, &outbox, 4).await;
-    let name = &outbox.database.name;
-    let consume = format!(
-        "SELECT count(*) FROM pg_logical_slot_get_binary_changes('{name}', NULL, NULL,
-         'proto_version', '1', 'publication_names', '{name}')"
-    );
-    outbox.database.execute(&consume).await;
-    // The position after this event must not pass for the offset of a Debezium that read the slot.
-    insert(&outbox, "later", 1).await;
+    consume_slot(&outbox).await;
     let mut outboxd = setup.start().await;
     let gap = wait_for_open_gap(&outboxd, "missing").await;
     assert_eq!(gap.missing, 4, "{gap:?}");
-    outbox.wait_until_delivered().await;
-    let audit = setup.run_command("audit", &["--gap", &gap.id]);
-    audit.assert_exit(1, &["missing        4\n"]);
     let audit = setup.run_command("audit", &["--gap", &gap.id, "--send"]);
     audit.assert_exit(0, &[]);
     wait_until_gaps_close(&outboxd).await;
     outbox.assert_delivered_once("claim").await;
     assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_position_does_not_close_a_gap_as_debeziums_offset_would() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let setup = outbox.setup();
+    assert_eq!(setup.start().await.stop().await, 0);
+    insert(&outbox, "lost", 1).await;
+    // A session reports its statistics when it ends.
+    execute(&outbox.database.open_session().await, "DELETE FROM outbox").await;
+    eventually("the deletion is counted", async || {
+        let sql = "SELECT n_tup_del::text FROM pg_stat_user_tables WHERE relname = 'outbox'";
+        (outbox.database.query_text(sql).await? == "1").then_some(())
+    })
+    .await;
+    consume_slot(&outbox).await;
+    insert(&outbox, "later", 3).await;
+    let outboxd = setup.start().await;
+    outbox.wait_until_delivered().await;
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    let audit = setup.run_command("audit", &["--gap", &gap.id]);
+    assert_eq!(audit.code, 1, "{audit}");
 }
