@@ -67,6 +67,30 @@ impl Delivery {
         }
     }
 
+    /// Awaits other work, and meanwhile commits Kafka transactions, which hide their records and
+    /// all later ones from consumers while they are open.
+    ///
+    /// # Errors
+    /// See [`Self::collect`]. The work is completed first.
+    pub(crate) async fn commit_during<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, RelayError> {
+        let mut work = std::pin::pin!(work);
+        while self.exactly_once.is_some() && self.in_flight() > 0 {
+            tokio::select! {
+                biased;
+                output = &mut work => return Ok(output),
+                () = self.wait_for_report() => {}
+            }
+            if let Err(error) = self.collect() {
+                work.await;
+                return Err(error);
+            }
+        }
+        Ok(work.await)
+    }
+
     /// Applies all available delivery reports to the window.
     ///
     /// # Errors

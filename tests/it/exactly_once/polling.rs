@@ -1,11 +1,12 @@
 //! Exactly-once delivery from several polled tables, and through leases.
 
 use super::fixture::{Outbox, Source, crash_after_commit};
+use crate::support::database::execute;
 use crate::support::eventually;
 use crate::support::exactly_once::{self, READY_MESSAGE};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
-use crate::support::topic::isolation;
+use crate::support::topic::isolation::{self, Isolation};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_instance_takes_over_all_tables_and_marks_committed_rows() {
@@ -92,4 +93,27 @@ async fn committed_rows_are_recognised_after_a_rewrite() {
     outbox.database.execute(rewrite).await;
     let _outboxd = setup.spawn();
     outbox.assert_delivered_once("claim").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_mark_leaves_no_transaction_open() {
+    let outbox = Outbox::create(Source::Polling, Services::shared()).await;
+    outbox.create_topic("claim").await;
+    let mut setup = outbox.setup();
+    // The mark of one batch runs while the next is being sent.
+    setup.set("max.queue.size", "20");
+    outbox.insert("claim", 200).await;
+    let session = outbox.database.open_session().await;
+    let lock = "BEGIN; SELECT FROM outbox WHERE position = 100 FOR UPDATE";
+    execute(&session, lock).await;
+    let outboxd = setup.spawn();
+    eventually("the batch after the locked row is committed", async || {
+        let topic = outbox.topic("claim");
+        let records = isolation::read_visible(outbox.kafka(), &topic, Isolation::ReadCommitted);
+        (records.len() > 100).then_some(())
+    })
+    .await;
+    execute(&session, "COMMIT").await;
+    outbox.assert_delivered_once("claim").await;
+    assert!(!outboxd.log().contains("Interrupted"), "{}", outboxd.log());
 }

@@ -81,7 +81,8 @@ impl PollLoop<'_, '_> {
         let timeout = self.session.stall_timeout();
         let mut write = pin!(maybe_done(Box::pin(write_marks(self.session, marks))));
         if !can_overlap {
-            self.health.watch_stall(timeout, write.as_mut()).await;
+            let watched = self.health.watch_stall(timeout, write.as_mut());
+            self.delivery.commit_during(watched).await?;
             write.as_mut().take_output().transpose()?;
         }
         let mut sent = Ok(());
@@ -98,7 +99,8 @@ impl PollLoop<'_, '_> {
             .await;
         }
         if can_overlap {
-            self.health.watch_stall(timeout, write.as_mut()).await;
+            let watched = self.health.watch_stall(timeout, write.as_mut());
+            self.delivery.commit_during(watched).await?;
             write.take_output().transpose()?;
         }
         sent
@@ -109,10 +111,8 @@ impl PollLoop<'_, '_> {
         // Rows that are being marked count as in flight, since the read may not see their mark.
         let in_flight = self.unmarked.rows(table.id());
         let read = table.read(self.session, limit, in_flight, self.held_topics.routes());
-        let rows = self
-            .health
-            .watch_stall(self.session.stall_timeout(), read)
-            .await?;
+        let read = self.health.watch_stall(self.session.stall_timeout(), read);
+        let rows = self.delivery.commit_during(read).await??;
         self.holds_locks = table.share.locks_rows();
         self.send_all(table, rows).await
     }
