@@ -46,7 +46,7 @@ async fn commits_never_wait_for_the_broker() {
         database.insert_event(&format!("CLM-{number}"), "{}").await;
     }
     let readers = async || {
-        let names = "SELECT string_agg(application_name, ' ' ORDER BY 1) FROM pg_stat_replication";
+        let names = "SELECT string_agg(application_name, ' ' ORDER BY application_name) FROM pg_stat_replication";
         database.query_text(names).await.unwrap_or_default()
     };
     eventually("outboxd and the standby are connected", async || {
