@@ -209,10 +209,14 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
             return format!("bootstrap.servers={kafka}\n{converters}");
         }
         let mut text = format!(
-            "bootstrap.servers={kafka}\nlisteners=HTTP://127.0.0.1:{}\noffset.storage.file.filename={}\n",
+            "bootstrap.servers={kafka}\nlisteners=HTTP://127.0.0.1:{}\n",
             self.port,
-            self.dir.join("offsets").display(),
         );
+        // A distributed worker would take this for a setting of its offsets topic.
+        if self.contender != Contender::DebeziumExactlyOnce {
+            let file = self.dir.join("offsets");
+            let _ = writeln!(text, "offset.storage.file.filename={}", file.display());
+        }
         if self.contender == Contender::DebeziumDefault {
             let _ = write!(
                 text,
