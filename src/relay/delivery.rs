@@ -124,16 +124,17 @@ impl Delivery {
         limits: &DeliveryOptions,
         status: ConnectorStatus,
         previous_error: Option<String>,
-        suspects: Option<Suspects>,
     ) -> Result<Self, SinkError> {
         options.ready().await?;
         let reports = Arc::new(Reports::default());
         let sink = Sink::open(options, Arc::clone(&reports))?;
-        let delivery = Self::new((sink, reports), options, limits, status, previous_error);
-        Ok(Self {
-            suspects,
-            ..delivery
-        })
+        Ok(Self::new(
+            (sink, reports),
+            options,
+            limits,
+            status,
+            previous_error,
+        ))
     }
 
     /// Creates a delivery whose records are acknowledged when their transaction is committed.

@@ -200,7 +200,7 @@ impl Replay {
         let config = &self.config;
         self.reader.release_locks().await?;
         let mut delivery =
-            Delivery::open(&config.sink, &config.delivery, status.clone(), None, None).await?;
+            Delivery::open(&config.sink, &config.delivery, status.clone(), None).await?;
         let sender = EventSender {
             delivery: &mut delivery,
             translator: &mut self.translator,

@@ -10,7 +10,6 @@ use super::read_loop::{ChangeReadLoop, register_tables};
 use super::skip::ChangeSkip;
 use super::watch::CaptureMonitor;
 use crate::config::SqlServerConfig;
-use crate::relay::delivery::poison::Suspects;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::{PreflightError, RelayError};
 use crate::relay::stop::Stop;
@@ -25,8 +24,6 @@ pub(in crate::relay) struct ChangeReader<'c> {
     run_id: String,
     /// The producer, used only while the session holds the connector's lock.
     producer: Producer,
-    /// The records that the next producer must send one at a time.
-    suspects: Option<Suspects>,
     progress: CdcProgress,
     /// Whether a position has been stored since the supervisor last checked.
     has_progressed: bool,
@@ -43,7 +40,6 @@ impl<'c> ChangeReader<'c> {
             context,
             run_id: uuid::Uuid::now_v7().to_string(),
             producer: Producer::new(&config.sink),
-            suspects: None,
             progress: CdcProgress::default(),
             has_progressed: false,
             has_started: false,
@@ -90,7 +86,6 @@ impl<'c> ChangeReader<'c> {
         if self.progress.stored() != position {
             // This is the first attempt, or another instance has advanced the position since.
             self.producer.reset().await;
-            self.suspects = None;
             self.progress.start_at(position);
         }
         Ok((log, preflight))
@@ -144,8 +139,7 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             return Ok(());
         }
         self.log_startup(&log, &preflight.tables);
-        let (limits, suspects) = (&self.config.delivery, self.suspects.take());
-        let delivery = self.producer.open(limits, status, suspects).await?;
+        let delivery = self.producer.open(&self.config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
@@ -191,7 +185,6 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
     async fn on_error(&mut self, error: &RelayError) {
         if let Some(outcome) = self.producer.on_claim_lost(error).await {
             self.rewind(&outcome);
-            self.suspects = outcome.suspects;
         }
     }
 

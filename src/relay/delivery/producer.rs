@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::exactly_once::Guarantee;
+use super::exactly_once::{FencedSink, Guarantee};
 use super::{Delivery, ResumeHistory, StuckEvent, Suspects, limit_batch_size};
 use crate::config::DeliveryOptions;
 use crate::model::{ConfirmedLsn, quantity};
@@ -28,9 +28,11 @@ pub(crate) struct Producer {
     schemas: SchemaCache,
     /// The request for exactly-once delivery, unless there is none or it has fallen back.
     guarantee: Option<Guarantee>,
-    /// The rejected event and the suspects of the last transactional delivery from the WAL, which
-    /// ends with every attempt.
-    rejection: (Option<StuckEvent>, Option<Suspects>),
+    /// The records that the next delivery must send one at a time.
+    suspects: Option<Suspects>,
+    /// The rejected event of the last transactional delivery from the WAL, which ends with every
+    /// attempt.
+    stuck: Option<StuckEvent>,
 }
 
 /// The final state of a delivery.
@@ -40,9 +42,7 @@ pub(crate) struct DeliveryOutcome {
     pub(crate) in_flight: usize,
     /// See [`Delivery::acknowledgements`].
     pub(crate) acknowledgements: Vec<bool>,
-    /// The records that were in flight, if the broker rejected one of them.
-    pub(crate) suspects: Option<Suspects>,
-    /// The same records, as indexes among those in flight.
+    /// The records that the broker may have rejected, as indexes among those in flight.
     pub(crate) suspect_indexes: Range<usize>,
 }
 
@@ -52,7 +52,6 @@ impl DeliveryOutcome {
             confirmed: delivery.confirmed(),
             in_flight: delivery.in_flight(),
             acknowledgements: delivery.acknowledgements(),
-            suspects: None,
             suspect_indexes: 0..0,
         }
     }
@@ -71,7 +70,8 @@ impl Producer {
             history: None,
             schemas: SchemaCache::default(),
             guarantee: None,
-            rejection: (None, None),
+            suspects: None,
+            stuck: None,
         }
     }
 
@@ -93,6 +93,11 @@ impl Producer {
         }
     }
 
+    /// Returns whether a transactional producer has started in this process.
+    pub(crate) fn has_fenced(&self) -> bool {
+        self.guarantee.as_ref().is_some_and(Guarantee::has_started)
+    }
+
     /// Replaces the delivery with a transactional one, or gives up the guarantee. The caller must
     /// hold the slot or lock of its source.
     ///
@@ -103,25 +108,46 @@ impl Producer {
         limits: &DeliveryOptions,
         status: &ConnectorStatus,
     ) -> Result<(), RelayError> {
-        self.close().await;
-        let Some(guarantee) = &mut self.guarantee else {
+        let Some(fenced) = self.start_guarantee(status).await? else {
             return Ok(());
         };
-        let Some(fenced) = guarantee.start(&self.options).await? else {
-            self.guarantee = None;
-            return Ok(());
-        };
-        guarantee.distrusts_topics = false;
-        status.metrics().exactly_once.set(1);
         let reason = self.rewind_reason.clone();
         let mut delivery =
             Delivery::transactional(fenced, &self.options, limits, status.clone(), reason);
-        let (stuck, suspects) = std::mem::take(&mut self.rejection);
-        delivery.suspects = suspects;
         self.hand_over(&mut delivery);
-        delivery.stuck = stuck.or(delivery.stuck);
         self.delivery = Some(delivery);
         Ok(())
+    }
+
+    /// Decides like [`Self::fence`] whether the guarantee is provided, but leaves no delivery open.
+    ///
+    /// # Errors
+    /// See [`Guarantee::start`].
+    pub(crate) async fn test_guarantee(
+        &mut self,
+        status: &ConnectorStatus,
+    ) -> Result<(), RelayError> {
+        if let Some(fenced) = self.start_guarantee(status).await? {
+            fenced.close().await;
+        }
+        Ok(())
+    }
+
+    async fn start_guarantee(
+        &mut self,
+        status: &ConnectorStatus,
+    ) -> Result<Option<FencedSink>, RelayError> {
+        self.close().await;
+        let Some(guarantee) = &mut self.guarantee else {
+            return Ok(None);
+        };
+        let fenced = guarantee.start(&self.options).await?;
+        guarantee.distrusts_topics = false;
+        match fenced {
+            Some(_) => status.metrics().exactly_once.set(1),
+            None => self.guarantee = None,
+        }
+        Ok(fenced)
     }
 
     /// Passes on what the closed deliveries have left.
@@ -130,17 +156,19 @@ impl Producer {
         if let Some(history) = self.history.take() {
             delivery.resume = history;
         }
+        delivery.suspects = self.suspects.take();
         // Acknowledgements for the other suspects say nothing about the rejected one.
         let commit = delivery.suspects.map(|it| it.last.begin.final_lsn);
         let stuck = self.rewind_reason.take().zip(commit);
-        delivery.stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
+        let stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
+        delivery.stuck = self.stuck.take().or(stuck);
     }
 
     pub(crate) fn options(&self) -> &SinkOptions {
         &self.options
     }
 
-    /// Returns the current delivery, or opens a new one that sends `suspects` one at a time.
+    /// Returns the current delivery, or opens a new one.
     ///
     /// # Errors
     /// Fails if the sink cannot be opened.
@@ -148,19 +176,13 @@ impl Producer {
         &mut self,
         limits: &DeliveryOptions,
         status: &ConnectorStatus,
-        suspects: Option<Suspects>,
     ) -> Result<&mut Delivery, SinkError> {
         let delivery = match self.delivery.take() {
             Some(delivery) => delivery,
             None => {
                 let rewind_reason = self.rewind_reason.clone();
-                let open_future = Delivery::open(
-                    &self.options,
-                    limits,
-                    status.clone(),
-                    rewind_reason,
-                    suspects,
-                );
+                let open_future =
+                    Delivery::open(&self.options, limits, status.clone(), rewind_reason);
                 let mut delivery = status.alive_during(open_future).await?;
                 self.hand_over(&mut delivery);
                 delivery
@@ -184,19 +206,18 @@ impl Producer {
 
     /// Closes the delivery because `error` leaves the outcome of its records unknown (rule R3).
     pub(crate) async fn discard(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
-        let mut delivery = self.delivery.take()?;
+        let delivery = self.delivery.take()?;
         let mut outcome = DeliveryOutcome::new(&delivery);
         if outcome.in_flight > 0 {
             self.rewind_reason.get_or_insert_with(|| error.to_string());
         }
         if error.has_poison_record_in_flight() {
-            outcome.suspects = delivery.suspects();
+            self.suspects = delivery.suspects();
             outcome.suspect_indexes = delivery.suspect_indexes();
             if let Some((guarantee, exactly_once)) =
                 self.guarantee.as_mut().zip(delivery.exactly_once.as_ref())
             {
                 guarantee.distrusts_topics = exactly_once.rejected().is_none();
-                delivery.suspects = outcome.suspects;
             }
             let count = outcome.in_flight.min(outcome.suspect_indexes.len());
             tracing::warn!(
@@ -263,13 +284,19 @@ impl Producer {
     pub(crate) async fn reset(&mut self) {
         self.close().await;
         self.history = None;
+        self.forget_suspects();
+    }
+
+    /// Keeps the next delivery from isolating records by their positions in the source.
+    pub(crate) fn forget_suspects(&mut self) {
+        self.suspects = None;
     }
 
     async fn retire(&mut self, mut delivery: Delivery) {
         self.history = delivery.take_acknowledged_history();
         if delivery.wal_journal().is_some() {
-            let stuck = delivery.rejected.take().or(delivery.stuck.take());
-            self.rejection = (stuck, delivery.suspects);
+            self.stuck = delivery.rejected.take().or(delivery.stuck.take());
+            self.suspects = self.suspects.or(delivery.suspects);
         }
         delivery.close().await;
     }

@@ -177,7 +177,7 @@ impl Delivery {
         let (status, reason) = (self.status.clone(), Some(reason));
         let (options, limits) = (&self.options, &self.limits);
         let replacement = match &mut self.exactly_once {
-            None => Self::open(options, limits, status, reason, None).await?,
+            None => Self::open(options, limits, status, reason).await?,
             Some(exactly_once) => {
                 let fenced = status.alive_during(Box::pin(exactly_once.replace(options)));
                 Self::transactional(fenced.await?, options, limits, status.clone(), reason)

@@ -37,7 +37,7 @@ fn options() -> SinkOptions {
 
 async fn open_delivery() -> Delivery {
     let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
-    Delivery::open(&options(), &LIMITS, status, None, None)
+    Delivery::open(&options(), &LIMITS, status, None)
         .await
         .unwrap()
 }
@@ -118,7 +118,7 @@ fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), RelayError>
 async fn next_producer_continues_after_the_acknowledged_prefix() {
     let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
     let mut producer = Producer::new(&options());
-    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    let delivery = producer.open(&LIMITS, &status).await.unwrap();
     assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
     acknowledge(delivery, 0).unwrap();
     acknowledge(delivery, 2).unwrap();
@@ -126,20 +126,20 @@ async fn next_producer_continues_after_the_acknowledged_prefix() {
     assert_eq!((suspects.first.row, suspects.last.row), (1, 3));
     producer.close().await;
 
-    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    let delivery = producer.open(&LIMITS, &status).await.unwrap();
     assert_eq!(send_transaction(delivery), [1, 2, 3]);
     acknowledge(delivery, 0).unwrap();
     assert_eq!(delivery.confirmed(), ConfirmedLsn::NONE);
     producer.reset().await;
 
-    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    let delivery = producer.open(&LIMITS, &status).await.unwrap();
     assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
     // A second report for the same record puts the first one in doubt.
     acknowledge(delivery, 0).unwrap();
     acknowledge(delivery, 0).unwrap_err();
     producer.close().await;
 
-    let delivery = producer.open(&LIMITS, &status, None).await.unwrap();
+    let delivery = producer.open(&LIMITS, &status).await.unwrap();
     assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
     producer.close().await;
 }

@@ -23,7 +23,6 @@ use crate::ops;
 use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::exactly_once::{Guarantee, PositionKind, WalOrigin};
 use crate::relay::delivery::heartbeat::Heartbeats;
-use crate::relay::delivery::poison::Suspects;
 use crate::relay::delivery::{DeliveryHealth, Producer};
 use crate::relay::error::{EventLocation, RelayError};
 use crate::relay::event::translation;
@@ -65,8 +64,6 @@ pub(in crate::relay) struct WalConnector<'c> {
     /// Whether the slot was released since the last attempt. If another client acquired the slot
     /// first, that client may also exit soon.
     has_waited_for_slot: bool,
-    /// The events that the next producer must send one at a time.
-    suspects: Option<Suspects>,
     /// The commit position of the event that stopped the connector.
     stopped_at: Option<Lsn>,
     publication_start: PublicationStartCache,
@@ -106,7 +103,6 @@ impl<'c> WalConnector<'c> {
             has_streamed_since_reset: false,
             last_backend_pid: None,
             has_waited_for_slot: false,
-            suspects: None,
             stopped_at: None,
             publication_start: PublicationStartCache::default(),
             start_tasks,
@@ -175,8 +171,7 @@ impl<'c> WalConnector<'c> {
             let (source, stream) = ((self.config, &prepared), (&mut upstream, &disconnect));
             resumption::fence(&mut self.producer, context, source, stream).await?;
         }
-        let suspects = self.suspects.take();
-        let delivery = self.producer.open(limits, self.status, suspects).await?;
+        let delivery = self.producer.open(limits, self.status).await?;
         let start_lsn = prepared.confirmed.unwrap_or(Lsn::ZERO);
         let continuity = delivery.on_connected(system.clone());
         if let Some(reason) = continuity.break_reason() {
@@ -265,7 +260,7 @@ impl<'c> WalConnector<'c> {
     ) -> Result<(), RelayError> {
         let source = &self.config.source;
         let mut translator = self.translator()?;
-        let (limits, suspects) = (&self.config.delivery, self.suspects.take());
+        let limits = &self.config.delivery;
         if self.producer.is_exactly_once() {
             // A snapshot has no position and uses no transactions, but must not precede a refusal.
             let fence = Box::pin(self.producer.fence(limits, self.status));
@@ -281,7 +276,7 @@ impl<'c> WalConnector<'c> {
                  will be duplicated."
             );
         }
-        let delivery = self.producer.open(limits, self.status, suspects).await?;
+        let delivery = self.producer.open(limits, self.status).await?;
         let snapshot = InitialSnapshot {
             source,
             prepared,
@@ -432,8 +427,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         let confirmed = delivery.confirmed().lsn();
         if !error.preserves_producer() {
             self.gaps.on_abandoned(confirmed);
-            let outcome = self.producer.discard(error).await;
-            self.suspects = outcome.and_then(|outcome| outcome.suspects);
+            self.producer.discard(error).await;
             return;
         }
         delivery.on_disconnected();

@@ -35,8 +35,6 @@ pub(in crate::relay) struct Publisher<'c> {
     /// Whether any rows have been marked since the supervisor last checked.
     has_progressed: bool,
     has_started: bool,
-    /// Whether exactly-once delivery has started or fallen back.
-    has_fenced: bool,
 }
 
 impl<'c> Publisher<'c> {
@@ -51,7 +49,6 @@ impl<'c> Publisher<'c> {
             held_topics: HeldTopics::default(),
             has_progressed: false,
             has_started: false,
-            has_fenced: false,
         }
     }
 
@@ -85,7 +82,7 @@ impl<'c> Publisher<'c> {
         };
         let _heartbeats = self.start_heartbeats(session)?;
         self.log_start(session);
-        let delivery = self.producer.open(&config.delivery, status, None).await?;
+        let delivery = self.producer.open(&config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
@@ -96,7 +93,7 @@ impl<'c> Publisher<'c> {
                 session,
                 tables: &mut self.tables.list,
                 unmarked: &mut self.tables.unmarked,
-                delivery: self.producer.open(&config.delivery, status, None).await?,
+                delivery: self.producer.open(&config.delivery, status).await?,
                 translator: &mut translator,
                 poison: &config.poison,
                 polling: self.config.polling,
@@ -167,10 +164,9 @@ impl<'c> Publisher<'c> {
         let (limits, status) = (&self.config.common.delivery, self.context.status);
         if let Err(error) = self.producer.fence(limits, status).await {
             // A refusal at the first claim is a failure to start.
-            self.has_started &= self.has_fenced || error.class() != ErrorClass::Fatal;
+            self.has_started &= self.producer.has_fenced() || error.class() != ErrorClass::Fatal;
             return Err(error);
         }
-        self.has_fenced = true;
         let delivery = self.producer.current();
         if let Some(exactly_once) = delivery.and_then(|it| it.exactly_once.as_mut()) {
             let journal = RowJournal::resume(exactly_once.stored_position())?;
@@ -231,6 +227,8 @@ impl<'c> Publisher<'c> {
         let PolledTables { list, unmarked, .. } = &mut self.tables;
         unmarked.set_acknowledgements(&outcome.acknowledgements);
         unmarked.abandon_sent(outcome.suspect_indexes);
+        // A row has another position when it is read again.
+        self.producer.forget_suspects();
         let now = Instant::now();
         list.iter_mut().for_each(|table| table.restart(now));
     }

@@ -57,6 +57,14 @@ pub(in crate::relay::delivery) struct FencedSink {
     pub(in crate::relay::delivery) exactly_once: Box<ExactlyOnce>,
 }
 
+impl FencedSink {
+    /// Closes the sink unused.
+    pub(in crate::relay::delivery) async fn close(self) {
+        // The client's threads are stopped when its last owner is dropped, which blocks.
+        let _ = tokio::task::spawn_blocking(move || drop(self)).await;
+    }
+}
+
 impl Guarantee {
     /// Returns the connector's request, if it has one.
     pub(crate) fn requested(config: &Common, kind: PositionKind) -> Option<Self> {
@@ -70,6 +78,10 @@ impl Guarantee {
             was_provided: false,
             distrusts_topics: false,
         })
+    }
+
+    pub(in crate::relay::delivery) fn has_started(&self) -> bool {
+        self.has_started
     }
 
     /// Fences earlier producers and reads the position. The caller must hold the source's slot or

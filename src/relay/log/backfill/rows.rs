@@ -32,7 +32,7 @@ impl Backfiller<'_> {
         let mut translator = translation::translator(config, self.run_id)?;
         let mut producer = Producer::new(&config.sink);
         let sender = EventSender {
-            delivery: producer.open(&config.delivery, status, None).await?,
+            delivery: producer.open(&config.delivery, status).await?,
             translator: &mut translator,
             poison: &config.poison,
             status,
