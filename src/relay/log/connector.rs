@@ -261,21 +261,11 @@ impl<'c> WalConnector<'c> {
         let source = &self.config.source;
         let mut translator = self.translator()?;
         let limits = &self.config.delivery;
-        if self.producer.is_exactly_once() {
-            // A snapshot has no position and uses no transactions, but must not precede a refusal.
-            let fence = Box::pin(self.producer.fence(limits, self.status));
-            tokio::select! {
-                outcome = self.status.alive_during(fence) => outcome?,
-                () = stop.requested() => return Err(RelayError::Overdue),
-            }
-            self.producer.close().await;
-        }
-        if self.producer.is_exactly_once() {
-            tracing::info!(
-                "Exactly-once delivery begins after the snapshot. If the snapshot is interrupted, its rows \
-                 will be duplicated."
-            );
-        }
+        let context = RunContext {
+            stop,
+            ..self.context()
+        };
+        resumption::before_snapshot(&mut self.producer, context, (self.config, prepared)).await?;
         let delivery = self.producer.open(limits, self.status).await?;
         let snapshot = InitialSnapshot {
             source,

@@ -75,16 +75,9 @@ pub(super) async fn fence(
     (upstream, disconnect): (&mut Upstream, &DisconnectSignal),
 ) -> Result<(), RelayError> {
     let fence = Box::pin(async {
-        let publication = prepared.publication.as_ref();
-        let comment = publication.and_then(|it| it.comment.as_deref());
-        let was_provided = Stored::parse(comment, &config.source.slot)
-            .gaps
-            .exactly_once;
-        if was_provided {
-            producer.expect_position();
-        }
+        let was_provided = recall_guarantee(producer, config, prepared);
         producer.fence(&config.delivery, status).await?;
-        let may_alter = publication.is_none_or(|it| it.may_alter);
+        let may_alter = prepared.publication.as_ref().is_none_or(|it| it.may_alter);
         if producer.is_exactly_once() && may_alter && !was_provided {
             let database = Database::connect_to(&config.source, &prepared.server).await?;
             let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
@@ -100,4 +93,39 @@ pub(super) async fn fence(
     }
     upstream.reset_idle_timer();
     Ok(())
+}
+
+/// Decides whether the guarantee is provided. A snapshot has no position and uses no transactions,
+/// but must not precede a refusal.
+pub(super) async fn before_snapshot(
+    producer: &mut Producer,
+    RunContext { status, stop, .. }: RunContext<'_>,
+    (config, prepared): (&Config, &PreparedStream),
+) -> Result<(), RelayError> {
+    if !producer.is_exactly_once() {
+        return Ok(());
+    }
+    recall_guarantee(producer, config, prepared);
+    tokio::select! {
+        outcome = status.alive_during(Box::pin(producer.test_guarantee(status))) => outcome?,
+        () = stop.requested() => return Err(RelayError::Overdue),
+    }
+    if producer.is_exactly_once() {
+        tracing::info!(
+            "Exactly-once delivery begins after the snapshot. If the snapshot is interrupted, its rows \
+             will be duplicated."
+        );
+    }
+    Ok(())
+}
+
+/// Returns whether the publication's comment records exactly-once delivery, and tells the producer.
+fn recall_guarantee(producer: &mut Producer, config: &Config, prepared: &PreparedStream) -> bool {
+    let publication = prepared.publication.as_ref();
+    let comment = publication.and_then(|it| it.comment.as_deref());
+    let stored = Stored::parse(comment, &config.source.slot);
+    if stored.gaps.exactly_once {
+        producer.expect_position();
+    }
+    stored.gaps.exactly_once
 }

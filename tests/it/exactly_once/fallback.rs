@@ -154,6 +154,13 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
         check.stdout.contains("error: This connector has delivered"),
         "{check}"
     );
+    // That also holds for the snapshot that follows the loss of the slot.
+    outbox.database.wait_until_slot_is_free().await;
+    let drop_slot = "SELECT pg_drop_replication_slot(current_database())";
+    outbox.database.execute(drop_slot).await;
+    setup.set("snapshot.mode", "when_needed");
+    assert_refuses(&setup, &["does not fall back"]);
+    assert_eq!(outbox.database.slot_column("slot_name").await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
