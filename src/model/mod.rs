@@ -1,6 +1,7 @@
 //! Types shared by all other modules, with no dependency on I/O, tokio or rdkafka.
 
 mod avro;
+pub(crate) mod bytea;
 mod capture;
 mod class;
 mod client_statistics;

@@ -4,7 +4,7 @@ use openssl::sha::Sha256;
 use uuid::Uuid;
 
 use super::{PolledRow, TableMapping};
-use crate::model::{Column, TypeOid};
+use crate::model::{Column, TypeOid, bytea};
 use crate::source::table::InvalidRow;
 
 /// The identity of a row's event. It is stored, so every release must compute the same value.
@@ -57,19 +57,13 @@ impl RowHasher {
             add(Some(value.as_bytes()));
         }
         for (index, is_bytea) in &self.columns {
-            let value = row.values.get(*index)?;
-            let decoded = value.filter(|_| *is_bytea).and_then(decode_bytea);
-            add(decoded.as_deref().or(value.map(str::as_bytes)));
+            let value = row.values.get(*index)?.map(str::as_bytes);
+            let decoded = value.filter(|_| *is_bytea).and_then(bytea::decode);
+            add(decoded.as_deref().or(value));
         }
         let digest = hasher.finish().first_chunk().copied();
         Ok(RowDigest(digest.unwrap_or_default()))
     }
-}
-
-fn decode_bytea(text: &str) -> Option<Vec<u8>> {
-    let pairs = text.strip_prefix(r"\x")?.as_bytes().chunks(2);
-    let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
-    pairs.map(byte).collect()
 }
 
 #[cfg(test)]
