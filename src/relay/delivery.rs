@@ -1,5 +1,6 @@
 //! A producer and the state of its records.
 //!
+//! - `lifecycle` opens, replaces and closes a delivery, and `stream` follows the source.
 //! - `send` assigns sequence numbers to records and enqueues them.
 //! - `collect` processes delivery reports.
 //! - `ack` determines which position may be confirmed.
@@ -8,7 +9,7 @@
 //! - `poison` isolates a rejected record, and `dead_letter` builds its replacement.
 //! - `broker_watch` and `broker_health` monitor the brokers.
 //! - `standby_check` probes them for an instance that has no producer yet.
-//! - `producer` opens and replaces the producer.
+//! - `producer` keeps what one delivery passes on to the next.
 //! - `health` reports whether events can be delivered, and `stuck` remembers a rejected event.
 //! - `spans` ends the spans of acknowledged records.
 //! - `wait` waits for the broker, and `schemas` requests schema IDs.
@@ -22,6 +23,7 @@ pub(super) mod dead_letter;
 pub(super) mod exactly_once;
 mod health;
 pub(super) mod heartbeat;
+mod lifecycle;
 pub(super) mod poison;
 mod producer;
 pub(super) mod resume;
@@ -29,6 +31,7 @@ pub(super) mod schemas;
 pub(super) mod send;
 mod spans;
 pub(super) mod standby_check;
+mod stream;
 mod stuck;
 #[cfg(test)]
 mod tests;
@@ -36,30 +39,28 @@ mod wait;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::task::JoinSet;
 
 use super::error::RelayError;
 use crate::config::DeliveryOptions;
-use crate::model::{Begin, ConfirmedLsn, Lsn, Sequence, Timestamp};
+use crate::model::{ConfirmedLsn, Sequence};
 use crate::ops::ConnectorStatus;
-use crate::sink::{DeliveryReport, Reports, Sink, SinkError, SinkOptions, SizeLimits};
-use crate::source::postgres::SystemIdentity;
+use crate::sink::{DeliveryReport, Reports, Sink, SinkOptions, SizeLimits};
 use crate::translate::avro::SchemaCache;
-use ack::{AckWindow, Limits};
+use ack::AckWindow;
 use batches::Batches;
 use broker_health::BrokerHealth;
-use broker_watch::watch_brokers;
-use exactly_once::{ExactlyOnce, FencedSink};
+use exactly_once::ExactlyOnce;
 use poison::{RowPosition, Suspects};
-use resume::{Continuity, ResumeHistory};
+use resume::ResumeHistory;
 use schemas::SchemaWait;
-use send::limit_batch_size;
 use stuck::StuckEvent;
 
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
+pub(super) use lifecycle::close;
 pub(super) use producer::{DeliveryOutcome, Producer};
 pub(super) use send::WaitStrategy;
 pub(super) use spans::Spans;
@@ -119,193 +120,10 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) async fn open(
-        options: &SinkOptions,
-        limits: &DeliveryOptions,
-        status: ConnectorStatus,
-        previous_error: Option<String>,
-    ) -> Result<Self, SinkError> {
-        options.ready().await?;
-        let reports = Arc::new(Reports::default());
-        let sink = Sink::open(options, Arc::clone(&reports))?;
-        Ok(Self::new(
-            (sink, reports),
-            options,
-            limits,
-            status,
-            previous_error,
-        ))
-    }
-
-    /// Creates a delivery whose records are acknowledged when their transaction is committed.
-    fn transactional(
-        fenced: FencedSink,
-        options: &SinkOptions,
-        limits: &DeliveryOptions,
-        status: ConnectorStatus,
-        previous_error: Option<String>,
-    ) -> Self {
-        let sink = (fenced.sink, fenced.reports);
-        Self {
-            exactly_once: Some(fenced.exactly_once),
-            // One transaction is read while another is committed, whose records need no memory.
-            window: AckWindow::new(Limits {
-                events: limits.max_queue_size.saturating_mul(2),
-                bytes: limits.max_queue_bytes,
-            }),
-            ..Self::new(sink, options, limits, status, previous_error)
-        }
-    }
-
-    fn new(
-        (sink, reports): (Sink, Arc<Reports>),
-        options: &SinkOptions,
-        limits: &DeliveryOptions,
-        status: ConnectorStatus,
-        previous_error: Option<String>,
-    ) -> Self {
-        let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, previous_error);
-        let mut broker_watch = JoinSet::new();
-        if let Some(probe) = sink.probe() {
-            broker_watch.spawn(watch_brokers(probe, broker_health.clone()));
-        }
-        Self {
-            options: options.clone(),
-            limits: *limits,
-            sink,
-            exactly_once: None,
-            size_limits: SizeLimits::default(),
-            reports,
-            window: AckWindow::new(Limits {
-                events: limits.max_queue_size,
-                bytes: limits.max_queue_bytes,
-            }),
-            resume: ResumeHistory::new(limits.resume_transactions),
-            pending: None,
-            schema_wait: None,
-            schemas: SchemaCache::default(),
-            last_polled: Instant::now(),
-            empty_waits: 0,
-            report_buffer: Vec::new(),
-            batches: Batches::new(Instant::now()),
-            spans: Spans::new(status.tracer()),
-            status,
-            stall_reason: broker_health,
-            rejected: None,
-            stuck: None,
-            suspects: None,
-            is_sent: false,
-            _broker_watch: broker_watch,
-            last_reported: ConfirmedLsn::NONE,
-            disconnected_at: None,
-        }
-    }
-
     /// Updates the timestamp applied to newly enqueued records. Called once per loop iteration, to
     /// avoid reading the clock for every event.
     pub(super) fn tick(&mut self) {
         self.batches.tick(Instant::now());
-    }
-
-    /// Records a new connection to `system`.
-    pub(super) fn on_connected(&mut self, system: SystemIdentity) -> Continuity {
-        self.disconnected_at = None;
-        let continuity = self.resume.on_connected(system);
-        if continuity != Continuity::Continues {
-            self.window.forget_positions();
-            self.suspects = None;
-            self.stuck = None;
-        }
-        continuity
-    }
-
-    /// Records the loss of the connection. Unconfirmed events are resent on the next one.
-    pub(super) fn on_disconnected(&mut self) {
-        self.disconnected_at.get_or_insert_with(Instant::now);
-        self.stuck = self.rejected.take().or(self.stuck.take());
-        // If a record that did not fit into the sink's queue is resent, it gets a new number.
-        if self.pending.take().is_some() {
-            self.window.withdraw_last();
-        }
-        self.schema_wait = None;
-        self.spans.next = None;
-        self.resume.on_disconnected();
-        self.window.abandon_open_transaction();
-    }
-
-    /// Returns whether records are still in flight after being disconnected for the given duration.
-    pub(super) fn is_stuck_for(&mut self, duration: Duration) -> bool {
-        let has_elapsed = self
-            .disconnected_at
-            .is_some_and(|at| at.elapsed() >= duration);
-        // A producer error, if any, is reported on the next connection.
-        has_elapsed && self.collect().is_ok() && self.in_flight() > 0
-    }
-
-    /// Starts a transaction.
-    pub(super) fn begin(&mut self, begin: Begin) -> Result<(), RelayError> {
-        self.begin_with_identity(begin, begin.commit_time)
-    }
-
-    /// Starts a non-transactional message, which is treated as its own transaction. Its timestamp
-    /// is not part of its identity, because it changes when the message is resent.
-    pub(super) fn begin_message(&mut self, begin: Begin) -> Result<(), RelayError> {
-        let identity = Begin {
-            commit_time: Timestamp(0),
-            ..begin
-        };
-        self.begin_with_identity(identity, begin.commit_time)
-    }
-
-    fn begin_with_identity(
-        &mut self,
-        begin: Begin,
-        commit_time: Timestamp,
-    ) -> Result<(), RelayError> {
-        self.window.begin()?;
-        self.batches.begin(commit_time);
-        self.resume.begin(begin);
-        self.is_sent = false;
-        self.status.record_transaction(begin.xid.0);
-        Ok(())
-    }
-
-    /// Returns whether the current row message was handled on an earlier connection.
-    pub(super) fn is_handled(&self) -> bool {
-        self.resume.is_handled()
-    }
-
-    /// Returns whether an earlier producer handled the current row message, and this one has not
-    /// read it before.
-    pub(super) fn is_inherited(&self) -> bool {
-        self.resume.is_handled() && self.resume.is_first_read()
-    }
-
-    /// Marks the current row message as handled, whether or not a record was sent for it.
-    pub(super) fn mark_handled(&mut self) {
-        self.resume.mark_handled();
-        self.is_sent = false;
-    }
-
-    /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
-    pub(super) fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
-        let confirmable = if self.is_tentative() { Lsn::ZERO } else { end };
-        self.window.commit(confirmable)?;
-        if let Some(stuck) = &mut self.stuck {
-            stuck.on_commit(end);
-        }
-        self.resume.commit();
-        self.resume.on_received(end);
-        Ok(())
-    }
-
-    /// Handles a keepalive, which guarantees that all relevant changes before `wal_end` have been
-    /// received.
-    pub(super) fn on_keepalive(&mut self, wal_end: Lsn) {
-        if !self.is_tentative() {
-            self.window.idle_position(wal_end);
-        }
-        self.resume.on_received(wal_end);
     }
 
     /// Returns the range of records that contains the rejected one.
@@ -429,30 +247,5 @@ impl Delivery {
             self.collect()?;
         }
         Ok(())
-    }
-
-    /// Removes the history of what the broker has acknowledged, for the next producer.
-    fn take_acknowledged_history(&mut self) -> Option<ResumeHistory> {
-        let mut history = std::mem::replace(&mut self.resume, ResumeHistory::new(0));
-        history.rewind();
-        (!self.window.has_doubtful_acknowledgements() && !self.is_tentative()).then_some(history)
-    }
-
-    /// Closes the producer. Undelivered records are discarded and will be read again.
-    pub(super) async fn close(self) {
-        self.status.set_in_flight(0, 0, None);
-        if let Some(exactly_once) = self.exactly_once {
-            // The next producer aborts the transaction if this fails.
-            let _ = tokio::task::spawn_blocking(move || exactly_once.abort()).await;
-        }
-        close(self.sink).await;
-    }
-}
-
-/// Stops the client's threads, which can take a while if a broker is not responding.
-pub(super) async fn close(sink: Sink) {
-    let close_task = tokio::task::spawn_blocking(move || sink.close());
-    if close_task.await.is_err() {
-        tracing::error!("Could not close the sink.");
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::exactly_once::{FencedSink, Guarantee};
-use super::{Delivery, ResumeHistory, StuckEvent, Suspects, limit_batch_size};
+use super::lifecycle::limit_batch_size;
+use super::{Delivery, ResumeHistory, StuckEvent, Suspects};
 use crate::config::DeliveryOptions;
 use crate::model::{ConfirmedLsn, quantity};
 use crate::ops::ConnectorStatus;

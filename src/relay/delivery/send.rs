@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
-use super::{DeferredRecord, Delivery, ResumeHistory, RowPosition, Suspects};
+use super::{DeferredRecord, Delivery, RowPosition, Suspects};
 use crate::model::{ErrorClass, OutgoingRecord};
 use crate::relay::error::RelayError;
 use crate::relay::failpoint::{self, CrashPoint};
-use crate::sink::{DeliveryFailure, SinkError, SinkOptions};
+use crate::sink::SinkError;
 
 /// The work to perform while a record is waiting for the brokers.
 pub(crate) trait WaitStrategy {
@@ -158,54 +158,5 @@ impl Delivery {
     /// Stops sending records one at a time.
     pub(crate) fn end_isolation(&mut self) {
         self.suspects = None;
-    }
-
-    /// Replaces a failed producer. The history of sent records is kept, including those of the open
-    /// transaction, so the caller must resend or replace the records that were in flight.
-    pub(crate) async fn replace_producer(
-        &mut self,
-        failure: &DeliveryFailure,
-    ) -> Result<(), RelayError> {
-        limit_batch_size(&mut self.options, failure).await;
-        self.size_limits
-            .learn(&self.sink, &self.options, failure)
-            .await;
-        self.reopen(failure.to_string()).await
-    }
-
-    pub(super) async fn reopen(&mut self, reason: String) -> Result<(), RelayError> {
-        let (status, reason) = (self.status.clone(), Some(reason));
-        let (options, limits) = (&self.options, &self.limits);
-        let replacement = match &mut self.exactly_once {
-            None => Self::open(options, limits, status, reason).await?,
-            Some(exactly_once) => {
-                let fenced = status.alive_during(Box::pin(exactly_once.replace(options)));
-                Self::transactional(fenced.await?, options, limits, status.clone(), reason)
-            }
-        };
-        let mut previous = std::mem::replace(self, replacement);
-        self.suspects = previous.suspects;
-        self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
-        self.resume.set_oldest_in_flight(None);
-        self.batches = previous.batches.successor();
-        self.size_limits = std::mem::take(&mut previous.size_limits);
-        self.stuck = previous.stuck.take();
-        self.window.idle_position(previous.confirmed().lsn());
-        if previous.window.in_transaction() {
-            self.window.begin()?;
-        }
-        previous.close().await;
-        Ok(())
-    }
-}
-
-/// Limits the batch size of subsequent producers to the topic's maximum if a batch was rejected as
-/// too large.
-pub(crate) async fn limit_batch_size(options: &mut SinkOptions, failure: &DeliveryFailure) {
-    if let Some((topic, bytes)) = options.reduce_batch_size(failure).await {
-        tracing::warn!(
-            "Topic {topic} accepts batches of at most {bytes} bytes (max.message.bytes); subsequent batches \
-             will be kept below this limit."
-        );
     }
 }

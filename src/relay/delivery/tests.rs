@@ -1,7 +1,9 @@
 //! Tests of what a producer inherits from the one that it replaces.
 
+use std::time::Duration;
+
 use super::*;
-use crate::model::{OutgoingRecord, Timestamp, Xid};
+use crate::model::{Begin, Lsn, OutgoingRecord, Timestamp, Xid};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::sink::KafkaOptions;
 

@@ -1,0 +1,112 @@
+//! The connections, transactions and rows of the source, as a delivery tracks them.
+
+use std::time::{Duration, Instant};
+
+use super::Delivery;
+use super::resume::Continuity;
+use crate::model::{Begin, Lsn, Timestamp};
+use crate::relay::error::RelayError;
+use crate::source::postgres::SystemIdentity;
+
+impl Delivery {
+    /// Records a new connection to `system`.
+    pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> Continuity {
+        self.disconnected_at = None;
+        let continuity = self.resume.on_connected(system);
+        if continuity != Continuity::Continues {
+            self.window.forget_positions();
+            self.suspects = None;
+            self.stuck = None;
+        }
+        continuity
+    }
+
+    /// Records the loss of the connection. Unconfirmed events are resent on the next one.
+    pub(crate) fn on_disconnected(&mut self) {
+        self.disconnected_at.get_or_insert_with(Instant::now);
+        self.stuck = self.rejected.take().or(self.stuck.take());
+        // If a record that did not fit into the sink's queue is resent, it gets a new number.
+        if self.pending.take().is_some() {
+            self.window.withdraw_last();
+        }
+        self.schema_wait = None;
+        self.spans.next = None;
+        self.resume.on_disconnected();
+        self.window.abandon_open_transaction();
+    }
+
+    /// Returns whether records are still in flight after being disconnected for the given duration.
+    pub(crate) fn is_stuck_for(&mut self, duration: Duration) -> bool {
+        let has_elapsed = self
+            .disconnected_at
+            .is_some_and(|at| at.elapsed() >= duration);
+        // A producer error, if any, is reported on the next connection.
+        has_elapsed && self.collect().is_ok() && self.in_flight() > 0
+    }
+
+    /// Starts a transaction.
+    pub(crate) fn begin(&mut self, begin: Begin) -> Result<(), RelayError> {
+        self.begin_with_identity(begin, begin.commit_time)
+    }
+
+    /// Starts a non-transactional message, which is treated as its own transaction. Its timestamp
+    /// is not part of its identity, because it changes when the message is resent.
+    pub(crate) fn begin_message(&mut self, begin: Begin) -> Result<(), RelayError> {
+        let identity = Begin {
+            commit_time: Timestamp(0),
+            ..begin
+        };
+        self.begin_with_identity(identity, begin.commit_time)
+    }
+
+    fn begin_with_identity(
+        &mut self,
+        begin: Begin,
+        commit_time: Timestamp,
+    ) -> Result<(), RelayError> {
+        self.window.begin()?;
+        self.batches.begin(commit_time);
+        self.resume.begin(begin);
+        self.is_sent = false;
+        self.status.record_transaction(begin.xid.0);
+        Ok(())
+    }
+
+    /// Returns whether the current row message was handled on an earlier connection.
+    pub(crate) fn is_handled(&self) -> bool {
+        self.resume.is_handled()
+    }
+
+    /// Returns whether an earlier producer handled the current row message, and this one has not
+    /// read it before.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.resume.is_handled() && self.resume.is_first_read()
+    }
+
+    /// Marks the current row message as handled, whether or not a record was sent for it.
+    pub(crate) fn mark_handled(&mut self) {
+        self.resume.mark_handled();
+        self.is_sent = false;
+    }
+
+    /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
+    pub(crate) fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
+        let confirmable = if self.is_tentative() { Lsn::ZERO } else { end };
+        self.window.commit(confirmable)?;
+        if let Some(stuck) = &mut self.stuck {
+            stuck.on_commit(end);
+        }
+        self.resume.commit();
+        self.resume.on_received(end);
+        Ok(())
+    }
+
+    /// Handles a keepalive, which guarantees that all relevant changes before `wal_end` have been
+    /// received.
+    pub(crate) fn on_keepalive(&mut self, wal_end: Lsn) {
+        if !self.is_tentative() {
+            self.window.idle_position(wal_end);
+        }
+        self.resume.on_received(wal_end);
+    }
+}

@@ -1,0 +1,220 @@
+//! One attempt of a connector: preflight, snapshot and stream.
+
+use super::WalConnector;
+use crate::config::Config;
+use crate::model::{Lsn, RateLimit, list_names};
+use crate::relay::delivery::DeliveryHealth;
+use crate::relay::delivery::exactly_once::WalOrigin;
+use crate::relay::delivery::heartbeat::Heartbeats;
+use crate::relay::error::RelayError;
+use crate::relay::event::translation;
+use crate::relay::log::backfill::Backfiller;
+use crate::relay::log::findings::SlotUse;
+use crate::relay::log::first_start::PendingSnapshot;
+use crate::relay::log::pipeline::Pipeline;
+use crate::relay::log::prepare::{PreparedStream, prepare};
+use crate::relay::log::resumption;
+use crate::relay::log::snapshot::InitialSnapshot;
+use crate::relay::log::upstream::{FeedbackTimeouts, Upstream};
+use crate::relay::stop::Stop;
+use crate::relay::supervisor::{Relay, RunContext};
+use crate::source::postgres::{HeartbeatServer, ReplicationStream};
+use crate::translate::EventTranslator;
+
+impl WalConnector<'_> {
+    /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested.
+    pub(super) async fn stream(&mut self, stop: &Stop) -> Result<(), RelayError> {
+        let source = &self.config.source;
+        let slot_use = match self.has_streamed {
+            true => SlotUse::InThisProcess,
+            false => SlotUse::Unknown,
+        };
+        let mut prepared = loop {
+            let preflight = prepare(
+                self.config,
+                (slot_use, self.last_backend_pid),
+                &mut self.warning_log,
+                &self.schema_guard,
+                &self.gaps,
+                self.status,
+            );
+            let mut prepared = tokio::select! {
+                prepared = self.status.alive_during(preflight) => prepared?,
+                () = stop.requested() => return Ok(()),
+            };
+            match prepared.pending_snapshot.take() {
+                None => {
+                    self.has_waited_for_slot |= prepared.has_waited_for_slot;
+                    break prepared;
+                }
+                Some(rows) => self.snapshot(&prepared, rows, stop).await?,
+            }
+        };
+        let start_stream = async {
+            let (server, timeout) = (&prepared.server, prepared.wal_sender_timeout_override);
+            Box::pin(self.resumption.prepare(source, server)).await?;
+            Ok::<_, RelayError>(ReplicationStream::start(source, server, timeout).await?)
+        };
+        let (stream, inbound, system) = tokio::select! {
+            result = self.status.alive_during(start_stream) => result?,
+            () = stop.requested() => return Ok(()),
+        };
+        self.session_timeout = prepared.wal_sender_timeout;
+        self.detect_skipped_event(prepared.confirmed);
+        let mut translator = self.translator()?;
+        self.outboxes.add(&system.system_id, &prepared.tables);
+        translator.register_outboxes(self.outboxes.ids());
+        let sink = self.producer.options().clone();
+        let backend_pid = stream.backend_pid();
+        self.last_backend_pid = Some(backend_pid);
+        self.gaps.on_connected(backend_pid);
+        self.has_streamed_since_reset = true;
+        self.monitor
+            .stream_started(std::mem::take(&mut prepared.findings));
+        let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
+        let mut upstream = Upstream::new(stream, timeouts, self.status.clone());
+        let limits = &self.config.delivery;
+        let disconnect = self.monitor.disconnect(limits.server_shutdown_grace);
+        if self.producer.is_exactly_once() {
+            let context = RunContext {
+                stop,
+                ..self.context()
+            };
+            let (source, stream) = ((self.config, &prepared), (&mut upstream, &disconnect));
+            resumption::fence(&mut self.producer, context, source, stream).await?;
+        }
+        let delivery = self.producer.open(limits, self.status).await?;
+        let start_lsn = prepared.confirmed.unwrap_or(Lsn::ZERO);
+        let continuity = delivery.on_connected(system.clone());
+        if let Some(reason) = continuity.break_reason() {
+            self.progress.reset();
+            let consequence = match delivery.exactly_once {
+                Some(_) => "position in Kafka",
+                None => "slot's position; events delivered after that position will be sent again",
+            };
+            tracing::warn!(
+                "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the \
+                 {consequence}."
+            );
+        }
+        let origin = WalOrigin {
+            system,
+            slot: source.slot.to_string(),
+            start: start_lsn,
+        };
+        self.resumption.resume(delivery, origin)?;
+        self.progress.on_stream_start(start_lsn);
+        let health = DeliveryHealth::start_stream(
+            self.status,
+            Some(&self.schema_guard),
+            delivery.stall_reason(),
+        );
+        let pipeline = Pipeline {
+            server: &prepared.server,
+            on_update: self.config.router.on_update,
+            upstream,
+            delivery,
+            translator,
+            selection: &source.tables,
+            outboxes: &mut self.outboxes,
+            stop,
+            transaction: None,
+            update_log_limit: RateLimit::default(),
+            // Decoding a table rewrite can exceed the timeout. Before PostgreSQL 16 the server
+            // sends nothing during that time, and it would start over after every reconnect.
+            response_timeout: prepared.wal_sender_timeout
+                * 2_u32.pow(self.consecutive_timeouts.min(6)),
+            start_lsn,
+            disconnect,
+            monitor: &self.monitor,
+            gaps: &self.gaps,
+            status: self.status,
+            health,
+            poison: &self.config.poison,
+            skip_state: self.skip_state.as_mut(),
+            backfiller: Backfiller {
+                config: self.config,
+                server: &prepared.server,
+                gaps: &self.gaps,
+                run_id: &self.run_id,
+                stop,
+                status: self.status,
+            },
+        };
+        if std::mem::replace(&mut self.has_streamed, true) {
+            self.status.metrics().reconnects.increment(1);
+        }
+        let heartbeats = self.config.heartbeat.as_ref().map(|heartbeat| {
+            let server = HeartbeatServer::new(source, &prepared.server);
+            Heartbeats::start(heartbeat, self.config, &sink, Box::new(server))
+        });
+        let _heartbeats = heartbeats.transpose()?;
+        let _tasks = (self.start_tasks)();
+        log_stream_start(self.config, &prepared);
+        match pipeline.run(inbound).await {
+            Err(RelayError::Source(error)) => {
+                let (server, slot) = (&prepared.server, prepared.confirmed);
+                let annotate = self
+                    .publication_start
+                    .annotate_error(error, source, server, slot);
+                Err(self.status.alive_during(annotate).await.into())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Sends the existing rows, then creates the slot.
+    async fn snapshot(
+        &mut self,
+        prepared: &PreparedStream,
+        rows: PendingSnapshot,
+        stop: &Stop,
+    ) -> Result<(), RelayError> {
+        let source = &self.config.source;
+        let mut translator = self.translator()?;
+        let limits = &self.config.delivery;
+        let context = RunContext {
+            stop,
+            ..self.context()
+        };
+        resumption::before_snapshot(&mut self.producer, context, (self.config, prepared)).await?;
+        let delivery = self.producer.open(limits, self.status).await?;
+        let snapshot = InitialSnapshot {
+            source,
+            prepared,
+            poison: &self.config.poison,
+            limits: self.config.delivery,
+            stop,
+            status: self.status,
+            health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),
+        };
+        snapshot.send(rows, delivery, &mut translator).await?;
+        self.gaps.on_slot_created();
+        Ok(())
+    }
+
+    fn translator(&self) -> Result<EventTranslator, RelayError> {
+        translation::translator(self.config, &self.run_id)
+    }
+}
+
+/// Logs a one-line summary of the source and destination.
+fn log_stream_start(config: &Config, prepared: &PreparedStream) {
+    let source = &config.source;
+    let tables = prepared.tables.iter().map(|outbox| &outbox.table.name);
+    let mut outboxes = Vec::from_iter((!prepared.tables.is_empty()).then(|| list_names(tables)));
+    if source.messages.is_some() {
+        outboxes.push("logical decoding messages".to_owned());
+    }
+    tracing::info!(
+        connector = %config.name,
+        "Streaming {} of database {} at {} (slot {}, publication {}) to {}; {}.",
+        outboxes.join(", "),
+        source.database,
+        prepared.server,
+        source.slot,
+        source.publication,
+        config.destination(),
+        config.converters(),
+    );
+}

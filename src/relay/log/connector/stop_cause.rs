@@ -1,0 +1,44 @@
+//! The event that has stopped a connector, until it is delivered or skipped.
+
+use super::WalConnector;
+use crate::model::Lsn;
+use crate::relay::error::{EventLocation, RelayError};
+
+impl WalConnector<'_> {
+    /// Records the event that stopped the connector.
+    pub(super) fn record_stop_cause(&mut self, error: &RelayError) {
+        if let RelayError::Event(event) = error {
+            self.gaps.on_poison_event(&event.event);
+        }
+        self.stopped_at = match error {
+            RelayError::Event(event) => match event.at {
+                EventLocation::Transaction(lsn) | EventLocation::Message(lsn) => Some(lsn),
+                EventLocation::Snapshot
+                | EventLocation::Replay
+                | EventLocation::Table
+                | EventLocation::ChangeTable => None,
+            },
+            RelayError::Unreadable { lsn, .. } => Some(*lsn),
+            _ => None,
+        };
+    }
+
+    /// Counts the event that stopped the connector as skipped if another process (`outboxd skip`)
+    /// has advanced the slot past it.
+    pub(super) fn detect_skipped_event(&mut self, slot_lsn: Option<Lsn>) {
+        let Some(lsn) = self.stopped_at else {
+            return;
+        };
+        let is_slot_past_event = slot_lsn.is_some_and(|confirmed| confirmed > lsn);
+        if is_slot_past_event && self.producer.confirmed().lsn() <= lsn {
+            self.status.metrics().skipped_events.increment(1);
+            tracing::warn!(
+                "The event that stopped the connector, in the transaction that commits at {lsn}, was skipped: \
+                 the slot has advanced past that transaction."
+            );
+        }
+        if is_slot_past_event {
+            self.stopped_at = None;
+        }
+    }
+}
