@@ -26,6 +26,7 @@ pub mod runbook;
 pub mod second_slot;
 pub mod service_bus;
 pub mod services;
+pub mod tls_gateway;
 pub mod token_server;
 pub mod topic;
 pub mod workload;

@@ -1,12 +1,10 @@
 //! Basic authentication and TLS, which a gateway adds to the real registry.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use openssl::ssl::{Ssl, SslAcceptor, SslFiletype, SslMethod, SslVerifyMode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
 
 use super::{claim_records, use_avro};
@@ -14,45 +12,17 @@ use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::registry::{APICURIO_CONVERTER, APICURIO_PATH, CONFLUENT_PATH, SchemaRegistry};
 use crate::support::services::Services;
+use crate::support::tls_gateway::{self, certificate_file};
 
 const PASSWORD: &str = "s3cr:et";
 /// `relay:s3cr:et` in base64.
 const AUTHORIZATION: &str = "Basic cmVsYXk6czNjcjpldA==";
 
-fn certificate_file(name: &str) -> String {
-    Services::shared()
-        .pg_ca
-        .with_file_name(name)
-        .display()
-        .to_string()
-}
-
 /// Starts a gateway that requires a client certificate and a user, once that user exists.
 async fn start_gateway(has_user: Arc<AtomicBool>) -> String {
-    let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
-    acceptor
-        .set_certificate_chain_file(certificate_file("server.pem"))
-        .unwrap();
-    acceptor
-        .set_private_key_file(certificate_file("server.key"), SslFiletype::PEM)
-        .unwrap();
-    acceptor.set_ca_file(certificate_file("ca.pem")).unwrap();
-    acceptor.set_verify(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT);
-    let acceptor = acceptor.build();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}", listener.local_addr().unwrap());
     let target = SchemaRegistry::shared().address().to_owned();
-    tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            let client = SslStream::new(Ssl::new(acceptor.context()).unwrap(), socket).unwrap();
-            tokio::spawn(forward(
-                client,
-                target.clone(),
-                has_user.load(Ordering::Relaxed),
-            ));
-        }
-    });
-    url
+    let serve = move |client| forward(client, target.clone(), has_user.load(Ordering::Relaxed));
+    tls_gateway::start(serve).await
 }
 
 async fn forward(
@@ -60,10 +30,6 @@ async fn forward(
     target: String,
     has_user: bool,
 ) -> std::io::Result<()> {
-    Pin::new(&mut client)
-        .accept()
-        .await
-        .map_err(std::io::Error::other)?;
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(client.read_u8().await?);

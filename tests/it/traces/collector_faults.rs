@@ -1,16 +1,13 @@
 //! A collector that fails, hangs or is not trusted affects only the spans.
 
-use std::pin::Pin;
-
-use openssl::ssl::{Ssl, SslAcceptor, SslFiletype, SslMethod, SslVerifyMode};
-use tokio::net::{TcpListener, TcpStream};
-use tokio_openssl::SslStream;
+use tokio::io::copy_bidirectional;
+use tokio::net::TcpStream;
 
 use super::{PARENT, SECRET, insert, records, set_variable, traced_outbox};
 use crate::support::collector::{Behaviour, Collector};
 use crate::support::eventually;
 use crate::support::outboxd::Outboxd;
-use crate::support::services::Services;
+use crate::support::tls_gateway::{self, certificate_file};
 
 async fn wait_for_count(outboxd: &Outboxd, outcome: &str, count: usize) {
     let name = format!("outboxd_{outcome}_spans_total");
@@ -72,40 +69,17 @@ async fn failing_or_hanging_collector_delays_neither_delivery_nor_shutdown() {
     assert!(!log.contains(SECRET), "{log}");
 }
 
-fn certificate_file(name: &str) -> String {
-    Services::shared()
-        .pg_ca
-        .with_file_name(name)
-        .display()
-        .to_string()
-}
-
 /// Starts a TLS proxy that requires a client certificate, and returns its URL.
 async fn require_client_certificate(target: &str) -> String {
-    let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
-    acceptor
-        .set_certificate_chain_file(certificate_file("server.pem"))
-        .unwrap();
-    acceptor
-        .set_private_key_file(certificate_file("server.key"), SslFiletype::PEM)
-        .unwrap();
-    let mode = SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT;
-    acceptor.set_verify_callback(mode, |_, _| true);
-    let acceptor = acceptor.build();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}", listener.local_addr().unwrap());
     let target = target.trim_start_matches("http://").to_owned();
-    tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            let mut client = SslStream::new(Ssl::new(acceptor.context()).unwrap(), socket).unwrap();
-            if Pin::new(&mut client).accept().await.is_ok() {
-                let mut server = TcpStream::connect(&target).await.unwrap();
-                // The client may close without a TLS shutdown.
-                let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
-            }
+    tls_gateway::start(move |mut client| {
+        let target = target.clone();
+        async move {
+            let mut server = TcpStream::connect(target).await?;
+            copy_bidirectional(&mut client, &mut server).await.map(drop)
         }
-    });
-    url
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,8 +90,8 @@ async fn check_warns_until_the_certificates_are_right() {
     collector.configure(&mut setup);
     setup.set("outboxd.sink.type", "null");
     let identity = [
-        ("CLIENT_CERTIFICATE", "server.pem"),
-        ("CLIENT_KEY", "server.key"),
+        ("CLIENT_CERTIFICATE", "client.pem"),
+        ("CLIENT_KEY", "client.key"),
     ];
     for (files, expected) in [
         (&identity[..], "certificate verify failed"),
