@@ -154,12 +154,18 @@ impl ExactlyOnce {
         (sink, reports): (&mut Sink, &Reports),
         buffer: &mut Vec<DeliveryReport>,
     ) -> bool {
+        if !buffer.is_empty() {
+            self.kafka.on_reports();
+        }
         // The state machine may seal the next transaction at once.
         let sealed = std::mem::take(&mut self.sealed);
         let (transactions, mut client) = self.split(sink, reports);
         let is_committed = transactions.advance(&mut client, buffer);
         if is_committed {
             self.stored.value = Some(sealed);
+            if self.transactions.awaits_reports() {
+                self.kafka.on_resumed();
+            }
         } else if self.sealed.is_empty() {
             self.sealed = sealed;
         }

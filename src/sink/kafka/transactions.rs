@@ -1,9 +1,11 @@
 //! The transactions of a Kafka producer, for exactly-once delivery.
 //!
 //! - `setup` fences earlier producers, and tells a refusal from a transient error.
+//! - `pause` chooses the time between a commit and the next transaction.
 //! - `position_topic` reads, creates and tests the topic that stores the position.
 //! - `write_probe` tests the permission to write to it, for `outboxd check`.
 
+mod pause;
 mod position_topic;
 mod setup;
 mod write_probe;
@@ -21,6 +23,7 @@ pub(crate) use setup::{TransactionSetupError, probe_transactions};
 use super::access::KafkaClientSettings;
 use super::{KafkaProducer, KafkaSink, settings};
 use crate::sink::{DeliveryFailure, KafkaOptions, Reports, Sink, SinkError, TransactionOptions};
+use pause::CommitPause;
 
 /// The timeout of one blocking call. The client continues a call that has timed out when it is
 /// repeated, so this only limits the delay of a cancellation.
@@ -40,6 +43,9 @@ pub(crate) struct KafkaTransactions {
     options: TransactionOptions,
     /// The commit in progress.
     commit: Option<Commit>,
+    pause: CommitPause,
+    /// The start of a transaction that followed the pause at once, until its first report.
+    resumed_at: Option<Instant>,
     has_fenced: bool,
 }
 
@@ -66,6 +72,8 @@ impl KafkaTransactions {
             client_settings: sink.client_settings.clone(),
             options: options.clone(),
             commit: None,
+            pause: CommitPause::default(),
+            resumed_at: None,
             has_fenced: false,
         };
         Ok((Sink::Kafka(sink), transactions))
@@ -77,11 +85,11 @@ impl KafkaTransactions {
     }
 
     /// Starts to commit the open transaction, whose records must all have been delivered. The relay
-    /// is woken when the result is known.
+    /// is woken when the result is known, and the next transaction can begin.
     pub(crate) fn start_commit(&mut self) {
         let (sender, result) = oneshot::channel();
         let (producer, reports) = (Arc::clone(&self.producer), Arc::clone(&self.reports));
-        let started_at = Instant::now();
+        let (started_at, pause) = (Instant::now(), self.pause.choose());
         tokio::task::spawn_blocking(move || {
             let outcome = loop {
                 match producer.commit_transaction(CALL_TIMEOUT) {
@@ -89,10 +97,11 @@ impl KafkaTransactions {
                     outcome => break outcome,
                 }
             };
-            if outcome.is_ok()
-                && let Err(error) = producer.begin_transaction()
-            {
-                reports.fail_producer(DeliveryFailure::from_transaction_error(&error));
+            if outcome.is_ok() {
+                std::thread::sleep(pause);
+                if let Err(error) = producer.begin_transaction() {
+                    reports.fail_producer(DeliveryFailure::from_transaction_error(&error));
+                }
             }
             let _ = sender.send(outcome);
             reports.wake();
@@ -121,6 +130,18 @@ impl KafkaTransactions {
             }
         }
         outcome.is_ok()
+    }
+
+    /// Records that records were waiting when the last commit ended, and have been enqueued.
+    pub(crate) fn on_resumed(&mut self) {
+        self.resumed_at = Some(Instant::now());
+    }
+
+    /// Records that delivery reports have arrived.
+    pub(crate) fn on_reports(&mut self) {
+        if let Some(resumed_at) = self.resumed_at.take() {
+            self.pause.record(resumed_at.elapsed());
+        }
     }
 
     /// Fails the producer if the client may have repeated its commit request. The first request
