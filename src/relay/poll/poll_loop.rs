@@ -234,7 +234,6 @@ impl PollLoop<'_, '_> {
 
     /// Refreshes the backlog and request charge metrics.
     async fn refresh_metrics(&mut self) -> Result<(), RelayError> {
-        self.next_metrics_refresh = Instant::now() + scale_interval(METRICS_INTERVAL);
         for table in self.tables.iter_mut() {
             let measure = async {
                 table.measure_backlog(self.session).await?;
@@ -244,6 +243,8 @@ impl PollLoop<'_, '_> {
                 .watch_stall(self.session.stall_timeout(), measure)
                 .await?;
         }
+        // The interval starts now, so that a slow count leaves time for delivery.
+        self.next_metrics_refresh = Instant::now() + scale_interval(METRICS_INTERVAL);
         if let Some(charge) = self.session.take_request_charge() {
             self.status.metrics().request_units.increment(charge.units);
             self.status
