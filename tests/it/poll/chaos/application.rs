@@ -15,7 +15,7 @@ use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
-use super::table::Shape;
+use super::table::{self, Shape};
 use super::verdict::Kind;
 use crate::support::chaos::milliseconds;
 use crate::support::database::connect_with_retry;
@@ -31,6 +31,9 @@ const CLOCK_OFFSETS: [i64; 3] = [-3_600_000_000, -2_000_000, 3_600_000_000];
 const BULK_INTERVAL: u32 = 200;
 /// The rows of a bulk insert, which take several polls to read.
 const BULK_ROWS: std::ops::Range<usize> = 4000..12_000;
+/// The backlog above which a bulk insert waits. Tests make every instance count the backlog each
+/// second, so a larger one would leave a small machine no time to deliver it.
+const MAX_BACKLOG_ROWS: usize = 30_000;
 
 /// The writers, which run until [`Self::finish`] is called and reconnect if their session closes.
 pub struct Application {
@@ -122,7 +125,7 @@ impl Writer {
     ) -> Transactions {
         let mut session = connect_with_retry(port, &database).await;
         while !stop.load(Ordering::Relaxed) {
-            if let Err(error) = self.run_transaction(&mut session).await {
+            if let Err(error) = self.run_transaction(&mut session, &stop).await {
                 // A server that shuts down sends a FATAL error or a warning, but never an ERROR.
                 // PgBouncer reports all of its own errors as protocol violations.
                 let severity = error.as_db_error().map(|error| error.severity());
@@ -137,10 +140,20 @@ impl Writer {
         self.transactions
     }
 
-    async fn run_transaction(&mut self, session: &mut Client) -> Result<(), tokio_postgres::Error> {
+    async fn run_transaction(
+        &mut self,
+        session: &mut Client,
+        stop: &AtomicBool,
+    ) -> Result<(), tokio_postgres::Error> {
         let next_bulk = self.random.u32(..2 * BULK_INTERVAL);
         self.until_bulk = self.until_bulk.unwrap_or(next_bulk).checked_sub(1);
         let is_bulk = self.until_bulk.is_none();
+        while is_bulk && table::exceeds_backlog(session, MAX_BACKLOG_ROWS).await? {
+            if stop.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
         let (rows, key) = self.generate_rows(is_bulk);
         let max_delay = if self.random.u8(..20) == 0 { 5000 } else { 700 };
         let delay = milliseconds(&mut self.random, 50..max_delay);

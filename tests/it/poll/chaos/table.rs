@@ -134,6 +134,12 @@ pub async fn wait_until_backlog_is_delivered(session: &Client) -> i64 {
     wait_while_count_falls(session, &sql, &[&ids]).await
 }
 
+/// Returns whether more than `rows` rows are outstanding, without a prepared statement.
+pub async fn exceeds_backlog(session: &Client, rows: usize) -> Result<bool, tokio_postgres::Error> {
+    let sql = format!("SELECT FROM outbox WHERE {IS_OUTSTANDING} OFFSET {rows} LIMIT 1");
+    Ok(!session.query_typed(&sql, &[]).await?.is_empty())
+}
+
 /// Repeats a count until it is zero or has stopped falling, and returns its lowest value.
 async fn wait_while_count_falls(
     session: &Client,
