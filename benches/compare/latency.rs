@@ -117,11 +117,24 @@ pub async fn measure_at_rate(
     }
 }
 
+/// Warms up the broker's JIT compiler for transactions, so that the first contender is not penalised.
+async fn warm_up_transactions(testbed: &Testbed, duration: Duration) {
+    let contender = Contender::OutboxdExactlyOnce;
+    let (run, _relay, mut process) = start_relay(testbed, contender, Goal::Latency).await;
+    write(testbed, 1000, duration, 0).await;
+    process.stop();
+    run.clean_up().await;
+}
+
 pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Report) {
     let duration = LOAD_DURATION.mul_f64(options.share);
     let relays = [&Contender::RELAYS[..], &Contender::EXACTLY_ONCE].concat();
+    let contenders = options.contenders(&relays);
+    if contenders.iter().any(|it| it.is_exactly_once()) {
+        warm_up_transactions(testbed, WARM_UP.mul_f64(4.0 * options.share)).await;
+    }
     for _ in 0..options.runs {
-        for contender in options.contenders(&relays) {
+        for &contender in &contenders {
             let (run, _relay, mut process) = start_relay(testbed, contender, Goal::Latency).await;
             let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &run.topics.names);
             let mut first = 0;
