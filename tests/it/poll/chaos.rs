@@ -57,6 +57,7 @@ impl ChaosRun {
             self.deployment.shape,
             random.fork(),
             self.seed.is_multiple_of(2),
+            &testbed.bulk_gate,
         );
 
         let started = Instant::now();

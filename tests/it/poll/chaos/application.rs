@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
+use tokio::sync::RwLock;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_postgres::Client;
@@ -34,6 +35,9 @@ const BULK_ROWS: std::ops::Range<usize> = 4000..12_000;
 /// The backlog above which a bulk insert waits. Tests make every instance count the backlog each
 /// second, so a larger one would leave a small machine no time to deliver it.
 const MAX_BACKLOG_ROWS: usize = 30_000;
+
+/// A lock for which bulk inserts wait.
+pub type BulkGate = Arc<RwLock<()>>;
 
 /// The writers, which run until [`Self::finish`] is called and reconnect if their session closes.
 pub struct Application {
@@ -67,6 +71,7 @@ impl Application {
         shape: Shape,
         mut random: fastrand::Rng,
         has_clock_skew: bool,
+        bulk_gate: &BulkGate,
     ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let spawn = |index: usize| {
@@ -80,6 +85,7 @@ impl Application {
                 late_key: None,
                 // Every run has a backlog, however short it is.
                 until_bulk: (index == WRITERS - 1).then_some(10),
+                bulk_gate: Arc::clone(bulk_gate),
                 transactions: Transactions::default(),
             };
             tokio::spawn(writer.write_until(port, database.to_owned(), Arc::clone(&stop)))
@@ -113,6 +119,7 @@ struct Writer {
     late_key: Option<usize>,
     /// The number of transactions until the next bulk insert, if it has been chosen.
     until_bulk: Option<u32>,
+    bulk_gate: BulkGate,
     transactions: Transactions,
 }
 
@@ -153,6 +160,9 @@ impl Writer {
                 return Ok(());
             }
             sleep(Duration::from_secs(1)).await;
+        }
+        if is_bulk {
+            drop(self.bulk_gate.read().await);
         }
         let (rows, key) = self.generate_rows(is_bulk);
         let max_delay = if self.random.u8(..20) == 0 { 5000 } else { 700 };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
-use super::application::LARGE_PAYLOAD_BYTES;
+use super::application::{BulkGate, LARGE_PAYLOAD_BYTES};
 use super::faults::Fault;
 use super::pool::Pool;
 use super::table::{self, Shape};
@@ -52,6 +52,7 @@ impl Deployment {
 }
 
 pub struct Testbed {
+    pub bulk_gate: BulkGate,
     pub topic: String,
     pub pool: Option<Pool>,
     database: String,
@@ -95,6 +96,7 @@ impl Testbed {
             database: database.name.clone(),
             shape: deployment.shape,
             instances: Vec::new(),
+            bulk_gate: BulkGate::default(),
             brokers,
             postgres,
         };
@@ -182,6 +184,8 @@ impl Testbed {
 
     /// Waits until the rows that are outstanding now have been delivered.
     pub async fn wait_for_backlog(&self) -> Result<(), String> {
+        // The rows of a writer whose clock is ahead are read only once all others are delivered.
+        let _no_bulk_inserts = self.bulk_gate.write().await;
         let session = connect_with_retry(self.postgres.port(), &self.database).await;
         match table::wait_until_backlog_is_delivered(&session).await {
             0 => Ok(()),
