@@ -33,7 +33,7 @@ use super::replay::{Replay, Selection};
 use crate::config::{AnyConfig, Common};
 use crate::model::TableName;
 use crate::relay::event::ids::{IdHash, IdSet};
-use crate::sink::{BrokerError, SinkOptions, TopicReader};
+use crate::sink::{BrokerError, BrokerErrorKind, SinkOptions, TopicReader};
 use crate::source::postgres::SourceError;
 use crate::source::table::{RowCondition, StoredRow};
 use proof::Digest;
@@ -395,6 +395,11 @@ async fn open_topics(config: &Common) -> Result<TopicReader, RelayError> {
     reader.await.map_err(read_error)
 }
 
+/// Converts a failure to read the topics. It is transient if no broker has responded.
 pub(super) fn read_error(error: BrokerError) -> RelayError {
-    SourceError::Unusable(format!("cannot read the topics: {error}")).into()
+    let message = format!("cannot read the topics: {error}");
+    match error.kind {
+        BrokerErrorKind::Unreachable | BrokerErrorKind::Name => SourceError::NotYet(message).into(),
+        _ => SourceError::Unusable(message).into(),
+    }
 }

@@ -86,7 +86,7 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) is_rest_unsent: bool,
     /// The checksum of a set of rows that is known not to have been sent.
     pub(in crate::relay) unsent_checksum: Option<u64>,
-    /// Whether to continue without the topics if they cannot be read.
+    /// Whether to continue without the topics if they cannot be read, other than temporarily.
     pub(in crate::relay) tolerates_unreadable: bool,
 }
 

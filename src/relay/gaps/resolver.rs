@@ -69,8 +69,8 @@ impl Resolver {
                 match self.resolve_on_thread(gap, schedule).await {
                     Ok(updated) => *schedule = updated,
                     Err(error) => {
-                        let id = gap.id;
-                        tracing::debug!(error = %ErrorChain(&error), "Gap {id} cannot be audited yet.");
+                        schedule.report_wait(gap, &ErrorChain(&error).to_string());
+                        schedule.back_off();
                     }
                 }
                 schedule.due_at = Instant::now() + schedule.delay;
@@ -113,9 +113,7 @@ impl Resolver {
         let audit = GapAudit::run_with(&self.config, gap, Some(&self.gaps), &mut on_missing);
         let audited = match Box::pin(audit).await {
             Ok(Progress::Waiting(reason)) => {
-                if !gap.is_tentative && gap.ongoing.is_none() && schedule.is_news(&reason) {
-                    tracing::info!("Gap {id} cannot be audited yet: {reason}.");
-                }
+                schedule.report_wait(gap, &reason);
                 return Ok(());
             }
             Ok(Progress::Done(result)) => {
@@ -128,7 +126,10 @@ impl Resolver {
                 }
                 (!is_clear && !result.is_complete()).then(|| result.apply_to(gap))
             }
-            Err(error) if error.class().is_transient() => return Err(error),
+            // The stream has logged in, so the credentials may be in the middle of a rotation.
+            Err(error) if error.class().is_transient() || error.is_auth_failure() => {
+                return Err(error);
+            }
             Err(error) if gap.is_tentative && gap.backfill.is_none() => {
                 report_unverified(&ErrorChain(&error));
                 None
@@ -144,7 +145,7 @@ impl Resolver {
                 ..gap.clone()
             }),
         };
-        schedule.delay = (schedule.delay * 2).min(MAX_DELAY);
+        schedule.back_off();
         if !self.gaps.replace(gap, audited.as_ref()).await? {
             return Ok(());
         }
@@ -172,6 +173,17 @@ fn report_unverified(reason: &dyn std::fmt::Display) {
 }
 
 impl Schedule {
+    fn back_off(&mut self) {
+        self.delay = (self.delay * 2).min(MAX_DELAY);
+    }
+
+    /// Logs why a gap has no result yet, unless that has been reported.
+    fn report_wait(&mut self, gap: &Gap, reason: &str) {
+        if !gap.is_tentative && gap.ongoing.is_none() && self.is_news(reason) {
+            tracing::info!("Gap {} cannot be audited yet: {reason}.", gap.id);
+        }
+    }
+
     /// Returns whether the message differs from the last one.
     fn is_news(&mut self, message: &str) -> bool {
         std::mem::replace(&mut self.last_message, message.to_owned()) != message

@@ -1,8 +1,12 @@
 //! Changes that lose no event log no error and leave no gap open.
 
-use super::fixture::{Fixture, Role, insert, keys};
+use super::fixture::{Fixture, Role, insert, keys, pause};
 use crate::support::database::OUTBOX_DDL;
-use crate::support::missing_events::{delivered_keys, reports_gap, wait_until_gaps_close};
+use crate::support::eventually;
+use crate::support::missing_events::{
+    delivered_keys, reports_gap, reports_loss, wait_for_open_gap, wait_until_gaps_close,
+};
+use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::services::Services;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,4 +61,37 @@ async fn gap_closes_without_error_if_events_were_already_sent() {
     wait_until_gaps_close(&outboxd).await;
     let log = outboxd.log();
     assert!(!log.contains("ERROR"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_waits_for_unavailable_brokers() {
+    let mut fixture = Fixture::new().await;
+    let proxy = Proxy::with_target(fixture.kafka(), Framing::Kafka).await;
+    fixture.setup.use_kafka_proxy(&proxy);
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    pause(&mut outboxd).await;
+    fixture.run_unpublished(&insert("lost", 4)).await;
+    fixture
+        .setup
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(0, &["missing        4\n"]);
+
+    proxy.set_fault(Fault::Cut);
+    outboxd.send_control("resume").await;
+    let waiting = "cannot be audited yet: cannot read the topics";
+    eventually("an audit has been attempted", async || {
+        let log = outboxd.log();
+        assert!(!reports_loss(&log), "{log}");
+        log.contains(waiting).then_some(())
+    })
+    .await;
+    let gap = wait_for_open_gap(&outboxd, "checking").await;
+    let arguments = ["--gap", &gap.id, "--send"];
+    let output = fixture.setup.run_command("audit", &arguments);
+    output.assert_exit(1, &[]);
+    assert!(output.stderr.contains("cannot read the topics"), "{output}");
+
+    proxy.set_fault(Fault::None);
+    outboxd.wait_for_log("closed: no event is missing").await;
+    assert!(!reports_loss(&outboxd.log()), "{}", outboxd.log());
 }
