@@ -15,6 +15,8 @@ impl Delivery {
     const POLL_INTERVAL: Duration = Duration::from_millis(5);
     /// The interval while a commit waits for reports, and consumers therefore wait too.
     const COMMIT_POLL_INTERVAL: Duration = Duration::from_micros(500);
+    /// The number of outstanding reports that can arrive within one tick of the timer.
+    const LAST_REPORTS: usize = 4;
     /// The age of the oldest record after which short intervals no longer help.
     const MAX_COMMIT_POLL_TIME: Duration = Duration::from_millis(200);
     /// The interval between polls for client events while nothing is in flight.
@@ -30,19 +32,21 @@ impl Delivery {
     /// On a low-volume stream, waking up for every delivery is not worthwhile: a delivery report
     /// only triggers a status update to the server, which is sent at most every few milliseconds.
     pub(crate) async fn wait_for_report(&self) {
-        let delay = match self.in_flight() {
-            0 => Self::IDLE_POLL_INTERVAL,
-            _ if self.is_commit_waiting() => Self::COMMIT_POLL_INTERVAL,
-            _ => Self::POLL_INTERVAL,
+        let delay = match (self.in_flight(), self.reports_before_commit()) {
+            (0, _) => Self::IDLE_POLL_INTERVAL,
+            (_, None) => Self::POLL_INTERVAL,
+            (_, Some(..=Self::LAST_REPORTS)) => return Self::wait_briefly().await,
+            (_, Some(_)) => Self::COMMIT_POLL_INTERVAL,
         };
         self.wait_for_report_or(sleep_until((self.last_polled + delay).into()))
             .await;
     }
 
-    fn is_commit_waiting(&self) -> bool {
+    /// Returns the number of reports that a commit waits for, unless they are slow to arrive.
+    fn reports_before_commit(&self) -> Option<usize> {
         let is_recent = |since: Instant| self.last_polled < since + Self::MAX_COMMIT_POLL_TIME;
-        let exactly_once = self.exactly_once.as_ref();
-        exactly_once.is_some_and(|it| it.awaits_reports()) && self.oldest().is_some_and(is_recent)
+        let awaited = self.exactly_once.as_ref()?.awaited_reports();
+        awaited.filter(|_| self.oldest().is_some_and(is_recent))
     }
 
     /// Waits for a report when no progress is possible without one.
@@ -52,8 +56,11 @@ impl Delivery {
             self.wait_for_report_or(sleep(Self::LONG_WAIT)).await;
             return;
         }
-        // Timers are too coarse for this wait. Yield first so that other tasks on this thread can
-        // run.
+        Self::wait_briefly().await;
+    }
+
+    /// Waits for less than a timer can. It yields first, so that other tasks on this thread can run.
+    async fn wait_briefly() {
         yield_now().await;
         std::thread::sleep(Self::SHORT_WAIT);
     }

@@ -163,7 +163,7 @@ impl ExactlyOnce {
         let is_committed = transactions.advance(&mut client, buffer);
         if is_committed {
             self.stored.value = Some(sealed);
-            if self.transactions.awaits_reports() {
+            if self.transactions.awaited_reports().is_some() {
                 self.kafka.on_resumed();
             }
         } else if self.sealed.is_empty() {
@@ -183,9 +183,9 @@ impl ExactlyOnce {
         }
     }
 
-    /// See [`Transactions::awaits_reports`].
-    pub(super) fn awaits_reports(&self) -> bool {
-        self.transactions.awaits_reports()
+    /// See [`Transactions::awaited_reports`].
+    pub(super) fn awaited_reports(&self) -> Option<usize> {
+        self.transactions.awaited_reports()
     }
 
     /// See [`Transactions::rejected`].

@@ -204,9 +204,10 @@ impl Transactions {
         }
     }
 
-    /// Returns whether the next step waits for a delivery report, which requires polling.
-    pub(super) fn awaits_reports(&self) -> bool {
-        !self.records.is_empty() && self.phase != Phase::Committing
+    /// Returns the number of undelivered records if the next step waits for delivery reports, which
+    /// requires polling.
+    pub(super) fn awaited_reports(&self) -> Option<usize> {
+        (!self.records.is_empty() && self.phase != Phase::Committing).then_some(self.undelivered)
     }
 
     /// Returns whether the brokers have accepted every event of the transaction, so that none of
