@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
-const CANDIDATES: [Duration; 5] = [
+const CANDIDATES: [Duration; 6] = [
     Duration::from_millis(2),
+    Duration::from_millis(1),
     Duration::from_millis(4),
     Duration::from_millis(8),
     Duration::from_millis(16),
@@ -27,28 +28,27 @@ pub(super) struct CommitPause {
     commits: usize,
     /// The index of the candidate that was chosen last.
     chosen: usize,
+    is_trial: bool,
 }
 
 impl CommitPause {
     /// Returns the pause for the next commit.
     pub(super) fn choose(&mut self) -> Duration {
         self.commits = self.commits.wrapping_add(1);
-        let best = self.delays.iter().enumerate();
-        let best = best.filter_map(|(index, delay)| Some(((*delay)?, index)));
-        self.chosen = match self.is_trial() {
-            true => self.commits / TRIAL_INTERVAL % CANDIDATES.len(),
-            false => best.min().map_or(0, |(_, index)| index),
-        };
+        let delays = self.delays.iter().enumerate();
+        let delays = delays.filter_map(|(index, delay)| Some(((*delay)?, index)));
+        let (shortest, best) = delays.min().unwrap_or((Duration::MAX, 0));
+        let trial = self.commits / TRIAL_INTERVAL % CANDIDATES.len();
+        // A pause that alone lasts longer than the best delay cannot improve on it.
+        let is_due = self.commits.is_multiple_of(TRIAL_INTERVAL);
+        self.is_trial = is_due && CANDIDATES.get(trial) < Some(&shortest);
+        self.chosen = if self.is_trial { trial } else { best };
         CANDIDATES.get(self.chosen).copied().unwrap_or_default()
-    }
-
-    fn is_trial(&self) -> bool {
-        self.commits.is_multiple_of(TRIAL_INTERVAL)
     }
 
     /// Records how long the first delivery took for a transaction that began when the pause ended.
     pub(super) fn record(&mut self, first_delivery: Duration) {
-        let window = match self.is_trial() {
+        let window = match self.is_trial {
             true => TRIAL_WINDOW,
             false => USUAL_WINDOW,
         };
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn pause_is_the_shortest_that_outlasts_the_markers() {
-        for (marker_millis, expected) in [(1, 2), (3, 4), (7, 8), (12, 16)] {
+        for (marker_millis, expected) in [(1, 1), (2, 2), (3, 4), (7, 8), (12, 16)] {
             let chosen = settle(&mut CommitPause::default(), marker_millis, 3);
             assert_eq!(chosen, expected);
         }
@@ -92,10 +92,19 @@ mod tests {
     }
 
     #[test]
+    fn pause_that_cannot_be_the_best_is_not_tried() {
+        let mut pause = CommitPause::default();
+        for _ in 0..600 {
+            assert!(pause.choose() <= Duration::from_millis(4));
+            pause.record(Duration::from_millis(3));
+        }
+    }
+
+    #[test]
     fn pause_follows_a_change_of_the_brokers() {
         let mut pause = CommitPause::default();
         assert_eq!(settle(&mut pause, 7, 30), 8);
-        assert_eq!(settle(&mut pause, 1, 3), 2);
+        assert_eq!(settle(&mut pause, 1, 3), 1);
         assert_eq!(settle(&mut pause, 12, 3), 16);
     }
 }
