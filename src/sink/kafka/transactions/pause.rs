@@ -72,7 +72,7 @@ mod tests {
             pause.record(Duration::from_millis(backoff + round_trip_millis));
             millis
         };
-        let mut pauses = (0..600).map(transact).collect::<Vec<_>>().split_off(500);
+        let mut pauses = (0..1200).map(transact).collect::<Vec<_>>().split_off(1100);
         pauses.sort_unstable();
         pauses[50]
     }
