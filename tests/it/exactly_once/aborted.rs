@@ -6,7 +6,6 @@ use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, Producer};
 
 use super::fixture::{Outbox, Source};
-use crate::support::database::execute;
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
@@ -142,15 +141,16 @@ async fn own_position_does_not_close_a_gap_as_debeziums_offset_would() {
     let setup = outbox.setup();
     assert_eq!(setup.start().await.stop().await, 0);
     insert(&outbox, "lost", 1).await;
-    // A session reports its statistics when it ends.
-    execute(&outbox.database.open_session().await, "DELETE FROM outbox").await;
-    eventually("the deletion is counted", async || {
-        let sql = "SELECT n_tup_del::text FROM pg_stat_user_tables WHERE relname = 'outbox'";
-        (outbox.database.query_text(sql).await? == "1").then_some(())
-    })
-    .await;
+    outbox.database.execute("DELETE FROM outbox").await;
     consume_slot(&outbox).await;
     insert(&outbox, "later", 3).await;
+    // With the tests' faster timers, outboxd does not wait until an idle session has reported.
+    eventually("the statistics include every write", async || {
+        let sql = "SELECT (n_tup_ins = 4 AND n_tup_del = 1)::text FROM pg_stat_user_tables
+                   WHERE relname = 'outbox'";
+        (outbox.database.query_text(sql).await? == "true").then_some(())
+    })
+    .await;
     let outboxd = setup.start().await;
     outbox.wait_until_delivered().await;
     let gap = wait_for_open_gap(&outboxd, "unknown").await;
