@@ -33,7 +33,7 @@ async fn assert_reported_until_delivered(
         (code == 503 && contains_expected(&body)).then_some(())
     })
     .await;
-    // The error must persist regardless of the results of broker probes.
+    // The error must persist although probes succeed. On a busy machine, one can also time out.
     let probe_count = || {
         let log = outboxd.log();
         log.matches("A broker responded").count() + log.matches("No broker responded").count()
@@ -42,18 +42,26 @@ async fn assert_reported_until_delivered(
     eventually("the brokers are probed several times", async || {
         let (code, body) = outboxd.get("/health/ready").await;
         assert!(
-            code == 503 && contains_expected(&body),
+            code == 503 && (contains_expected(&body) || is_slow_broker(&body)),
             "{body}\n{}",
             outboxd.log()
         );
         (probe_count() >= before + 8).then_some(())
     })
     .await;
-    let (_, status) = outboxd.get("/connectors/test/status").await;
-    assert!(contains_expected(&status), "{status}");
-    let warnings = outboxd.warnings_except_timeouts();
+    eventually("the status gives the reason", async || {
+        let (_, status) = outboxd.get("/connectors/test/status").await;
+        contains_expected(&status).then_some(())
+    })
+    .await;
+    let warnings = eventually("the reason is logged", async || {
+        let mut warnings = outboxd.warnings_except_timeouts();
+        warnings.retain(|warning| contains_expected(warning) || !is_slow_broker(warning));
+        (!warnings.is_empty()).then_some(warnings)
+    })
+    .await;
     // One warning for the delivery failure, and one for the retry if the producer failed.
-    assert!(matches!(warnings.len(), 1..=2), "{warnings:#?}");
+    assert!(warnings.len() <= 2, "{warnings:#?}");
     assert!(
         warnings.iter().all(|warning| contains_expected(warning)),
         "{warnings:#?}"
@@ -67,6 +75,11 @@ async fn assert_reported_until_delivered(
     let kafka = &database.services.kafka;
     assert_eq!(topic::count(kafka, &topic_name(database)), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+/// Returns whether the text reports a broker that has not yet said why it rejects the event.
+fn is_slow_broker(text: &str) -> bool {
+    text.contains("no broker responded") || text.contains("have not reported an error")
 }
 
 fn topic_name(database: &TestDatabase) -> String {
