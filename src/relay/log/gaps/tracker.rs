@@ -170,7 +170,8 @@ impl Tracker {
         occasion: Occasion,
         predates_slot: bool,
     ) -> Vec<Gap> {
-        let publication = now.publication.as_ref().filter(|_| !self.is_unpublished);
+        let is_usable = |it: &&_| !self.is_unpublished && !self.has_unnoticed_removal(it);
+        let publication = now.publication.as_ref().filter(is_usable);
         let Some(slot) = &now.slot else {
             if self.anchor.is_none() {
                 // No event can have been missed before the first start.

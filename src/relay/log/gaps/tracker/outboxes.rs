@@ -60,6 +60,22 @@ impl Outboxes {
 }
 
 impl Tracker {
+    /// Returns whether an outbox has left the publication since the last inspection. Its events are
+    /// already being missed, so the observation must not advance the marks.
+    pub(super) fn has_unnoticed_removal(&self, publication: &ObservedPublication) -> bool {
+        // A new publication opens a gap anyway, and one for all tables has no entries.
+        let known_row = self.fingerprint.as_ref().map(|known| known.publication);
+        if known_row != Some(publication.fingerprint.publication) {
+            return false;
+        }
+        let published: HashSet<u32> = publication.entries.iter().map(|(id, _)| *id).collect();
+        let previous = self.outboxes.entries.iter().map(|(id, _)| *id);
+        let removed: HashSet<u32> = previous.filter(|id| !published.contains(id)).collect();
+        let is_excluded = |table| self.outboxes.excluded.iter().any(|it| it.table == table);
+        let mut tables = self.tables.iter();
+        tables.any(|(id, table)| removed.contains(&id.0) && !is_excluded(table.clone()))
+    }
+
     /// Returns the gaps of the new outboxes that somebody else has published, and the publication
     /// with only the entries that remain unexplained.
     pub(super) fn check_entries(

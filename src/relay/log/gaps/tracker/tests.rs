@@ -326,3 +326,20 @@ fn idle_process_stops_writing_checkpoints() {
     }
     assert_eq!(server.stored, stored);
 }
+
+#[test]
+fn gap_starts_before_a_removal_that_a_check_saw_before_the_inspection() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    let removal = server.commit();
+    server.publication().entries.clear();
+    server.publication().fingerprint.entries = 0;
+    for _ in 0..3 {
+        server.deliver();
+        assert!(server.observe(&mut process, CHECK).is_empty());
+    }
+    server.republish_outbox();
+    assert_eq!(server.observe(&mut process, CHECK), [false]);
+    let since = process.gaps().next().unwrap().since.xid.unwrap();
+    assert!(since <= removal, "{since} is after {removal}");
+}
