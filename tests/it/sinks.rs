@@ -11,6 +11,7 @@ mod missing_topic;
 mod probing;
 mod service_bus;
 mod service_bus_entities;
+mod slow_broker;
 mod throttling;
 mod tokens;
 mod topics;

@@ -26,6 +26,8 @@ pub enum Fault {
     HalfOpen,
     /// Limit each direction to the given number of bytes per second.
     Throttled(u32),
+    /// Delay each piece of the server's data.
+    Delayed(Duration),
     /// Reset (RST) both ends. New connections with this fault are rejected.
     Cut,
     /// Reset the connection after the given number of additional bytes from the server, delaying
@@ -310,6 +312,9 @@ impl Pump {
             if let Fault::Throttled(rate) = fault {
                 tokio::time::sleep(Duration::from_secs(1).mul_f64(size as f64 / f64::from(rate)))
                     .await;
+            }
+            if let (Fault::Delayed(delay), Direction::ToClient) = (fault, self.direction) {
+                tokio::time::sleep(delay).await;
             }
             to.write_all(bytes).await?;
         }

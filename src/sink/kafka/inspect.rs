@@ -20,6 +20,8 @@ use crate::sink::KafkaOptions;
 
 /// The interval between checks for errors reported by the client thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The limit up to which that interval grows while a connected broker is slow to answer.
+const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Information about a Kafka cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,8 +141,9 @@ pub(super) fn cancellable_metadata(
         },
     )?;
     let deadline = Instant::now() + timeout;
+    let mut request_timeout = POLL_INTERVAL;
     loop {
-        let error = match client.client().fetch_metadata(None, POLL_INTERVAL) {
+        let error = match client.client().fetch_metadata(None, request_timeout) {
             Ok(metadata) => return Ok((metadata, client.context().reasons())),
             Err(error) => error,
         };
@@ -148,6 +151,12 @@ pub(super) fn cancellable_metadata(
         if is_over || client.context().has_permanent_error() {
             let failure = client.context().to_broker_error(&error);
             return Err(with_ca_source(failure, &settings.config));
+        }
+        // A late response is discarded. Without a connection, the error is a transport failure.
+        if error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let limit = remaining.clamp(POLL_INTERVAL, MAX_REQUEST_TIMEOUT);
+            request_timeout = limit.min(request_timeout * 2);
         }
     }
 }
