@@ -32,15 +32,15 @@ async fn report_includes_configuration_status_and_errors_without_secrets() {
             let report_json: Value = serde_json::from_str(&body).expect("JSON");
             let connector = report_json["connectors"].get(0)?;
             let is_streaming = connector["state"] == "streaming";
+            // The statistics are sampled, and count a record again if it is retried.
             let is_complete = is_streaming
                 && connector["errors"].get(0).is_some()
-                && connector["client"].is_object();
+                && connector["client"]["sent_records"].as_i64() >= Some(1);
             is_complete.then(|| connector.clone())
         },
     )
     .await;
     assert_eq!(report_json["errors"][0]["class"], "retry");
-    assert_eq!(report_json["client"]["sent_records"], 1);
     let brokers = report_json["client"]["brokers"].as_array().unwrap();
     assert!(
         brokers.iter().any(|broker| broker["state"] == "UP"),
@@ -58,7 +58,7 @@ async fn report_includes_configuration_status_and_errors_without_secrets() {
             &format!("slot {}", database.name),
             "PostgreSQL 1",
             "\"state\": \"streaming\"",
-            "\"sent_records\": 1",
+            "\"sent_records\": ",
         ],
     );
     assert_eq!(outboxd.stop().await, 0);
