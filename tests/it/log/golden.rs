@@ -19,7 +19,7 @@ use case::Case;
 use compare::Expected;
 
 /// The maximum number of cases that run concurrently.
-const MAX_CONCURRENT_CASES: usize = 8;
+const MAX_CONCURRENT_CASES: usize = 4;
 
 pub fn golden_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")

@@ -126,6 +126,16 @@ impl Case {
                 )
                 .await;
         }
+        if outcome == Outcome::Failed && self.recording["outcome"] != "ok" {
+            // If the broker is slow, outboxd reports the failure before the earlier events arrive.
+            let total = |counts: &[(String, usize)]| counts.iter().map(|it| it.1).sum::<usize>();
+            let expected = total(&before) + self.recording["records"].as_array().unwrap().len();
+            eventually("the events before the failure arrive", async || {
+                let has_exited = outboxd.exit_status().is_some();
+                (has_exited || total(&self.record_counts(&kafka, prefix)) >= expected).then_some(())
+            })
+            .await;
+        }
         let time_range = started..=now_millis();
         let mut records = Vec::new();
         for name in self.topics(&kafka, prefix) {

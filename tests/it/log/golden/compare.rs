@@ -115,7 +115,7 @@ pub fn difference(expected: &Expected, actual: &Actual) -> Option<String> {
     if lines.is_empty() {
         return None;
     }
-    if expected.outcome != actual.outcome {
+    if expected.outcome != actual.outcome || expected.records.len() != actual.records.len() {
         let log: Vec<&str> = actual.log.lines().collect();
         let tail = log[log.len().saturating_sub(4)..].join("\n");
         lines.push(format!("log: {tail}"));
