@@ -9,7 +9,7 @@ mod crashes;
 mod cutover;
 mod decoding;
 mod first_start;
-mod gap_matrix;
+pub(crate) mod gap_matrix;
 mod gaps;
 pub(crate) mod golden;
 mod heartbeats;

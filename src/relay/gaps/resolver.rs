@@ -111,7 +111,16 @@ impl Resolver {
         let (id, cause) = (gap.id, &gap.cause);
         let mut on_missing = drop;
         let audit = GapAudit::run_with(&self.config, gap, Some(&self.gaps), &mut on_missing);
-        let audited = match Box::pin(audit).await {
+        let progress = tokio::select! {
+            biased;
+            () = self.gaps.wait_until_explained(gap) => {
+                tracing::debug!("The position in Kafka accounts for the slot's progress before the crash.");
+                self.gaps.replace(gap, None).await?;
+                return Ok(());
+            }
+            progress = Box::pin(audit) => progress,
+        };
+        let audited = match progress {
             Ok(Progress::Waiting(reason)) => {
                 schedule.report_wait(gap, &reason);
                 return Ok(());
@@ -150,7 +159,9 @@ impl Resolver {
             return Ok(());
         }
         match audited {
-            None if gap.is_tentative => {}
+            None if gap.is_tentative => {
+                tracing::debug!("The background audit has found no missing event.")
+            }
             None => tracing::info!("Gap {id} closed: no event is missing, although {cause}."),
             Some(gap) => {
                 let message = gap.view(&self.config, self.gaps.can_store()).description;

@@ -15,11 +15,12 @@ mod streamed;
 mod tracker;
 
 use std::hash::BuildHasher;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 pub(crate) use gap::Gap;
@@ -56,6 +57,8 @@ struct Shared {
     has_work: Notify,
     /// Whether an inspection has found an outbox to publish, or rows that must be sent first.
     needs_backfill: AtomicBool,
+    /// The part of the current stream's WAL that an earlier stream has delivered exactly once.
+    proven: watch::Sender<Option<RangeInclusive<Lsn>>>,
 }
 
 impl Gaps {
@@ -77,6 +80,7 @@ impl Gaps {
             retains_wal: Mutex::default(),
             has_work: Notify::new(),
             needs_backfill: AtomicBool::new(false),
+            proven: watch::Sender::new(None),
         }))
     }
 
@@ -161,9 +165,9 @@ impl Gaps {
         *lock(&self.0.retains_wal)
     }
 
-    /// Returns whether an earlier position of the slot is known.
-    pub(super) fn knows_slot(&self) -> bool {
-        self.tracker().anchor.is_some()
+    /// Returns the last known position of the slot.
+    pub(super) fn slot_position(&self) -> Option<Lsn> {
+        Some(self.tracker().anchor.as_ref()?.confirmed)
     }
 
     /// Observes the server, opens the gaps that this reveals, and stores what is due.
@@ -322,11 +326,25 @@ impl Gaps {
     /// Records the end of an attempt. Everything before `confirmed` was acknowledged.
     pub(super) fn on_disconnected(&self, confirmed: Lsn) {
         self.tracker_for_change().on_disconnected(confirmed);
+        self.0.proven.send_replace(None);
     }
 
     /// Records a streamed event, with the commit position of its transaction.
     pub(super) fn on_event(&self, commit: Lsn, event: IdHash) {
         self.tracker().streamed.push(commit, event);
+    }
+
+    /// Records that an earlier stream has delivered every transaction between these positions.
+    pub(super) fn on_proven(&self, range: RangeInclusive<Lsn>) {
+        self.0.proven.send_replace(Some(range));
+    }
+
+    /// Waits until the gap is known to need no audit, which for most gaps is never.
+    pub(in crate::relay) async fn wait_until_explained(&self, gap: &Gap) {
+        let mut proven = self.0.proven.subscribe();
+        let explains = |range: &Option<_>| range.iter().any(|it| gap.is_explained_by(it));
+        // This cannot fail, because `self` holds the sender.
+        let _ = proven.wait_for(explains).await;
     }
 
     /// Records that the events from this position onwards were not acknowledged.

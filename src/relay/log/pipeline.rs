@@ -258,6 +258,9 @@ impl Pipeline<'_> {
         self.transaction = Some(Position { begin, sequence: 0 });
         if let Some(journal) = self.delivery.wal_journal() {
             journal.begin(begin, content);
+            if let Some(range) = journal.proven_range() {
+                self.gaps.on_proven(range);
+            }
         }
         if let Some(skip_state) = &mut self.skip_state {
             skip_state.on_position(begin.final_lsn)?;

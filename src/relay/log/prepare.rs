@@ -83,7 +83,7 @@ pub(crate) async fn prepare(
         gaps.set_facts(stream, findings::exclusions(stream, config));
         gaps.check(&database, Occasion::Check).await?;
         // Without a stored position, only the slot's age can show that it was recreated.
-        if !gaps.knows_slot()
+        if gaps.slot_position().is_none()
             && let Ok(history @ SlotHistory::Younger) = database.slot_history(options, stream).await
         {
             all_findings.extend(findings::check_slot_history(history, stream, config));

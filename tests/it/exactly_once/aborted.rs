@@ -5,7 +5,7 @@ use outboxd::relay::Whereabouts;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, Producer};
 
-use super::fixture::{Outbox, Source};
+use super::fixture::{Outbox, Source, crash_after_commit};
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
@@ -156,4 +156,21 @@ async fn own_position_does_not_close_a_gap_as_debeziums_offset_would() {
     let gap = wait_for_open_gap(&outboxd, "unknown").await;
     let audit = setup.run_command("audit", &["--gap", &gap.id]);
     assert_eq!(audit.code, 1, "{audit}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_stored_after_the_slot_was_advanced_does_not_replace_the_audit() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    outbox.create_topic("claim").await;
+    let mut setup = outbox.setup();
+    insert(&outbox, "first", 1).await;
+    crash_after_commit(&mut setup).await;
+    outbox.database.wait_until_slot_is_free().await;
+    insert(&outbox, "lost", 3).await;
+    consume_slot(&outbox).await;
+    insert(&outbox, "later", 1).await;
+    crash_after_commit(&mut setup).await;
+    let outboxd = setup.start().await;
+    let gap = wait_for_open_gap(&outboxd, "missing").await;
+    assert_eq!(gap.missing, 3, "{gap:?}");
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::SinkExt as _;
 
 use super::fixture::{Outbox, Source};
+use crate::log::gap_matrix::comment;
 use crate::support::exactly_once::{self, READY_MESSAGE};
 use crate::support::services::Services;
 use crate::support::topic::TopicReader;
@@ -90,10 +91,24 @@ async fn kill_halfway(source: Source, statement: Statement) {
     println!("{source:?}, {statement:?}: killed after {committed} of {rows} rows");
     assert!((rows / 4..rows).contains(&committed));
 
-    setup.environment.clear();
+    let log_filter = "info,outboxd::relay::gaps=debug".to_owned();
+    setup.environment = vec![("OUTBOXD_LOG".to_owned(), log_filter)];
     let second = setup.spawn();
     wait_for_offsets(&reader, rows).await;
     outbox.assert_delivered_once("bulk").await;
+    if source == Source::Wal {
+        // An audit of the period before the kill would load every row.
+        eventually("that period is accounted for", async || {
+            let stored = comment::read(&outbox.database).await?;
+            stored["open"].get(0).is_none().then_some(())
+        })
+        .await;
+        assert!(
+            !second.log().contains("background audit"),
+            "{}",
+            second.log()
+        );
+    }
     assert_eq!(exactly_once::find_fallback(&setup.combined_log()), None);
     memory::assert_bounded(idle_kib, first_peak_kib.max(second.peak_memory_kib()));
 }

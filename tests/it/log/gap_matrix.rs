@@ -9,7 +9,7 @@
 //! - `comment` reads the stored gaps.
 
 mod case;
-pub(super) mod comment;
+pub(crate) mod comment;
 mod incident;
 mod limits;
 mod oracle;

@@ -9,6 +9,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::ops::RangeInclusive;
+
 use openssl::sha::sha256;
 
 use super::restart;
@@ -66,6 +68,8 @@ struct Anchor {
     checksum: u32,
     /// The commit position, which Debezium does not store.
     commit_lsn: Option<Lsn>,
+    /// The start of the stream that delivered it, which Debezium does not store either.
+    start_lsn: Option<Lsn>,
     /// The position before which all other delivered transactions commit.
     bound: Lsn,
     row: RowMark,
@@ -79,8 +83,11 @@ enum Skip {
         anchor: Anchor,
         has_skipped: bool,
     },
-    /// The rows of the current transaction up to this one.
-    Through(RowMark),
+    /// The rows of the current transaction, which is the anchor's, up to this one.
+    Through {
+        row: RowMark,
+        start_lsn: Option<Lsn>,
+    },
     /// The transactions that commit before this position and time.
     Before {
         lsn: Lsn,
@@ -95,6 +102,8 @@ pub(crate) struct WalJournal {
     skip: Skip,
     /// The position from which the stream resumes.
     resumed_from: Vec<u8>,
+    /// The position from which every row has been sent, or skipped because it was delivered.
+    delivered_from: Lsn,
     has_diverged: bool,
     transaction: Option<Transaction>,
     row: RowMark,
@@ -119,18 +128,25 @@ impl WalJournal {
     ) -> Result<Self, RelayError> {
         let resumed_from = stored.unwrap_or_default().to_vec();
         divergence.take_if(|divergence| divergence.position != resumed_from);
+        let mut delivered_from = origin.start;
         let skip = match stored.map(wal_position::parse).transpose()?.flatten() {
             None => Skip::Nothing,
             Some(StoredPosition::Debezium(_)) if divergence.is_some() => Skip::Nothing,
             Some(StoredPosition::Debezium(fields)) => Skip::until(Anchor::of_debezium(fields)),
             Some(StoredPosition::Own(own)) => {
-                Skip::for_own_position(&own, &origin, &resumed_from, divergence)?
+                let skip = Skip::for_own_position(&own, &origin, &resumed_from, divergence)?;
+                // A database crash can move the slot back, to rows that the earlier stream never saw.
+                if !matches!(skip, Skip::Nothing) {
+                    delivered_from = own.start_lsn.map_or(Lsn::ZERO, Lsn::new).max(origin.start);
+                }
+                skip
             }
         };
         let start = origin.start.offset();
         Ok(Self {
             skip,
             resumed_from,
+            delivered_from,
             has_diverged: false,
             transaction: None,
             row: RowMark::default(),
@@ -160,7 +176,8 @@ impl WalJournal {
         let transaction = Transaction { begin, checksum };
         match &self.skip {
             Skip::Until { anchor, .. } if anchor.is(transaction) => {
-                self.skip = Skip::Through(anchor.row);
+                let Anchor { row, start_lsn, .. } = *anchor;
+                self.skip = Skip::Through { row, start_lsn };
             }
             Skip::Before { lsn, time } => {
                 let is_later = begin.xid != Xid::NONE && begin.commit_time.unix_micros() > *time;
@@ -168,9 +185,18 @@ impl WalJournal {
                     self.skip = Skip::Nothing;
                 }
             }
-            Skip::Nothing | Skip::Until { .. } | Skip::Through(_) => {}
+            Skip::Nothing | Skip::Until { .. } | Skip::Through { .. } => {}
         }
         (self.transaction, self.row) = (Some(transaction), RowMark::default());
+    }
+
+    /// If this transaction is that of the stored position, which shows that the WAL is the same,
+    /// returns the positions between which an earlier stream has delivered everything.
+    pub(crate) fn proven_range(&self) -> Option<RangeInclusive<Lsn>> {
+        match self.skip {
+            Skip::Through { start_lsn, .. } => Some(start_lsn?..=self.transaction?.begin.final_lsn),
+            _ => None,
+        }
     }
 
     /// Moves to the next row message, and returns whether it was delivered before. `lsn` is the start
@@ -204,7 +230,7 @@ impl WalJournal {
         match &mut self.skip {
             Skip::Nothing => Ok(false),
             Skip::Before { .. } => Ok(true),
-            Skip::Through(last) => Ok(self.row <= *last),
+            Skip::Through { row, .. } => Ok(self.row <= *row),
             Skip::Until {
                 anchor,
                 has_skipped,
@@ -225,7 +251,7 @@ impl WalJournal {
     pub(crate) fn commit(&mut self, end: Lsn) {
         self.complete = self.record.take().unwrap_or(self.complete);
         (self.transaction, self.previous_end) = (None, end);
-        if let Skip::Through(_) = self.skip {
+        if let Skip::Through { .. } = self.skip {
             self.skip = Skip::Nothing;
         }
     }
@@ -283,6 +309,7 @@ impl WalJournal {
             checksum,
             row_lsn: row.lsn.offset(),
             rows: row.number,
+            start_lsn: Some(self.delivered_from.offset()),
         };
         wal_position::serialize(self.complete, own)
     }
@@ -350,6 +377,7 @@ impl Anchor {
             commit_time: own.commit_time,
             checksum: own.checksum,
             commit_lsn: Some(commit_lsn),
+            start_lsn: own.start_lsn.map(Lsn::new),
             bound: commit_lsn,
             row: RowMark {
                 lsn: Lsn::new(own.row_lsn),
@@ -371,6 +399,7 @@ impl Anchor {
             commit_time: fields.ts_usec?,
             checksum: 0,
             commit_lsn: None,
+            start_lsn: None,
             bound: Lsn::new(fields.lsn_commit.unwrap_or_default()),
             row: RowMark { lsn, number },
         })

@@ -57,6 +57,9 @@ pub(super) struct OwnFields {
     /// The number of rows sent from the WAL record at `row_lsn`.
     #[serde(rename = "outboxd_rows")]
     pub(super) rows: u64,
+    /// The position from which the stream was delivered without interruption.
+    #[serde(rename = "outboxd_start_lsn")]
+    pub(super) start_lsn: Option<u64>,
 }
 
 /// A position that was read from the topic.

@@ -100,7 +100,8 @@ impl WalConnector<'_> {
         let origin = WalOrigin {
             system,
             slot: source.slot.to_string(),
-            start: start_lsn,
+            // A slot that has just been created was not part of the inspection.
+            start: (prepared.confirmed.or(self.gaps.slot_position())).unwrap_or(start_lsn),
         };
         self.resumption.resume(delivery, origin)?;
         self.progress.on_stream_start(start_lsn);

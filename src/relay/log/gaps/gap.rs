@@ -1,9 +1,11 @@
 //! A gap, in the form in which it is stored.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 use crate::config::Common;
-use crate::model::{GapState, GapView, TableName, Xid};
+use crate::model::{GapState, GapView, Lsn, TableName, Xid};
 use crate::relay::recovery_command;
 use crate::source::postgres::{Observation, TableActivity};
 
@@ -62,6 +64,8 @@ pub(crate) struct Gap {
     pub(crate) since: Mark,
     /// The first transaction that began after the gap.
     pub(crate) until_xid: u32,
+    /// The position from which the slot was moved, if that is the only cause.
+    pub(crate) moved_from: Option<u64>,
     /// The position to which the slot was moved, if that is the cause.
     pub(crate) moved_to: Option<u64>,
     /// Whether the slot's statistics show that a client read it, which may have been Debezium.
@@ -136,6 +140,13 @@ impl Gap {
             .is_some_and(|backfill| backfill.state == state)
     }
 
+    /// Returns whether the gap is only the progress of a process that was killed, given that every
+    /// transaction between these positions was delivered.
+    pub(super) fn is_explained_by(&self, delivered: &RangeInclusive<Lsn>) -> bool {
+        let is_within = |lsn: Option<u64>| lsn.is_some_and(|it| delivered.contains(&Lsn::new(it)));
+        self.is_tentative && is_within(self.moved_from) && is_within(self.moved_to)
+    }
+
     /// Returns whether the gap is only a period, so that another can be merged into it.
     pub(super) fn is_plain(&self) -> bool {
         self.ongoing.is_none() && self.backfill.is_none()
@@ -160,6 +171,7 @@ impl Gap {
         if other.since.lsn < self.since.lsn {
             self.since = other.since;
         }
+        self.moved_from = None;
         self.moved_to = self.moved_to.filter(|_| !self.is_tentative);
         (self.is_tentative, self.was_read) = (false, false);
     }
@@ -179,6 +191,7 @@ impl Gap {
             false => self.set_tables([self.tables.clone(), later.tables].concat()),
         }
         self.has_only_new_tables &= later.has_only_new_tables;
+        self.moved_from = self.moved_from.min(later.moved_from);
         self.moved_to = self.moved_to.max(later.moved_to);
         (self.was_read, self.scope, self.result) = (false, None, None);
     }

@@ -300,6 +300,8 @@ impl Tracker {
                 "replication slot {name} was moved or recreated between {from} and {to}"
             ),
             since,
+            // Positions are comparable only within one WAL.
+            moved_from: (known.reads.since == now.reads.since).then_some(from.offset()),
             moved_to: Some(to.offset()),
             was_read: match known.reads.since == now.reads.since {
                 true => now.reads.transactions > known.reads.transactions,

@@ -6,7 +6,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 
 /// Returns the stored checkpoint and gaps, or `None` if nothing has been stored yet.
-pub(in crate::log) async fn read(database: &TestDatabase) -> Option<Value> {
+pub(crate) async fn read(database: &TestDatabase) -> Option<Value> {
     let sql = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
     let comment = database.query_text(sql).await?;
     let prefix = format!("outboxd gaps of {}: ", database.name);

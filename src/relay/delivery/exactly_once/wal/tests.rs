@@ -123,7 +123,7 @@ fn stored_format_is_stable() {
         "lsn": 210, "lsn_proc": 210, "lsn_commit": 208, "messageType": "INSERT", "txId": 300, "ts_usec": 300,
         "outboxd_format": 1, "outboxd_system": "7", "outboxd_timeline": 1, "outboxd_slot": "outbox",
         "outboxd_commit_lsn": 300, "outboxd_xid": 300, "outboxd_commit_time": 300, "outboxd_checksum": 0,
-        "outboxd_row_lsn": 250, "outboxd_rows": 1,
+        "outboxd_row_lsn": 250, "outboxd_rows": 1, "outboxd_start_lsn": 100,
     });
     assert_eq!(position, expected);
 }
@@ -293,4 +293,54 @@ fn non_transactional_message_is_identified_by_its_content() {
     let position = journal.position();
     assert!(read(&mut open(position.as_deref()), b"first", 2));
     assert!(!read(&mut open(position.as_deref()), b"other", 2));
+}
+
+/// Returns the proven range at the start of each transaction, as offsets.
+fn proven_ranges(position: &[u8], start: u64, wal: &[Tx]) -> Vec<Option<(u64, u64)>> {
+    let mut origin = origin(1, 500);
+    origin.start = Lsn::new(start);
+    let mut journal = WalJournal::resume(origin, Some(position), &mut None).unwrap();
+    let range_at = |tx: &Tx| {
+        journal.begin(begin(tx), &[]);
+        let range = journal.proven_range();
+        journal.commit(Lsn::new(tx.commit + 8));
+        range.map(|range| (range.start().offset(), range.end().offset()))
+    };
+    wal.iter().map(range_at).collect()
+}
+
+#[test]
+fn only_the_stored_transaction_proves_a_range() {
+    let position = position_after(3);
+    let ranges = proven_ranges(&position, 150, &wal());
+    assert_eq!(ranges, [None, Some((100, 300)), None]);
+
+    let mut restored = wal();
+    restored[1].time += 1;
+    assert_eq!(proven_ranges(&position, 150, &restored), [None; 3]);
+    let debeziums = without_own_fields(&position);
+    assert_eq!(proven_ranges(&debeziums, 150, &wal()), [None; 3]);
+}
+
+#[test]
+fn position_without_a_start_resumes_but_proves_no_range() {
+    let mut position: Value = serde_json::from_slice(&position_after(3)).unwrap();
+    let fields = position.as_object_mut().unwrap();
+    fields.remove("outboxd_start_lsn").unwrap();
+    let position = position.to_string().into_bytes();
+    let sent = resume(&position, &origin(1, 500), &wal(), &[]);
+    assert_eq!(sent, Vec::from_iter(3..8));
+    assert_eq!(proven_ranges(&position, 150, &wal()), [None; 3]);
+}
+
+#[test]
+fn proven_range_starts_where_the_slot_was_furthest() {
+    for (start, expected) in [(150, 150), (50, 100)] {
+        let mut origin = origin(1, 500);
+        origin.start = Lsn::new(start);
+        let mut journal = WalJournal::resume(origin, Some(&position_after(3)), &mut None).unwrap();
+        stream(&mut journal, &wal(), usize::MAX).unwrap();
+        let ranges = proven_ranges(&journal.position().unwrap(), start, &wal());
+        assert_eq!(ranges, [None, None, Some((expected, 400))]);
+    }
 }

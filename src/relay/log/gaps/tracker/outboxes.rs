@@ -71,9 +71,9 @@ impl Tracker {
         let published: HashSet<u32> = publication.entries.iter().map(|(id, _)| *id).collect();
         let previous = self.outboxes.entries.iter().map(|(id, _)| *id);
         let removed: HashSet<u32> = previous.filter(|id| !published.contains(id)).collect();
-        let is_excluded = |table| self.outboxes.excluded.iter().any(|it| it.table == table);
+        let is_excluded = |table| self.outboxes.excluded.iter().any(|it| &it.table == table);
         let mut tables = self.tables.iter();
-        tables.any(|(id, table)| removed.contains(&id.0) && !is_excluded(table.clone()))
+        tables.any(|(id, table)| removed.contains(&id.0) && !is_excluded(table))
     }
 
     /// Returns the gaps of the new outboxes that somebody else has published, and the publication

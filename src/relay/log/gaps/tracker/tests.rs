@@ -343,3 +343,49 @@ fn gap_starts_before_a_removal_that_a_check_saw_before_the_inspection() {
     let since = process.gaps().next().unwrap().since.xid.unwrap();
     assert!(since <= removal, "{since} is after {removal}");
 }
+
+/// Returns whether delivery between these positions explains the only open gap.
+fn is_explained(server: &Server, from: u64, to: u64) -> bool {
+    let [gap] = &server.stored.gaps.open[..] else {
+        panic!("expected one gap: {:?}", server.stored.gaps.open);
+    };
+    gap.is_explained_by(&(Lsn::new(from)..=Lsn::new(to)))
+}
+
+#[test]
+fn gap_after_crashes_is_explained_only_by_delivery_of_the_whole_move() {
+    let mut server = Server::new(true);
+    drop(server.run());
+    let from = server.stored.record.as_ref().unwrap().confirmed.offset();
+    for writer in [2, 3] {
+        server.deliver();
+        server.set_holder(None);
+        assert_eq!(server.observe(&mut process(writer), START), [true]);
+        let to = server.slot().confirmed.offset();
+        assert!(is_explained(&server, from, to));
+        assert!(!is_explained(&server, from + 1, to));
+        assert!(!is_explained(&server, from, to - 1));
+    }
+}
+
+#[test]
+fn delivery_explains_no_gap_that_has_another_cause() {
+    let incidents: [fn(&mut Server); 4] = [
+        Server::republish_outbox,
+        Server::fail_over,
+        |server| server.now.reads.transactions = 0,
+        |server| {
+            server.publication().fingerprint.publication.1 = server.commit();
+            server.publication().fingerprint.owner = 2;
+        },
+    ];
+    for incident in incidents {
+        let mut server = Server::new(true);
+        drop(server.run());
+        server.deliver();
+        server.set_holder(None);
+        incident(&mut server);
+        server.observe(&mut process(2), START);
+        assert!(!is_explained(&server, 0, u64::MAX));
+    }
+}
