@@ -160,7 +160,7 @@ impl Resolver {
         }
         match audited {
             None if gap.is_tentative => {
-                tracing::debug!("The background audit has found no missing event.")
+                tracing::debug!("The background audit has found no missing event.");
             }
             None => tracing::info!("Gap {id} closed: no event is missing, although {cause}."),
             Some(gap) => {
