@@ -131,6 +131,8 @@ impl Delivery {
         self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
         self.resume.set_oldest_in_flight(None);
         self.batches = previous.batches.successor();
+        // The time that the replacement took must not count as the next record's age.
+        self.batches.set_time(Instant::now());
         self.size_limits = std::mem::take(&mut previous.size_limits);
         self.stuck = previous.stuck.take();
         self.window.idle_position(previous.confirmed().lsn());

@@ -53,8 +53,9 @@ impl Delivery {
                     return Err(RelayError::Unsendable(failure));
                 }
                 Err(error) => {
-                    // The record is in flight, regardless of why the wait ended.
-                    self.mark_handled();
+                    // The record is in flight, regardless of why the wait ended, and the caller
+                    // must see that it was sent.
+                    self.resume.mark_handled();
                     return Err(error);
                 }
             }

@@ -147,30 +147,33 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         topic: &TopicName,
     ) -> Result<(), RelayError> {
         let mut dead_letter = unsent::build_dead_letter(self.translator, event, position, &error)?;
-        loop {
+        let outcome = loop {
             let headers = dead_letter.headers();
             let record = dead_letter.record(topic, &headers);
             let result = self.delivery.send(&record, &mut self.waiter).await;
             match result {
-                Ok(()) => break,
+                Ok(()) => break Ok(()),
                 Err(RelayError::Unsendable(failure)) => {
                     if !failure.is_too_large() || !dead_letter.drop_largest() {
                         error.why = EventRejection::with_dead_letter(error.why, failure);
                         return Err(error.into());
                     }
                 }
+                // The wait was interrupted. If the letter still arrives, the event is not read again.
+                Err(error) if self.delivery.is_sent() => break Err(error),
                 Err(error) => return Err(error),
             }
-        }
+        };
         self.status.record_dead_letter();
+        let tense = if outcome.is_ok() { "was" } else { "is being" };
         tracing::warn!(
-            "Event {} from {}, {}, was sent to dead-letter topic {topic}{}: {}.",
+            "Event {} from {}, {}, {tense} sent to dead-letter topic {topic}{}: {}.",
             error.event,
             error.outbox,
             error.at,
             dead_letter.describe_dropped(),
             error.why
         );
-        Ok(())
+        outcome
     }
 }

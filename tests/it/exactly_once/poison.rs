@@ -3,6 +3,7 @@
 use super::fixture::{Outbox, Source};
 use crate::support::eventually;
 use crate::support::exactly_once::position_topic;
+use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic::{self, isolation};
 use crate::support::workload::Anomalies;
@@ -25,28 +26,51 @@ async fn insert_events(outbox: &Outbox) {
     outbox.insert("claim", 49).await;
 }
 
+fn dead_letter_setup(outbox: &Outbox) -> Setup {
+    let mut setup = outbox.setup();
+    setup.set("outboxd.poison.policy", "dead-letter");
+    setup.set("outboxd.poison.topic", &outbox.topic("dead"));
+    setup
+}
+
+async fn assert_replaced_by_one_dead_letter(outbox: &Outbox) {
+    let source = outbox.source;
+    let expected = Anomalies {
+        missing: 1,
+        ..Anomalies::default()
+    };
+    assert_eq!(outbox.verify("claim").await, (100, expected), "{source:?}");
+    let letters = isolation::read_committed(outbox.kafka(), &outbox.topic("dead"));
+    let ids: Vec<_> = letters.iter().map(topic::Record::id).collect();
+    assert_eq!(ids, [OVERSIZED_ID], "{source:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letter_is_committed_once_in_place_of_its_event() {
     for source in [Source::Wal, Source::Polling] {
         let outbox = outbox_with_size_limit(source).await;
-        let mut setup = outbox.setup();
-        setup.set("outboxd.poison.policy", "dead-letter");
-        setup.set("outboxd.poison.topic", &outbox.topic("dead"));
+        let setup = dead_letter_setup(&outbox);
         insert_events(&outbox).await;
         let mut outboxd = setup.spawn();
-        outboxd.wait_for_log("was sent to dead-letter topic").await;
+        outboxd.wait_for_log("sent to dead-letter topic").await;
         outboxd.wait_for_ready_status(200).await;
         outboxd.kill();
         let _outboxd = setup.spawn();
-        let expected = Anomalies {
-            missing: 1,
-            ..Anomalies::default()
-        };
-        assert_eq!(outbox.verify("claim").await, (100, expected), "{source:?}");
-        let letters = isolation::read_committed(outbox.kafka(), &outbox.topic("dead"));
-        let ids: Vec<_> = letters.iter().map(topic::Record::id).collect();
-        assert_eq!(ids, [OVERSIZED_ID], "{source:?}");
+        assert_replaced_by_one_dead_letter(&outbox).await;
     }
+}
+
+/// Polling stops waiting for a missing topic, but the letter can still arrive if it appears.
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_that_waits_for_its_topic_is_reported_and_committed_once() {
+    let outbox = outbox_with_size_limit(Source::Polling).await;
+    let mut setup = dead_letter_setup(&outbox);
+    setup.set("producer.override.allow.auto.create.topics", "false");
+    insert_events(&outbox).await;
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_log("is being sent to dead-letter").await;
+    outbox.create_topic("dead").await;
+    assert_replaced_by_one_dead_letter(&outbox).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
