@@ -10,6 +10,8 @@ pub(super) use row::{Effect, OptionRow, source_names};
 pub(super) use rows::ROWS;
 pub(super) use table::MESSAGE_DECODER;
 
+use std::sync::LazyLock;
+
 use serde::Serialize;
 
 use super::origin::Layer;
@@ -105,16 +107,30 @@ pub(super) fn find(key: &str, layer: Layer, alias: Option<&str>) -> Option<&'sta
             Section::Worker,
         ],
     };
-    let rows_in = |section| ROWS.iter().filter(move |option| option.section == section);
-    let find_in = |section, name: &str| {
-        let exact_match = rows_in(section).find(|option| option.key == name);
-        exact_match.or_else(|| rows_in(section).find(|option| option.matches_wildcard(name)))
-    };
     let row = sections.into_iter().find_map(|it| find_in(it, rest));
     row.or_else(|| {
         let name = rest.strip_prefix(avro::DELEGATE)?;
         find_in(section?, name).filter(|row| row.is_avro())
     })
+}
+
+/// Finds the row with this name, or else the first whose wildcard matches it.
+fn find_in(section: Section, name: &str) -> Option<&'static OptionRow> {
+    // Each setting is looked up many times while a file loads.
+    static SORTED: LazyLock<Vec<&OptionRow>> = LazyLock::new(|| {
+        let mut rows: Vec<&OptionRow> = ROWS.iter().collect();
+        rows.sort_by_key(|row| row.key);
+        rows
+    });
+    static WILDCARDS: LazyLock<Vec<&OptionRow>> =
+        LazyLock::new(|| ROWS.iter().filter(|row| row.key.ends_with('*')).collect());
+    let from_name = SORTED.get(SORTED.partition_point(|row| row.key < name)..)?;
+    let exact = from_name.iter().take_while(|row| row.key == name);
+    let wildcards = WILDCARDS.iter().filter(|row| row.matches_wildcard(name));
+    exact
+        .chain(wildcards)
+        .find(|row| row.section == section)
+        .copied()
 }
 
 /// Returns the unprefixed name if the key is a Kafka client option.
