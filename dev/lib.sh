@@ -87,11 +87,10 @@ commit() { git -C "$DEV/.." rev-parse --short=12 HEAD 2>/dev/null || true; }
 
 say() { echo "${0##*/}: $*" >&2; }
 
-# kafka_classes: options with which Java takes Kafka's classes from the archive, where there is one of
-# this very Java.
+# kafka_classes broker|tools: the option that loads their classes from an archive, if this Java has made one.
 kafka_classes() {
   local archive
-  archive="$KAFKA_HEAD_START/classes-$(java_build)"
+  archive="$KAFKA_HEAD_START/$1-$(java_build)"
   [[ ! -e "$archive" ]] || echo "-XX:SharedArchiveFile=$archive"
 }
 
@@ -109,6 +108,19 @@ run_live_tests() {
     OUTBOXD_TEST_BINARY="${CARGO_TARGET_DIR:-target}/debug/outboxd"
   fi
   OUTBOXD_TEST_BINARY="$(realpath "$OUTBOXD_TEST_BINARY")" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/live/$2.py"
+}
+
+# install_during "PART..." COMMAND...: downloads those parts while the command compiles. Debian packages come
+# first, because the compiler needs some, and sudo may ask for a password.
+install_during() {
+  local parts download status=0
+  read -ra parts <<<"$1"
+  "$DEV/install" --packages-only "${parts[@]}" || return
+  # A background command would otherwise ignore Ctrl-C.
+  env --default-signal=INT "$DEV/install" "${parts[@]}" &
+  download=$!
+  "${@:2}" || status=$?
+  wait "$download" && return "$status"
 }
 
 # help: prints the header comment of the running script.
