@@ -97,6 +97,7 @@ fn help_lists_every_environment_variable() {
     for excluded in [
         "OUTBOXD_COMMIT",
         "OUTBOXD_TEST_HURRY",
+        "OUTBOXD_TEST_RARE_CHECKS",
         "OUTBOXD_TEST_LIMIT_DIVISOR",
         "OUTBOXD_TEST_REMOTE_CLIENTS",
         "AWS_MSK_IAM",

@@ -89,7 +89,7 @@ pub use table::{
 pub(crate) use table::{
     MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, UserType, WorkTable,
 };
-pub(crate) use test_hooks::{client_address, scale_interval, scale_limit};
+pub(crate) use test_hooks::{client_address, scale_check_interval, scale_interval, scale_limit};
 pub(crate) use time_zone::{Zone, ZoneSetting};
 pub(crate) use trace_context::{
     DIAGNOSTIC_ID_HEADER, TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceContext, TraceParent,

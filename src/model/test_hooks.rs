@@ -24,6 +24,15 @@ pub(crate) fn scale_interval(interval: Duration) -> Duration {
     interval / *DIVISOR
 }
 
+/// Like [`scale_interval`], for a check that is costly to repeat. `OUTBOXD_TEST_RARE_CHECKS` exempts
+/// it, for tests that do not depend on it.
+pub(crate) fn scale_check_interval(interval: Duration) -> Duration {
+    match env_var("OUTBOXD_TEST_RARE_CHECKS") {
+        Some(_) => interval,
+        None => scale_interval(interval),
+    }
+}
+
 /// Returns the limit divided by `OUTBOXD_TEST_LIMIT_DIVISOR`, or by 100 in unit tests, so that a few
 /// rows can exceed it.
 pub(crate) fn scale_limit(limit: usize) -> usize {

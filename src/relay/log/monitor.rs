@@ -21,7 +21,7 @@ use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
 use crate::config::Config;
-use crate::model::{ErrorChain, ErrorClass, Finding, scale_interval};
+use crate::model::{ErrorChain, ErrorClass, Finding, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::source::postgres::{
@@ -173,7 +173,7 @@ impl MonitorTask {
             ticks
         };
         let (mut checks, mut standby_polls) = (
-            ticker(scale_interval(CHECK_INTERVAL)),
+            ticker(scale_check_interval(CHECK_INTERVAL)),
             ticker(STANDBY_POLL_INTERVAL),
         );
         loop {
