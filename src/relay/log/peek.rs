@@ -1,23 +1,26 @@
 //! Reads the pending events of a slot without consuming them.
 
+mod changes;
+#[cfg(test)]
+mod tests;
+
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::events;
-use super::relations::{SessionCatalog, apply_relation};
+use self::changes::ChangeReader;
+use super::relations::SessionCatalog;
 use crate::config::Config;
-use crate::model::{ConfirmedLsn, Lsn, Relation};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::model::{ConfirmedLsn, Lsn};
+use crate::relay::error::RelayError;
 use crate::relay::event::{PeekedRecord, translation};
-use crate::source::postgres::pgoutput::{self, Message};
-use crate::source::postgres::walmsg::{self, WalMessage, XLogData};
+use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
     Database, Inbound, KnownOutboxes, ReplicationStream, SlotCopy, SourceError, SourceOptions,
     StreamEvent,
 };
-use crate::translate::{Event, EventTranslator, Position};
+use crate::translate::Position;
 
 /// The idle time after which a keepalive is requested to check whether the stream has caught up.
 const KEEPALIVE_REQUEST_DELAY: Duration = Duration::from_millis(100);
@@ -76,9 +79,12 @@ pub(in crate::relay) async fn peek_copy(
     let reader = SlotReader {
         source,
         database,
-        translator,
-        outboxes,
-        transaction: None,
+        changes: ChangeReader {
+            tables: &source.tables,
+            translator,
+            outboxes,
+            transaction: None,
+        },
     };
     reader.read_until(end, stream, inbound, on_event).await
 }
@@ -86,9 +92,7 @@ pub(in crate::relay) async fn peek_copy(
 struct SlotReader<'s> {
     source: &'s SourceOptions,
     database: Database,
-    translator: EventTranslator,
-    outboxes: KnownOutboxes,
-    transaction: Option<Position>,
+    changes: ChangeReader<'s>,
 }
 
 impl SlotReader<'_> {
@@ -106,12 +110,19 @@ impl SlotReader<'_> {
             while let Some(data) = stream.data(&inbound)? {
                 match walmsg::parse(data).map_err(SourceError::from)? {
                     WalMessage::XLogData(data) => {
-                        if self.handle_change(data, on_event).await?.is_break() {
+                        let catalog = SessionCatalog {
+                            database: &self.database,
+                            slot: &self.source.slot,
+                            transaction: self.changes.transaction.map(|it| it.begin.xid),
+                        };
+                        if let Some(event) = self.changes.read(data, &catalog).await?
+                            && on_event(event).is_break()
+                        {
                             return Ok(());
                         }
                     }
                     WalMessage::Keepalive(keepalive) => {
-                        if keepalive.wal_end >= end && self.transaction.is_none() {
+                        if keepalive.wal_end >= end && self.changes.transaction.is_none() {
                             return Ok(());
                         }
                         is_reply_requested |= keepalive.reply_requested;
@@ -125,7 +136,7 @@ impl SlotReader<'_> {
                     })?;
             }
             let event = stream.event(&mut inbound);
-            let transaction = self.transaction.map(Position::commit_lsn);
+            let transaction = self.changes.transaction.map(Position::commit_lsn);
             match event
                 .map_err(|error| RelayError::from_stream_error(error, transaction, &stream))?
             {
@@ -141,79 +152,5 @@ impl SlotReader<'_> {
                 Err(_) => stream.send(ConfirmedLsn::NONE, true).await?,
             }
         }
-    }
-
-    async fn handle_change(
-        &mut self,
-        data: XLogData<'_>,
-        on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
-    ) -> Result<ControlFlow<()>, RelayError> {
-        match pgoutput::decode(data.data).map_err(SourceError::from)? {
-            Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
-            Message::Commit(_) => self.transaction = None,
-            Message::Relation { relation, .. } => self.handle_relation(&relation).await?,
-            Message::Type { oid, schema, name } => self.translator.register_type(oid, schema, name),
-            message => {
-                let position = match &message {
-                    Message::Logical(message) if !message.transactional => Some(
-                        Position::from_non_transactional_message(message.end_lsn, data.send_time),
-                    ),
-                    _ => self.transaction,
-                };
-                if events::is_counted(&self.translator, &message)?
-                    && let Some(position) = &mut self.transaction
-                {
-                    position.sequence += 1;
-                }
-                if let (Some(event), Some(position)) =
-                    (events::event_from_message(message), position)
-                    && let Some(record) = self.build_record(&event, position).await?
-                {
-                    let identity = self.translator.identify(&event);
-                    return Ok(on_event(PeekedEvent {
-                        id: identity.map(|(id, _)| id).unwrap_or_default(),
-                        lsn: position.commit_lsn(),
-                        at: data.start,
-                        record,
-                    }));
-                }
-            }
-        }
-        Ok(ControlFlow::Continue(()))
-    }
-
-    async fn handle_relation(&mut self, relation: &Relation) -> Result<(), RelayError> {
-        let catalog = SessionCatalog {
-            database: &self.database,
-            slot: &self.source.slot,
-            transaction: self.transaction.map(|position| position.begin.xid),
-        };
-        let (translator, outboxes) = (&mut self.translator, &mut self.outboxes);
-        apply_relation(
-            relation,
-            translator,
-            outboxes,
-            &self.source.tables,
-            &catalog,
-        )
-        .await
-    }
-
-    /// Returns the event's record or its conversion error, or `None` if the change is not an event.
-    async fn build_record(
-        &mut self,
-        event: &Event<'_>,
-        position: Position,
-    ) -> Result<Option<Result<PeekedRecord, String>>, RelayError> {
-        if let Event::Message(message) = event
-            && !self.translator.accepts_prefix(message.prefix)?
-        {
-            return Ok(None);
-        }
-        if let Some(relation) = self.translator.request_defaults(event) {
-            self.handle_relation(&relation).await?;
-        }
-        let location = EventLocation::from_position(position);
-        PeekedRecord::from_event(&mut self.translator, event, position, location)
     }
 }

@@ -4,26 +4,24 @@
 
 mod avro;
 pub mod case;
+#[path = "../../golden/compare.rs"]
 pub mod compare;
 mod defaults;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 
+use crate::support::topic::Record;
 use case::Case;
 use compare::Expected;
+pub use compare::golden_dir;
 
 /// The maximum number of cases that run concurrently.
 const MAX_CONCURRENT_CASES: usize = 4;
-
-pub fn golden_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
-}
 
 /// The result of a case.
 enum Verdict {
@@ -35,36 +33,40 @@ enum Verdict {
     Different(String),
 }
 
-/// The prefixes of the cases that vary options and payloads, and not what the server sends.
-const OPTION_CASES: [&str; 8] = [
-    "envelope-",
-    "expand-",
-    "header",
-    "message-",
-    "partition-",
-    "placement-",
-    "route-",
-    "seed-",
-];
-
-fn is_option_case(name: &str) -> bool {
-    // Cases that share topics must all be in the same test, which runs them in turn.
-    OPTION_CASES.iter().any(|prefix| name.starts_with(prefix))
-        && Case::load(name).has_isolated_topics()
+/// Returns the cases that need no server, because a unit test replays them from `pgoutput.jsonl`.
+/// The first case of each family and outcome is left out, so that it also runs on the servers.
+fn list_stored_cases() -> BTreeSet<String> {
+    let text =
+        std::fs::read_to_string(golden_dir().join("pgoutput.jsonl")).expect("pgoutput.jsonl");
+    let (mut families, mut names) = (BTreeSet::new(), BTreeSet::new());
+    for line in text.lines() {
+        let stored: serde_json::Value = serde_json::from_str(line).expect("a line of JSON");
+        let name = stored["name"].as_str().expect("missing name");
+        let case = Case::load(name);
+        let family = name.split('-').next().map(str::to_owned);
+        let is_first = families.insert((family, case.recording["outcome"] == "ok"));
+        // Cases that share topics must all be in the same test, which runs them in turn.
+        if !is_first && case.has_isolated_topics() {
+            names.insert(name.to_owned());
+        }
+    }
+    names
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_recordings_of_types_and_statements() {
-    assert_matches_recordings(|name| !is_option_case(name)).await;
+    let stored = list_stored_cases();
+    assert_matches_recordings(|name| !stored.contains(name)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_recordings_of_options() {
-    assert_matches_recordings(is_option_case).await;
+    let stored = list_stored_cases();
+    assert_matches_recordings(|name| stored.contains(name)).await;
 }
 
 /// Asserts that each included case gives its recording, or its documented difference.
-async fn assert_matches_recordings(is_included: fn(&str) -> bool) {
+async fn assert_matches_recordings(is_included: impl Fn(&str) -> bool) {
     let differences = compare::differences();
     let mut names = selected_cases("recordings");
     names.retain(|name| Case::load(name).is_supported_by_server());

@@ -1,19 +1,15 @@
 //! Runs a recorded case against outboxd.
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use super::compare::{Actual, Expected, Outcome};
+use super::compare::{Actual, Expected, Outcome, WORKER, now_millis};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{Services, postgres_version};
 use crate::support::{eventually, topic};
 
-/// The recorder's Connect worker settings, which apply if a case specifies no converters.
-pub const WORKER: &str = "key.converter=org.apache.kafka.connect.json.JsonConverter\n\
-                      value.converter=org.apache.kafka.connect.json.JsonConverter\n";
 const REPLACEMENT: &str = "transforms.outbox.route.topic.replacement";
 
 /// A test case and the records that Debezium produced for it.
@@ -189,6 +185,8 @@ impl Case {
     pub(super) fn setup(&self, database: &TestDatabase, prefix: &str) -> Setup {
         let mut setup = Setup::minimal(database);
         setup.worker = Some(WORKER.to_owned());
+        // Handshakes would be a large part of a case, and the other tests use TLS.
+        setup.set("database.sslmode", "disable");
         let connector = self.recording["connector"]
             .as_object()
             .expect("the connector should be an object");
@@ -245,15 +243,4 @@ impl Case {
 fn check_for_failure(outboxd: &mut Outboxd) -> Option<Outcome> {
     let has_failed = outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.");
     has_failed.then_some(Outcome::Failed)
-}
-
-/// Returns the current Unix time in milliseconds.
-fn now_millis() -> i64 {
-    let elapsed = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("the clock should be after 1970");
-    elapsed
-        .as_millis()
-        .try_into()
-        .expect("the timestamp should fit in an i64")
 }

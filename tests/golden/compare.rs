@@ -2,13 +2,34 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::topic::Record;
+use super::Record;
+
+/// The recorder's Connect worker settings, which apply if a case specifies no converters.
+pub const WORKER: &str = "key.converter=org.apache.kafka.connect.json.JsonConverter\n\
+                      value.converter=org.apache.kafka.connect.json.JsonConverter\n";
+
+pub fn golden_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
+}
+
+/// Returns the current Unix time in milliseconds.
+pub fn now_millis() -> i64 {
+    let elapsed = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("the clock should be after 1970");
+    elapsed
+        .as_millis()
+        .try_into()
+        .expect("the timestamp should fit in an i64")
+}
 
 /// The final status of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +65,7 @@ pub struct Difference {
 }
 
 pub fn differences() -> BTreeMap<String, Difference> {
-    let text =
-        std::fs::read(super::golden_dir().join("differences.json")).expect("differences.json");
+    let text = std::fs::read(golden_dir().join("differences.json")).expect("differences.json");
     let all: BTreeMap<String, Value> =
         serde_json::from_slice(&text).expect("differences.json should be valid JSON");
     all.into_iter()

@@ -1,0 +1,149 @@
+//! Compares the records for stored pgoutput with Debezium's; see `tests/golden/README.md`.
+
+#[path = "../../../../tests/golden/compare.rs"]
+#[allow(dead_code, reason = "shared with the integration tests")]
+mod compare;
+#[path = "../../../../tests/support/topic/record.rs"]
+#[allow(dead_code, reason = "shared with the integration tests")]
+mod record;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use self::compare::{Actual, Expected, Outcome, WORKER, golden_dir};
+use self::record::Record;
+use super::changes::ChangeReader;
+use crate::config::{self, AnyConfig, Environment, RelayMode};
+use crate::model::{
+    ColumnFacts, ColumnType, Lsn, Relation, RelationId, TableFacts, TypeNames, TypeOid,
+};
+use crate::relay::event::translation;
+use crate::relay::log::relations::Catalog;
+use crate::source::postgres::pgoutput::Timestamp;
+use crate::source::postgres::walmsg::XLogData;
+use crate::source::postgres::{KnownOutboxes, SourceError, TableHistories};
+
+/// A line of `pgoutput.jsonl`.
+#[derive(Deserialize)]
+struct StoredCase {
+    name: String,
+    columns: Vec<StoredColumn>,
+    /// The pgoutput messages, in Base64.
+    messages: Vec<String>,
+}
+
+/// Name, type, type modifier, NOT NULL, membership of the primary key, and default expression.
+type StoredColumn = (String, u32, i32, bool, bool, Option<String>);
+
+impl Catalog for StoredCase {
+    async fn relation_facts(&self, _: &Relation, _: TypeNames) -> Result<TableFacts, SourceError> {
+        let mut facts = TableFacts::default();
+        for (name, oid, modifier, not_null, in_primary_key, default) in self.columns.clone() {
+            facts.defaults.extend(default.map(|it| (name.clone(), it)));
+            let column = ColumnFacts {
+                column_type: ColumnType::from_oid(TypeOid(oid), modifier),
+                not_null,
+                in_primary_key,
+                constant_default: None,
+            };
+            facts.insert(name, column);
+        }
+        Ok(facts)
+    }
+
+    async fn histories(&self, _: Vec<RelationId>) -> Result<TableHistories, SourceError> {
+        panic!("{}: a stored case has no table but the outbox", self.name)
+    }
+}
+
+fn load_config(recording: &Value) -> AnyConfig {
+    let dir = tempfile::tempdir().unwrap();
+    let [connector, worker] = ["connector.json", "worker.properties"].map(|it| dir.path().join(it));
+    let content = json!({"name": "test", "config": recording["connector"]});
+    std::fs::write(&connector, content.to_string()).unwrap();
+    std::fs::write(&worker, WORKER).unwrap();
+    let addresses = [
+        "database.hostname=localhost",
+        "database.user=postgres",
+        "database.dbname=golden",
+        "bootstrap.servers=localhost:9092",
+    ];
+    let addresses = addresses.map(str::to_owned);
+    let loaded = config::load(
+        &connector,
+        Some(&worker),
+        &addresses,
+        &Environment::default(),
+    );
+    loaded
+        .unwrap_or_else(|errors| panic!("{}: {errors}", recording["name"]))
+        .config
+}
+
+/// Appends the case's records, up to the first error.
+async fn translate(
+    case: &StoredCase,
+    config: &AnyConfig,
+    records: &mut Vec<Record>,
+) -> Result<(), String> {
+    let RelayMode::Log(config) = config.mode() else {
+        panic!("{}: expected a WAL connector", case.name)
+    };
+    let mut reader = ChangeReader {
+        tables: &config.source.tables,
+        translator: translation::translator(config, "run").unwrap(),
+        outboxes: KnownOutboxes::default(),
+        transaction: None,
+    };
+    for message in &case.messages {
+        let data = XLogData {
+            start: Lsn::ZERO,
+            send_time: Timestamp(0),
+            data: &STANDARD.decode(message).unwrap(),
+        };
+        let event = reader.read(data, case).await;
+        if let Some(event) = event.map_err(|error| error.to_string())? {
+            let record = event.record?;
+            records.push(Record {
+                topic: record.topic,
+                partition: 0,
+                offset: 0,
+                key: record.key,
+                value: record.value,
+                headers: record.headers,
+                timestamp: record.timestamp,
+            });
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn stored_streams_give_the_records_of_debezium() {
+    let read = |file: &str| std::fs::read_to_string(golden_dir().join(file)).expect(file);
+    let (stored, mut diffs) = (read("pgoutput.jsonl"), Vec::new());
+    assert!(!stored.is_empty());
+    for line in stored.lines() {
+        let case: StoredCase = serde_json::from_str(line).unwrap();
+        let recording = read(&format!("recordings/{}.json", case.name));
+        let recording: Value = serde_json::from_str(&recording).unwrap();
+        let (started, mut records) = (compare::now_millis(), Vec::new());
+        let result = translate(&case, &load_config(&recording), &mut records).await;
+        records.sort_by(|a, b| a.topic.cmp(&b.topic));
+        let actual = Actual {
+            outcome: if result.is_ok() {
+                Outcome::Ok
+            } else {
+                Outcome::Failed
+            },
+            records,
+            time_range: started..=compare::now_millis(),
+            log: result.err().unwrap_or_default(),
+        };
+        let diff = compare::difference(&Expected::from_recording(&recording), &actual);
+        diffs.extend(diff.map(|diff| format!("=== {}\n{diff}", case.name)));
+    }
+    assert!(diffs.is_empty(), "{}", diffs.join("\n"));
+}

@@ -1,0 +1,61 @@
+"""Writes pgoutput.jsonl: what PostgreSQL sends for the recordings that vary options and payloads. See README.md."""
+
+import base64
+import json
+import os
+from pathlib import Path
+from typing import Any
+
+import psycopg
+
+GOLDEN = Path(__file__).parent
+FAMILIES = ("envelope-", "expand-", "header", "message-", "route-", "seed-")
+FIRST_USER_OID = 16384
+COLUMNS = """
+    SELECT attname, atttypid, atttypmod, attnotnull, attnum = ANY (coalesce(conkey, '{}')), pg_get_expr(adbin, adrelid)
+    FROM pg_attribute
+    LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+    LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p'
+    WHERE attrelid = to_regclass('outbox') AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
+MESSAGES = """
+    SELECT data FROM pg_logical_slot_get_binary_changes(
+        'golden', NULL, NULL, 'proto_version', '1', 'publication_names', 'golden', 'messages', 'true')"""
+
+
+def execute(session: psycopg.Connection, statements: list[str | list[str]]) -> None:
+    for statement in statements:
+        session.execute(statement if isinstance(statement, str) else ";\n".join(["BEGIN", *statement, "COMMIT"]))
+
+
+def record(session: psycopg.Connection, recording: dict[str, Any]) -> dict[str, Any] | None:
+    """Returns None if the case needs more from the catalog than the columns of one unchanging table."""
+    session.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    execute(session, recording["setup"])
+    columns = session.execute(COLUMNS).fetchall()
+    session.execute("SELECT pg_create_logical_replication_slot('golden', 'pgoutput')")
+    execute(session, recording["statements"])
+    messages = [base64.b64encode(data).decode() for (data,) in session.execute(MESSAGES)]
+    session.execute("SELECT pg_drop_replication_slot('golden')")
+    has_other_tables = session.execute("SELECT 1 FROM pg_publication_tables WHERE tablename <> 'outbox'").fetchall()
+    has_user_types = any(column[1] >= FIRST_USER_OID for column in columns)
+    if has_other_tables or has_user_types or columns != session.execute(COLUMNS).fetchall():
+        return None
+    return {"name": recording["name"], "columns": columns, "messages": messages}
+
+
+def main() -> None:
+    differences = json.loads((GOLDEN / "differences.json").read_text())
+    address = f"postgres://postgres:postgres@localhost:{os.environ['OUTBOXD_TEST_PG_PORT']}"
+    lines = []
+    with psycopg.connect(address, autocommit=True, prepare_threshold=None) as session:
+        session.execute("CREATE PUBLICATION golden FOR ALL TABLES")
+        for path in sorted(GOLDEN.glob("recordings/*.json")):
+            recording = json.loads(path.read_text())
+            needs_servers = recording["topics"] or recording.get("sql_errors") or path.stem in differences
+            if path.stem.startswith(FAMILIES) and not needs_servers and (stored := record(session, recording)):
+                lines.append(json.dumps(stored) + "\n")
+    (GOLDEN / "pgoutput.jsonl").write_text("".join(lines))
+
+
+if __name__ == "__main__":
+    main()
