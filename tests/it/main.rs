@@ -21,6 +21,7 @@ mod config;
 mod cosmos;
 mod coverage;
 mod exactly_once;
+mod fixtures;
 mod guides;
 mod log;
 mod operations;

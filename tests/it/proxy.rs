@@ -212,8 +212,7 @@ async fn throttle_forwards_all_bytes_at_limited_rate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delivery_resumes_after_each_proxy_is_cut() {
-    let kafka_proxy = Proxy::new(Framing::Kafka).await;
-    let kafka = DedicatedKafka::start_behind_proxy(&kafka_proxy);
+    let (kafka, kafka_proxy) = DedicatedKafka::borrow_behind_proxy().await;
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let database_proxy = Proxy::with_postgres_target(database.services.pg_port).await;
     let mut setup = Setup::new(&database);

@@ -14,7 +14,7 @@ pub type Effect = Result<String, String>;
 /// The maximum time to wait for a fault to have a visible effect.
 pub const EFFECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns a setting that `dev/chaos` passes, such as `SEED`, unless it is empty.
+/// Returns a setting that `dev/chaos` passes, such as `MINUTES`, unless it is empty.
 pub fn setting<T: FromStr>(name: &str) -> Option<T> {
     let text = std::env::var(format!("OUTBOXD_CHAOS_{name}")).ok();
     let text = text.filter(|text| !text.is_empty())?;

@@ -1,5 +1,6 @@
 //! A database, replication slot and publication dedicated to one test.
 
+use std::sync::Mutex;
 use std::time::Instant;
 
 use tokio_postgres::{Client, NoTls};
@@ -24,6 +25,8 @@ pub struct TestDatabase {
     /// The name of the database, slot and publication, and the prefix of the topic names.
     pub name: String,
     pub client: Client,
+    /// The IDs of the events that have yet to be found in a topic.
+    expected: Mutex<Vec<String>>,
 }
 
 impl TestDatabase {
@@ -52,6 +55,7 @@ impl TestDatabase {
             services,
             name,
             client,
+            expected: Mutex::default(),
         }
     }
 
@@ -112,8 +116,23 @@ impl TestDatabase {
             .unwrap()
     }
 
-    /// Waits until everything written so far is confirmed.
+    /// Waits until everything written so far is confirmed, and asserts that the events of
+    /// [`Self::insert_event`] are in this database's topics. A dropped event is confirmed too.
     pub async fn wait_until_confirmed(&self) {
+        let expected = std::mem::take(&mut *self.expected.lock().unwrap());
+        self.wait_for_confirmed_lsn().await;
+        let (kafka, prefix) = (self.services.kafka.clone(), self.name.clone());
+        let search = move || topic::find_missing_ids(&kafka, &prefix, expected);
+        let missing = tokio::task::spawn_blocking(search).await;
+        let missing = missing.expect("read the topics");
+        assert!(
+            missing.is_empty(),
+            "confirmed but not delivered: {missing:?}"
+        );
+    }
+
+    /// Waits until everything written so far is confirmed, without reading any topic.
+    pub async fn wait_for_confirmed_lsn(&self) {
         let end = self.wal_end().await;
         eventually(
             "the slot's confirmed LSN reaches the end of the WAL",
@@ -155,8 +174,19 @@ impl TestDatabase {
         .await;
     }
 
-    /// Inserts one event in its own transaction and returns its ID.
+    /// Inserts one event in its own transaction and returns its ID. If the slot exists, the next
+    /// [`Self::wait_until_confirmed`] requires its delivery.
     pub async fn insert_event(&self, aggregate_id: &str, payload: &str) -> uuid::Uuid {
+        let has_slot = self.slot_column("confirmed_flush_lsn").await.is_some();
+        let id = self.insert_unchecked_event(aggregate_id, payload).await;
+        if has_slot {
+            self.expected.lock().unwrap().push(id.to_string());
+        }
+        id
+    }
+
+    /// Inserts an event that is meant to bypass the stream, or that goes to another destination.
+    pub async fn insert_unchecked_event(&self, aggregate_id: &str, payload: &str) -> uuid::Uuid {
         let id = uuid::Uuid::new_v4();
         self.execute(&format!(
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)

@@ -3,6 +3,7 @@
 // Each test binary and benchmark uses only part of this module.
 #![allow(dead_code, reason = "shared by several test binaries")]
 
+pub mod backlog;
 pub mod chaos;
 pub mod cluster;
 pub mod collector;
@@ -47,6 +48,11 @@ pub fn free_port() -> u16 {
 /// Returns a size from an environment variable, for running a test at full scale by hand.
 pub fn size_from_env(name: &str, default: usize) -> usize {
     std::env::var(name).map_or(default, |text| text.parse().expect(name))
+}
+
+/// Returns the seed of a randomised test: `OUTBOXD_TEST_SEED`, or else 1.
+pub fn seed() -> u64 {
+    size_from_env("OUTBOXD_TEST_SEED", 1) as u64
 }
 
 /// Polls `check` until it returns `Some`. Panics with `description` after [`WAIT_TIMEOUT`].

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
+use tokio::time::MissedTickBehavior;
 
+use super::backlog::BacklogLimit;
 use super::database::{TestDatabase, connect_with_retry};
 use super::outboxd::Setup;
 use super::service_bus::AcceptedMessage;
@@ -226,14 +228,16 @@ impl BackgroundLoad {
         let (port, name) = (database.services.pg_port, database.name.clone());
         let should_stop = Arc::clone(&stop);
         let writer = tokio::spawn(async move {
-            // Missed ticks fire immediately, so the writer catches up after a delay.
             let mut ticker = tokio::time::interval(WRITE_INTERVAL);
+            ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut session = connect_with_retry(port, &name).await;
+            let mut backlog = BacklogLimit::default();
             while !should_stop.load(Ordering::Relaxed) {
-                let session = connect_with_retry(port, &name).await;
-                while !should_stop.load(Ordering::Relaxed)
-                    && session.execute(INSERT_EVENTS, &[]).await.is_ok()
+                ticker.tick().await;
+                if backlog.has_room(&session).await
+                    && session.execute(INSERT_EVENTS, &[]).await.is_err()
                 {
-                    ticker.tick().await;
+                    session = connect_with_retry(port, &name).await;
                 }
             }
         });

@@ -76,9 +76,13 @@ pub struct Link {
 impl Proxy {
     /// Listens on a free port. Connections are rejected until a target is set.
     pub async fn new(framing: Framing) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-            .await
-            .expect("bind a free port");
+        Self::on_port(0, framing).await
+    }
+
+    /// Like [`Self::new`], on a reserved port. Waits until an earlier test has released it.
+    pub async fn on_port(port: u16, framing: Framing) -> Self {
+        let bind = async || TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.ok();
+        let listener = super::eventually("the proxy's port is free", bind).await;
         let port = listener.local_addr().expect("get the local address").port();
         let shared = Arc::new(ProxyState {
             framing,

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::http;
-use super::services::{required_env, run_dev_script, scratch_dir};
+use super::services::{run_dev_script, run_dir, scratch_dir};
 use super::topic::Record;
 
 pub const CONFLUENT_CONVERTER: &str = "io.confluent.connect.avro.AvroConverter";
@@ -28,7 +28,7 @@ impl SchemaRegistry {
     /// Returns the registry that all tests share, which the first of them starts. Subjects must be
     /// unique to the test. To simulate an outage, put a proxy in front of it.
     pub fn shared() -> Self {
-        let dir = Path::new(&required_env("OUTBOXD_TEST_DIR")).join("registry");
+        let dir = run_dir().join("registry");
         let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
         lock.lock().expect("lock the registry");
         let port = std::fs::read_to_string(dir.join("port"))

@@ -3,15 +3,16 @@
 //! All tests share one broker, and each test process borrows a database server from a pool. A test
 //! that stops, suspends or reconfigures a server starts a dedicated one.
 
+mod kafka;
 mod pool;
 mod standby;
+mod template;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use super::proxy::Proxy;
-use super::{WAIT_TIMEOUT, database, eventually};
+pub use self::kafka::DedicatedKafka;
+use super::{database, eventually};
 
 /// The addresses of the services that a test uses.
 #[derive(Clone, Debug)]
@@ -58,128 +59,46 @@ pub fn postgres_version() -> u32 {
     version.parse().expect("parse the major version")
 }
 
+/// Returns whether the version under test is older than `major`. The caller must then return, and
+/// the runner reports its test as skipped.
+#[must_use]
+pub fn skip_before_postgres(major: u32) -> bool {
+    let is_older = postgres_version() < major;
+    if is_older {
+        println!("\nSKIPPED: requires PostgreSQL {major}");
+    }
+    is_older
+}
+
 pub(super) fn required_env(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| {
         panic!("{name} is not set: these tests need services; run them with `make it T=name`, or prefix the command with `dev/with-services`")
     })
 }
 
+/// Returns the directory that `dev/with-services` has created for this run.
+pub(super) fn run_dir() -> PathBuf {
+    required_env("OUTBOXD_TEST_DIR").into()
+}
+
 /// Creates a unique temporary directory, which is removed when the services are stopped.
 pub fn scratch_dir(name: &str) -> PathBuf {
-    let dir = Path::new(&required_env("OUTBOXD_TEST_DIR"))
-        .join(format!("{name}-{}", uuid::Uuid::new_v4().simple()));
+    let dir = run_dir().join(format!("{name}-{}", uuid::Uuid::new_v4().simple()));
     std::fs::create_dir_all(&dir).expect("create the scratch directory");
     dir
 }
 
-/// A broker dedicated to one test, which may suspend or stop it.
-pub struct DedicatedKafka {
-    dir: PathBuf,
-    port: u16,
-    /// The arguments that the broker was started with.
-    arguments: Vec<String>,
+/// Creates the directory for a server of this test.
+pub fn server_dir(name: &str) -> PathBuf {
+    let dir = scratch_dir(name);
+    set_owner(&dir);
+    dir
 }
 
-impl DedicatedKafka {
-    pub fn start() -> Self {
-        Self::start_with(&[])
-    }
-
-    /// Starts a broker that can be suspended for up to a minute without being fenced by its
-    /// controller. Fencing is covered by a separate test.
-    pub fn start_suspendable() -> Self {
-        Self::start_with(&["--prop", "broker.session.timeout.ms=60000"])
-    }
-
-    /// Starts a broker with additional `dev/kafka start` arguments, such as `--prop name=value`.
-    pub fn start_with(arguments: &[&str]) -> Self {
-        Self::start_in(scratch_dir("kafka"), arguments)
-    }
-
-    /// Starts a broker in the given directory, which may contain preassigned ports.
-    pub fn start_in(dir: PathBuf, arguments: &[&str]) -> Self {
-        let mut kafka = Self {
-            dir,
-            port: 0,
-            arguments: arguments.iter().map(|text| (*text).to_owned()).collect(),
-        };
-        kafka.port = kafka.restart();
-        kafka
-    }
-
-    /// Stops the broker gracefully, or simulates a crash if `kill` is set.
-    pub fn stop(&self, kill: bool) {
-        let stop = ["stop", self.dir.to_str().unwrap(), "kill"];
-        run_dev_script("kafka", &stop[..2 + usize::from(kill)]);
-    }
-
-    /// Restarts a stopped broker with the same data and port. Returns the port.
-    pub fn restart(&self) -> u16 {
-        let start = ["start", self.dir.to_str().unwrap()];
-        let arguments: Vec<&str> = self.arguments.iter().map(String::as_str).collect();
-        let port = run_dev_script("kafka", &[&start, arguments.as_slice()].concat());
-        port.parse().expect("parse the port")
-    }
-
-    /// Starts a broker that advertises the proxy's address to clients that connect through it, so
-    /// that all their connections are proxied. [`Self::address`] bypasses the proxy.
-    pub fn start_behind_proxy(proxy: &Proxy) -> Self {
-        let kafka = Self::start_with(&["--proxy", &proxy.port().to_string()]);
-        proxy.set_target(&kafka.second_address());
-        kafka
-    }
-
-    /// Returns the address of the second listener, used for a proxy or for different settings.
-    pub fn second_address(&self) -> String {
-        let port = std::fs::read_to_string(self.dir.join("proxied-port"));
-        format!("127.0.0.1:{}", port.expect("read the second port").trim())
-    }
-
-    pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
-    }
-
-    /// Runs one of Kafka's command-line tools against this broker.
-    pub fn run_tool(&self, name: &str, arguments: &[&str]) {
-        let address = self.address();
-        let prefix = [name, "--bootstrap-server", &address];
-        run_dev_script("kafka-tool", &[&prefix, arguments].concat());
-    }
-
-    /// Suspends the broker with SIGSTOP, so connections stay open but get no response. Waits until
-    /// all threads have stopped, which can take a while on a busy machine.
-    pub fn suspend(&self) {
-        let pid = self.pid();
-        send_signal(&pid, "STOP");
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        while !is_stopped(&pid) {
-            assert!(Instant::now() < deadline, "timed out suspending the broker");
-            std::thread::park_timeout(Duration::from_millis(1));
-        }
-    }
-
-    /// Resumes a suspended broker.
-    pub fn resume(&self) {
-        send_signal(&self.pid(), "CONT");
-    }
-
-    /// Returns the broker's process ID.
-    pub fn process_id(&self) -> u32 {
-        self.pid().parse().expect("parse the PID")
-    }
-
-    fn pid(&self) -> String {
-        std::fs::read_to_string(self.dir.join("pid"))
-            .expect("read the broker's PID file")
-            .trim()
-            .to_owned()
-    }
-}
-
-impl Drop for DedicatedKafka {
-    fn drop(&mut self) {
-        self.stop(true);
-    }
+/// Has `dev/server_cpu.py` charge the server in this directory to the current test.
+fn set_owner(dir: &Path) {
+    let test = std::env::var("OUTBOXD_TEST_NAME").unwrap_or_default();
+    std::fs::write(dir.join("owner"), test).expect("record the server's owner");
 }
 
 /// A PostgreSQL server dedicated to one test, which may stop it or change its authentication rules.
@@ -203,7 +122,9 @@ impl DedicatedPostgres {
     /// Starts a server of the given major version, 14 to 18.
     pub fn start_version(version: u32, settings: &[&str]) -> Self {
         let version = version.to_string();
-        Self::start_with_arguments(scratch_dir("pg"), &["--version", &version, "--"], settings)
+        let dir = server_dir("pg");
+        template::copy_once(&version, &dir);
+        Self::start_with_arguments(dir, &["--version", &version, "--"], settings)
     }
 
     /// Starts a server on the existing data in the given directory.
@@ -316,6 +237,7 @@ impl DedicatedPostgres {
 impl Drop for DedicatedPostgres {
     fn drop(&mut self) {
         self.stop("kill");
+        let _ = std::fs::remove_dir_all(self.data_dir());
     }
 }
 
@@ -328,17 +250,6 @@ fn start_postgres(dir: &Path, arguments: &[&str], settings: &[&str]) -> u16 {
     run_dev_script("postgres", &command)
         .parse()
         .expect("parse the port")
-}
-
-/// Returns whether all threads of the process are stopped.
-fn is_stopped(pid: &str) -> bool {
-    let threads =
-        std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process should be running");
-    threads.flatten().all(|thread| {
-        // A thread that has just exited counts as stopped.
-        std::fs::read_to_string(thread.path().join("status"))
-            .map_or(true, |status| status.contains("\nState:\tT"))
-    })
 }
 
 /// Sends the named signal to a process.

@@ -1,6 +1,7 @@
 //! Kafka helpers that read, write and administer topics independently of outboxd.
 
 pub mod isolation;
+mod record;
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -16,45 +17,8 @@ use rdkafka::message::{Headers, Message, ToBytes};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
+pub use self::record::Record;
 use super::{POLL_INTERVAL, WAIT_TIMEOUT};
-
-/// A record read from Kafka.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// Milliseconds since the Unix epoch.
-    pub timestamp: Option<i64>,
-}
-
-impl Record {
-    /// Returns the `id` header as text.
-    pub fn id(&self) -> String {
-        self.header("id").expect("record should have an id header")
-    }
-
-    pub fn header(&self, name: &str) -> Option<String> {
-        let (_, value) = self
-            .headers
-            .iter()
-            .find(|(header_name, _)| header_name == name)?;
-        Some(String::from_utf8(value.clone()?).expect("header should be valid UTF-8"))
-    }
-
-    pub fn key_text(&self) -> String {
-        String::from_utf8(self.key.clone().expect("record should have a key"))
-            .expect("key should be UTF-8")
-    }
-
-    pub fn value_text(&self) -> String {
-        String::from_utf8(self.value.clone().expect("record should have a value"))
-            .expect("value should be UTF-8")
-    }
-}
 
 /// Reads a topic from the beginning until `is_done` returns true.
 pub fn read_until(
@@ -91,6 +55,29 @@ pub fn read_all(kafka: &str, topic: &str) -> Vec<Record> {
         records.extend(reader.next(Duration::from_millis(200)));
     }
     records
+}
+
+/// Returns the IDs that no `id` header contains, in the topics whose names start with `prefix`.
+pub fn find_missing_ids(kafka: &str, prefix: &str, mut ids: Vec<String>) -> Vec<String> {
+    if ids.is_empty() {
+        return ids;
+    }
+    let mut topics = list(kafka);
+    topics.retain(|topic| topic.starts_with(prefix));
+    // The usual topic comes first, because the others can be large.
+    topics.sort_by_key(|topic| !topic.ends_with(".claim.events"));
+    for topic in topics {
+        for record in isolation::read_visible(kafka, &topic, isolation::Isolation::ReadUncommitted)
+        {
+            // A header converter can add quotes or a schema.
+            let header = record.header("id").unwrap_or_default();
+            ids.retain(|id| !header.contains(id));
+        }
+        if ids.is_empty() {
+            break;
+        }
+    }
+    ids
 }
 
 /// Returns the number of records in the topic.

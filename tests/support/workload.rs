@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::{Client, SimpleQueryMessage, Transaction};
 use uuid::Uuid;
 
+use super::backlog::BacklogLimit;
 use super::database::{TestDatabase, connect_with_retry};
 use super::topic::{self, Record};
 
@@ -36,7 +37,7 @@ const PREPARE_STATEMENTS: &str = "
 
 type PgResult<T> = Result<T, tokio_postgres::Error>;
 
-/// Writers that run transactions as fast as possible until [`Self::finish`] is called.
+/// Writers that run transactions as fast as the [`BacklogLimit`] allows until [`Self::finish`] is called.
 ///
 /// Each transaction writes 1 to 50 rows (at most 3 in half of the cases), using INSERT or COPY.
 /// Some roll back to a savepoint and some roll back entirely. A writer reconnects if its session
@@ -183,7 +184,11 @@ impl Writer {
             if session.batch_execute(PREPARE_STATEMENTS).await.is_err() {
                 continue;
             }
+            let mut backlog = BacklogLimit::default();
             while !stop.load(Ordering::Relaxed) {
+                if !backlog.has_room(&session).await {
+                    continue;
+                }
                 // Reconnect if the session closed. Its last transaction counts if it committed.
                 if self.run_transaction(&mut session).await.is_err() && session.is_closed() {
                     break;

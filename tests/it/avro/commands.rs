@@ -60,7 +60,7 @@ async fn commands_decode_records_and_only_sending_registers() {
     setup.environment.push(withhold);
     let mut outboxd = setup.start().await;
     for key in ["CLM-2", "CLM-3"] {
-        database.insert_event(key, r#"{"m":2}"#).await;
+        database.insert_unchecked_event(key, r#"{"m":2}"#).await;
     }
     database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);

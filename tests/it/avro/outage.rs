@@ -59,9 +59,10 @@ async fn outage_under_load_loses_nothing_and_keeps_order() {
     // Known schemas need no registry, but this event has a topic of its own.
     database.wait_until_confirmed().await;
     let blocked = database.insert_event("CLM-1", r#"{"a":1}"#).await;
+    let written = workload.committed_events();
     let commit = second.commit_lsn(&database, &blocked.to_string()).await;
     wait_for_retries(&outboxd).await;
-    let (started, written) = (Instant::now(), workload.committed_events());
+    let started = Instant::now();
     let reply = format!("SELECT reply_time::text FROM pg_stat_replication WHERE pid = {walsender}");
     let first_reply = database.query_text(&reply).await;
     // The duration of the outage is what is being tested.

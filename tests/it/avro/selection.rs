@@ -67,7 +67,7 @@ async fn incompatible_schema_follows_the_poison_policy_and_its_runbook() {
     use_dead_letters(&mut setup, &database);
     let _outboxd = setup.start().await;
     for payload in [r#"{"n":true}"#, r#"{"a-b":1}"#, r#"{"n":"six"}"#] {
-        database.insert_event("CLM-1", payload).await;
+        database.insert_unchecked_event("CLM-1", payload).await;
     }
     database.wait_until_confirmed().await;
     let values = registry.deserialize(&claim_records(&database));
@@ -101,7 +101,7 @@ async fn missing_subject_is_waited_for_and_other_schemas_are_poison() {
     setup.set("value.converter.latest.compatibility.strict", "false");
     let mut outboxd = setup.start().await;
     database.insert_event("K", r#"{"n":1}"#).await;
-    database.insert_event("K", r#"{"n":"x"}"#).await;
+    database.insert_unchecked_event("K", r#"{"n":"x"}"#).await;
     let [key_subject, value_subject] =
         ["key", "value"].map(|it| format!("{}-{it}", claim_topic(&database)));
     outboxd
@@ -129,7 +129,7 @@ async fn missing_subject_is_waited_for_and_other_schemas_are_poison() {
 
     setup.set("value.converter.use.latest.version", "false");
     let _outboxd = setup.start().await;
-    database.insert_event("K", r#"{"m":1}"#).await;
+    database.insert_unchecked_event("K", r#"{"m":1}"#).await;
     database.wait_until_confirmed().await;
     let (_, reason) = &dead_letters(&database)[1];
     assert!(

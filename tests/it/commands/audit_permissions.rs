@@ -55,7 +55,7 @@ async fn audit_and_cleanup_need_only_the_named_topic_permissions() {
     database
         .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'order', 'other', 't', '{}')")
         .await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     assert_eq!(outboxd.stop().await, 0);
 
     // Without Read, the error names the denied topic alone.

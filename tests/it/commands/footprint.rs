@@ -349,7 +349,10 @@ async fn commands_make_only_declared_changes() {
     harness.run_wal_cases(STANDALONE_CASES).await;
     harness.run_wal_cases(NO_SLOT_CASES).await;
 
-    let id = harness.database().insert_event("CLM-1", "{}").await;
+    let id = harness
+        .database()
+        .insert_unchecked_event("CLM-1", "{}")
+        .await;
     harness.database().insert_event("CLM-2", "{}").await;
     // A Begin message has the commit's position after its type.
     let first_commit = harness.expand(

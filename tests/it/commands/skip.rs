@@ -2,7 +2,7 @@
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::{Services, skip_before_postgres};
 use crate::support::topic;
 use crate::support::{deduplicate, eventually};
 
@@ -211,7 +211,7 @@ async fn unsendable_transaction_is_reported_and_can_be_skipped() {
 /// identify the transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_row_filter_is_reported_with_recovery_sql() {
-    if postgres_version() < 15 {
+    if skip_before_postgres(15) {
         return;
     }
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -225,7 +225,7 @@ async fn failing_row_filter_is_reported_with_recovery_sql() {
     let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
     for id in ["1", "", "2"] {
-        database.insert_event(id, "{}").await;
+        database.insert_unchecked_event(id, "{}").await;
     }
     outboxd
         .wait_for_log("could not evaluate the row filter (WHERE) of publication")

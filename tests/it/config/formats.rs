@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::config::connectors::setup_from_file;
-use crate::log::golden::case::{Case, WORKER};
+use crate::log::golden::case::Case;
+use crate::log::golden::compare::WORKER;
 use crate::log::golden::{compare, run_concurrently};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;

@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::{assert_sequences_eq, delivered_sequences};
+use crate::support::seed;
 use crate::support::services::Services;
 use crate::support::{eventually, memory, topic};
 
@@ -62,11 +63,11 @@ impl Dispatcher {
 #[tokio::test(flavor = "multi_thread")]
 async fn backlog_is_delivered_completely_and_in_order_despite_kills() {
     let (seed, events, kills) = (
-        read_chaos_setting("SEED", 1),
+        seed(),
         read_chaos_setting("EVENTS", 3000),
         read_chaos_setting("KILLS", 1),
     );
-    let mut random = fastrand::Rng::with_seed(seed as u64);
+    let mut random = fastrand::Rng::with_seed(seed);
     let cosmos = MockCosmos::start(2, &[]);
     let idle = idle_memory_kib(&cosmos).await;
     let mut written = BTreeMap::<String, Vec<String>>::new();

@@ -193,6 +193,10 @@ async fn unreachable_broker_causes_no_fallback() {
     proxy.set_fault(Fault::None);
     outboxd.wait_for_log(READY_MESSAGE).await;
     deliver_event(&outbox).await;
+    assert_eq!(
+        topic::isolation::read_committed(outbox.kafka(), &outbox.topic("claim")).len(),
+        1
+    );
     assert_eq!(find_fallback(&outboxd.log()), None);
 }
 

@@ -14,7 +14,7 @@ use crate::support::exactly_once::{self, COMMIT_FAILPOINTS};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::Services;
 use crate::support::workload::{Anomalies, Workload};
-use crate::support::{eventually, size_from_env};
+use crate::support::{eventually, seed, size_from_env};
 
 const WRITERS: u64 = 3;
 const SIGABRT: i32 = 6;
@@ -156,9 +156,9 @@ async fn run_kills(
 
 /// Kills the replicas under load, and returns what a `read_committed` consumer then finds wrong.
 async fn kill_under_load(source: Source, has_transactions: bool) -> Anomalies {
-    let seed = size_from_env("OUTBOXD_TEST_SEED", fastrand::usize(..1_000_000));
+    let seed = seed();
     println!("OUTBOXD_TEST_SEED={seed} reproduces the kinds and times of the kills");
-    let mut random = Rng::with_seed(seed as u64);
+    let mut random = Rng::with_seed(seed);
     let mut round = || Kill::round(&mut random, source, has_transactions);
     let first_round = round();
     let default_count = if has_transactions {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::support::backlog::BacklogLimit;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::eventually;
 use crate::support::topic::{self, Record};
@@ -24,7 +25,11 @@ impl Application {
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let (mut interval, mut count) = (tokio::time::interval(WRITE_INTERVAL), 0);
+            let mut backlog = BacklogLimit::default();
             while stopped.run_until_cancelled(interval.tick()).await.is_some() {
+                if !backlog.has_room(&session).await {
+                    continue;
+                }
                 count += 1;
                 let sql = format!(
                     "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'ClaimChanged', '{count}')"

@@ -24,7 +24,7 @@ async fn alter_system(database: &TestDatabase, setting: &str, value: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_never_wait_for_the_broker() {
     const EVENTS: i64 = 40;
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let postgres = DedicatedPostgres::start();
     postgres.stop("fast");
     let standby = Standby::from_primary(&postgres);

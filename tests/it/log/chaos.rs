@@ -20,12 +20,12 @@ use self::outcome::{Deliveries, Outcome};
 use self::sampler::Sampler;
 use self::schedule::{Fault, GAP_KINDS};
 use self::testbed::Testbed;
-use crate::support::WAIT_TIMEOUT;
 use crate::support::chaos::brokers::Brokers;
-use crate::support::chaos::lanes::{Faults, alternate, run_lanes};
+use crate::support::chaos::lanes::{Faults, alternate, run_each_kind, run_lanes};
 use crate::support::chaos::supervisor::Supervisor;
 use crate::support::chaos::{is_exactly_once, setting};
 use crate::support::second_slot::SecondSlot;
+use crate::support::seed;
 use crate::support::topic::isolation;
 use crate::support::workload::{self, Workload};
 
@@ -37,7 +37,8 @@ const WRITERS: u64 = 4;
 #[derive(Debug, Clone)]
 struct ChaosRun {
     seed: u64,
-    minutes: f64,
+    /// The minimum duration. A run without one lasts until each kind of fault has taken effect.
+    minutes: Option<f64>,
     brokers: usize,
     gaps: GapMode,
     is_exactly_once: bool,
@@ -55,11 +56,11 @@ enum GapMode {
 }
 
 impl ChaosRun {
-    /// Reads the variables set by `dev/chaos`, using the arguments as defaults.
-    fn from_environment(seed: u64, minutes: f64) -> Self {
+    /// Reads the variables set by `dev/chaos`.
+    fn from_environment() -> Self {
         Self {
-            seed: setting("SEED").unwrap_or(seed),
-            minutes: setting("MINUTES").unwrap_or(minutes),
+            seed: seed(),
+            minutes: setting("MINUTES"),
             brokers: Brokers::configured_count(),
             gaps: match setting::<String>("GAPS").as_deref() {
                 None => GapMode::Never,
@@ -87,12 +88,14 @@ impl ChaosRun {
         let sampler = Sampler::start(&database, &testbed.topic, testbed::PARTITIONS);
 
         let started = Instant::now();
-        let planned = match self.gaps {
-            GapMode::Only => WAIT_TIMEOUT,
-            _ => Duration::from_secs_f64(60.0 * self.minutes),
-        };
         let lanes = self.lanes(&mut random);
-        let faults = run_lanes(&testbed, lanes, planned, self.required_faults()).await;
+        let faults = match self.minutes.filter(|_| self.gaps != GapMode::Only) {
+            Some(minutes) => {
+                let planned = Duration::from_secs_f64(60.0 * minutes);
+                run_lanes(&testbed, lanes, planned, self.required_faults()).await
+            }
+            None => run_each_kind(&testbed, lanes).await,
+        };
         testbed.clear_faults();
         let duration = started.elapsed();
 
@@ -180,7 +183,10 @@ impl ChaosRun {
 /// Formats the command that reproduces the run.
 impl std::fmt::Display for ChaosRun {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "make chaos SEED={} MINUTES={}", self.seed, self.minutes)?;
+        let Some(minutes) = self.minutes else {
+            return write!(f, "make stress T=log::chaos SEED={}", self.seed);
+        };
+        write!(f, "make chaos SEED={} MINUTES={minutes}", self.seed)?;
         if self.brokers > 1 {
             write!(f, " BROKERS={}", self.brokers)?;
         }
@@ -217,14 +223,14 @@ async fn run_and_verify(chaos_run: ChaosRun) -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seeded_faults_do_not_lose_or_reorder_events() {
-    run_and_verify(ChaosRun::from_environment(1, 0.5)).await;
+    run_and_verify(ChaosRun::from_environment()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_gaps_are_reported_as_missing_events() {
     let outcome = run_and_verify(ChaosRun {
         seed: 1,
-        minutes: 0.5,
+        minutes: None,
         brokers: 1,
         gaps: GapMode::Only,
         is_exactly_once: false,
@@ -238,7 +244,7 @@ async fn stream_gaps_are_reported_as_missing_events() {
 async fn sampler_detects_confirmation_before_acknowledgement() {
     let chaos_run = ChaosRun {
         seed: 1,
-        minutes: 0.2,
+        minutes: Some(0.2),
         brokers: 1,
         gaps: GapMode::Never,
         is_exactly_once: false,

@@ -36,7 +36,7 @@ async fn only_delivered_rows_are_deleted() {
     setup.environment.push(withhold);
     let mut outboxd = setup.start().await;
     for key in ["a-sent", "b-withheld", "c-sent"] {
-        database.insert_event(key, "{}").await;
+        database.insert_unchecked_event(key, "{}").await;
     }
     database
         .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'no topic', 'd-dead', 't', '{}')")

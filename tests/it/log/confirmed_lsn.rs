@@ -25,7 +25,7 @@ async fn write_unrelated_wal(database: &TestDatabase, megabytes: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keepalives_do_not_confirm_unacknowledged_event() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;

@@ -7,6 +7,7 @@ use tokio_postgres::types::PgLsn;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::second_slot::{CommitLog, SecondSlot};
+use crate::support::seed;
 use crate::support::services::Services;
 use crate::support::topic::Record;
 use crate::support::workload::{self, Anomalies, Workload};
@@ -33,10 +34,7 @@ fn assert_only_duplicates(verdict: &Anomalies) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_kills_under_load_do_not_lose_or_reorder_events() {
-    let seed = match std::env::var("OUTBOXD_TEST_SEED") {
-        Ok(seed) => seed.parse().expect("OUTBOXD_TEST_SEED must be a number"),
-        Err(_) => fastrand::u64(..),
-    };
+    let seed = seed();
     println!("OUTBOXD_TEST_SEED={seed} reproduces the kill times and transactions");
     let mut random = fastrand::Rng::with_seed(seed);
     let database = TestDatabase::with_outbox(Services::shared()).await;

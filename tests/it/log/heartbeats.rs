@@ -113,7 +113,7 @@ async fn heartbeat_records_match_debezium() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_heartbeats_do_not_block_delivery() {
-    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let events = format!("{}.claim.events", database.name);
     topic::create(&kafka.address(), &events, 1).await;

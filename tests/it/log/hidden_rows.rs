@@ -4,7 +4,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::{Services, skip_before_postgres};
 use crate::support::topic;
 
 /// Returns the sorted keys in the claim topic.
@@ -149,7 +149,7 @@ async fn missing_and_unlogged_tables_are_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn generated_column_is_identical_in_snapshot_stream_and_replay() {
     // Publishing generated columns requires PostgreSQL 18.
-    if postgres_version() < 18 {
+    if skip_before_postgres(18) {
         return;
     }
     let database = TestDatabase::with_outbox(Services::shared()).await;

@@ -23,7 +23,7 @@ fn row_count() -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_transaction_fits_in_64_mib_with_slow_broker() {
     let rows = row_count();
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.bulk.events", database.name);
     let setup = Setup::new(&database);

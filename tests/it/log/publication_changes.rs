@@ -79,8 +79,8 @@ async fn recreated_publication_skips_only_undecodable_events() {
     outboxd.wait_for_log("Paused.").await;
     let name = &database.name;
     database.execute(&format!("DROP PUBLICATION {name}")).await;
-    database.insert_event("CLM-1", "{}").await;
-    database.insert_event("CLM-2", "{}").await;
+    database.insert_unchecked_event("CLM-1", "{}").await;
+    database.insert_unchecked_event("CLM-2", "{}").await;
     database
         .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
         .await;

@@ -3,7 +3,7 @@
 use crate::support::database::TestDatabase;
 use crate::support::missing_events::{delivered_keys, wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Setup;
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::{Services, skip_before_postgres};
 use crate::support::topic;
 
 const COLUMNS: &str =
@@ -30,7 +30,7 @@ const CASES: [(&str, &str); 3] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_audit_and_replay_apply_row_filter() {
-    if postgres_version() < 15 {
+    if skip_before_postgres(15) {
         return;
     }
     for (table, published) in CASES {
@@ -70,7 +70,7 @@ async fn snapshot_audit_and_replay_apply_row_filter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn gap_under_row_filter_contains_only_published_rows() {
     const FILTERED: &str = "TABLE outbox WHERE (aggregate_id <> 'internal')";
-    if postgres_version() < 15 {
+    if skip_before_postgres(15) {
         return;
     }
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -118,14 +118,14 @@ async fn create_shards(database: &TestDatabase) -> [Setup; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_of_one_shard_ignores_rows_of_the_other() {
-    if postgres_version() < 15 {
+    if skip_before_postgres(15) {
         return;
     }
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let [running, stopped] = create_shards(&database).await;
     let _outboxd = running.start().await;
     for key in ["a", "b", "b"] {
-        database.insert_event(key, "{}").await;
+        database.insert_unchecked_event(key, "{}").await;
     }
     database.wait_until_confirmed().await;
     running
@@ -153,7 +153,7 @@ async fn audit_of_one_shard_ignores_rows_of_the_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sql_suggested_by_check_keeps_filter_of_shard() {
-    if postgres_version() < 15 {
+    if skip_before_postgres(15) {
         return;
     }
     let database = TestDatabase::with_outbox(Services::shared()).await;

@@ -13,7 +13,7 @@ use crate::support::topic;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fast_shutdown_completes_with_unavailable_broker() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let postgres = DedicatedPostgres::start();
     let services = Services::shared()
         .with_kafka(&kafka)

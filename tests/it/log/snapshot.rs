@@ -48,11 +48,12 @@ fn counts(database: &TestDatabase) -> HashMap<u64, u32> {
     counts
 }
 
-/// Writes rows numbered from `from` until `stop` is set. Returns the next unused number.
+/// Writes rows numbered from `from` until `stop` is set or the table has doubled. Returns the next
+/// unused number.
 async fn write_until_stopped(database: &TestDatabase, from: u64, stop: Arc<AtomicBool>) -> u64 {
     let session = database.open_session().await;
     let mut next = from;
-    while !stop.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) && next < 2 * from {
         session
             .batch_execute(&insert_sql(next, next + 2))
             .await
@@ -244,7 +245,7 @@ async fn rejected_rows_are_dead_lettered_and_snapshot_continues() {
 /// The topic may be created later, and the snapshot is not restarted in the meantime.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_waits_for_missing_topic() {
-    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.claim.events", database.name);
     let missing = format!("{}.other.events", database.name);

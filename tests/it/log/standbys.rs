@@ -3,7 +3,7 @@
 use crate::support::database::{TestDatabase, connect, execute};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::services::{DedicatedPostgres, Services, postgres_version};
+use crate::support::services::{DedicatedPostgres, Services, skip_before_postgres};
 use crate::support::topic;
 
 /// The server withholds WAL that the standby has not received, and reports this only in its own
@@ -11,7 +11,7 @@ use crate::support::topic;
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_standby_is_reported_and_delays_delivery() {
     // Slot synchronisation requires PostgreSQL 17.
-    if postgres_version() < 17 {
+    if skip_before_postgres(17) {
         return;
     }
     let postgres = DedicatedPostgres::start();
@@ -61,7 +61,7 @@ async fn unavailable_standby_is_reported_and_delays_delivery() {
 /// The server considers the standby connected until `wal_sender_timeout` (one minute) expires.
 #[tokio::test(flavor = "multi_thread")]
 async fn connected_but_stalled_standby_is_reported() {
-    if postgres_version() < 17 {
+    if skip_before_postgres(17) {
         return;
     }
     let postgres = DedicatedPostgres::start();

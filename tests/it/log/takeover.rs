@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio_util::sync::CancellationToken;
 
+use crate::support::backlog::BacklogLimit;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::proxy::{Direction, Fault, Proxy};
@@ -72,7 +73,11 @@ fn now_millis() -> i64 {
 async fn write_until_cancelled(database: &TestDatabase, cancel: CancellationToken) -> Vec<String> {
     let mut written = Vec::new();
     let mut ticker = tokio::time::interval(WRITE_INTERVAL);
+    let mut backlog = BacklogLimit::default();
     while !cancel.is_cancelled() {
+        if !backlog.has_room(&database.client).await {
+            continue;
+        }
         ticker.tick().await;
         written.push(database.insert_event("CLM-1", "{}").await.to_string());
     }
@@ -94,7 +99,7 @@ async fn take_over(
         StopMode::CutOff => active.proxy.set_fault(Fault::Stalled(Direction::Both)),
     }
     next.wait_for_gauge("outboxd_ready").await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     let takeover = Takeover {
         from,
         to: now_millis(),

@@ -307,7 +307,7 @@ async fn remote_control_requests_are_rejected_unless_enabled() {
 /// The pausing task is still waiting for the broker, and its exit must not stop the relay.
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_followed_immediately_by_resume_has_no_effect() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut outboxd = Setup::new(&database).start().await;
     database.insert_event("CLM-1", "{}").await;

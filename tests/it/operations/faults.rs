@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::proxy::Fault;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
@@ -98,8 +98,7 @@ async fn half_open_postgres_connection_is_detected_during_writes() {
 
 /// Tests recovery from half-open Kafka connections, optionally with an event in flight.
 async fn assert_recovers_from_half_open_kafka(fault: &str, has_event_in_flight: bool) {
-    let proxy = Proxy::new(Framing::Kafka).await;
-    let kafka = DedicatedKafka::start_behind_proxy(&proxy);
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
     setup.use_kafka_proxy(&proxy);
@@ -139,7 +138,7 @@ async fn half_open_kafka_connection_is_replaced_with_event_in_flight() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn halted_broker_is_detected_before_during_and_after_events() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
     setup
@@ -179,19 +178,15 @@ async fn halted_broker_is_detected_before_during_and_after_events() {
 /// after it must not overtake it (rule R3).
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_producer_is_replaced_until_broker_accepts_event() {
-    let kafka = DedicatedKafka::start_with(&[
-        "--prop",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "--prop",
-        "allow.everyone.if.no.acl.found=true",
-    ]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let topic = format!("{}.claim.events", database.name);
+    topic::create(&kafka.address(), &topic, 1).await;
     let outboxd = Setup::new(&database).start().await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     outboxd.wait_for_ready_status(200).await;
 
-    let topic = format!("{}.claim.events", database.name);
     let denial = ["--deny-principal", "User:*", "--operation", "Write"];
     let topic_arguments = ["--topic", topic.as_str()];
     kafka.run_tool(

@@ -10,7 +10,7 @@ use crate::support::{eventually, http};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_fails_while_broker_is_halted_and_recovers() {
-    let kafka = DedicatedKafka::start();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
     setup.set("outboxd.ready.max.unacknowledged.ms", "500");

@@ -3,6 +3,7 @@
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::Services;
+use crate::support::topic;
 
 /// A marker contained in every secret and payload in these tests.
 const MARKER: &str = "S3cr3t-xyz";
@@ -76,6 +77,11 @@ async fn secrets_and_payloads_never_leak_during_delivery_or_failure() {
     outboxd.wait_for_log("Interrupted").await;
     insert_event_with_marker(&database, "claim").await;
     database.wait_until_confirmed().await;
+    let delivered = topic::read_all(
+        &database.services.kafka,
+        &format!("{}.claim.events", database.name),
+    );
+    assert_eq!(delivered.len(), 2);
     assert!(outboxd.log().contains("TRACE"), "trace logging is enabled");
     assert_no_leaks(&outboxd).await;
     assert_eq!(outboxd.stop().await, 0);

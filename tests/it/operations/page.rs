@@ -70,7 +70,7 @@ async fn metric(outboxd: &Outboxd, series: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn page_matches_metrics_and_shows_failure_reason() {
-    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let events = format!("{}.claim.events", database.name);
     topic::create(&kafka.address(), &events, 1).await;

@@ -32,7 +32,7 @@ async fn connector_states(outboxd: &Outboxd) -> (u16, Vec<(String, String)>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_broker_holds_back_only_its_own_slot() {
     const EVENTS: usize = 1000;
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let stalled = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let healthy = TestDatabase::with_outbox(Services::shared()).await;
     let [stalled_topic, healthy_topic] =

@@ -69,7 +69,7 @@ async fn large_transaction_is_fully_read_before_shutdown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_broker_delays_shutdown_only_until_timeout() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
     setup.set("outboxd.shutdown.timeout.ms", "500");
@@ -127,7 +127,7 @@ async fn half_open_postgres_connection_delays_shutdown_only_until_timeout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_signal_exits_immediately() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
     setup.set("status.update.interval.ms", "50");

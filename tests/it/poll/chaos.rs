@@ -26,20 +26,20 @@ use self::table::Shape;
 use self::testbed::{Deployment, TAKEOVER_TIME, Testbed};
 use self::verdict::Verdict;
 use crate::support::chaos::brokers::{Brokers, CoordinatorFault};
-use crate::support::chaos::lanes::{FaultTarget, InjectedFaults, run_lanes};
+use crate::support::chaos::lanes::{FaultTarget, InjectedFaults, run_each_kind, run_lanes};
 use crate::support::chaos::{is_exactly_once, setting};
 use crate::support::exactly_once;
+use crate::support::seed;
 use crate::support::topic::isolation;
 
 /// A run is inconclusive if fewer faults than this took effect.
 const MIN_EFFECTIVE_FAULTS: usize = 12;
-/// The minimum duration of a run without `MINUTES`.
-const SHORT_RUN: Duration = Duration::from_secs(6);
 
 /// The parameters of a chaos run.
 struct ChaosRun {
     seed: u64,
-    /// The minimum duration. A run that has one spends half of it on takeovers.
+    /// The minimum duration. A run that has one spends half of it on takeovers. Any other lasts
+    /// until each kind of short fault has taken effect.
     minutes: Option<f64>,
     deployment: Deployment,
 }
@@ -111,24 +111,16 @@ impl ChaosRun {
         random: &mut Rng,
     ) -> (InjectedFaults, Vec<String>) {
         let deployment = &self.deployment;
-        let half = self
-            .minutes
-            .map(|minutes| Duration::from_secs_f64(30.0 * minutes));
         let lanes = faults::short_lanes(random, deployment);
-        let mut faults = run_lanes(
-            testbed,
-            lanes,
-            half.unwrap_or(SHORT_RUN),
-            MIN_EFFECTIVE_FAULTS,
-        )
-        .await;
+        let Some(minutes) = self.minutes else {
+            return (run_each_kind(testbed, lanes).await, Vec::new());
+        };
+        let half = Duration::from_secs_f64(30.0 * minutes);
+        let mut faults = run_lanes(testbed, lanes, half, MIN_EFFECTIVE_FAULTS).await;
         let mut violations = Vec::new();
         if faults.effective() < MIN_EFFECTIVE_FAULTS {
             violations.push(format!("only {} faults took effect", faults.effective()));
         }
-        let Some(half) = half else {
-            return (faults, violations);
-        };
         // An instance that is still recovering from a short fault may have nothing to take over.
         violations.extend(testbed.wait_for_backlog().await.err());
         let started = Instant::now();
@@ -162,6 +154,9 @@ impl ChaosRun {
 /// Formats the command that reproduces the run.
 impl std::fmt::Display for ChaosRun {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Some(minutes) = self.minutes else {
+            return write!(f, "make stress T=poll::chaos SEED={}", self.seed);
+        };
         let Deployment {
             mode,
             shape,
@@ -183,9 +178,7 @@ impl std::fmt::Display for ChaosRun {
         if *is_exactly_once {
             write!(f, " EXACTLY_ONCE=1")?;
         }
-        if let Some(minutes) = self.minutes {
-            write!(f, " MINUTES={minutes}")?;
-        }
+        write!(f, " MINUTES={minutes}")?;
         match failpoint {
             Some(failpoint) => write!(f, " BREAK={failpoint}"),
             None => Ok(()),
@@ -204,7 +197,7 @@ const VARIANTS: [(Shape, bool); 4] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn status_table_survives_late_commits_kills_and_faults() {
     let modes = setting("INSTANCES").unwrap_or_else(|| "keys".to_owned());
-    let seed: u64 = setting("SEED").unwrap_or(1);
+    let seed: u64 = seed();
     let variants = VARIANTS
         .into_iter()
         .cycle()

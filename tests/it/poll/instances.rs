@@ -15,6 +15,7 @@ use crate::support::eventually;
 use crate::support::polled::{
     BackgroundLoad, PolledOutbox, assert_sequences_eq, delivered_sequences,
 };
+use crate::support::seed;
 use crate::support::service_bus::MockServiceBus;
 use crate::support::services::{DedicatedPostgres, Services, scratch_dir};
 
@@ -87,7 +88,7 @@ async fn single_and_keys_modes_take_over_from_each_other() {
 
 /// Asserts that no event is missing or out of order, and that only unmarked rows are duplicated.
 async fn run_chaos(instances: &str) {
-    let seed = setting("SEED").unwrap_or(1);
+    let seed = seed();
     let minutes = setting::<f64>("MINUTES");
     let duration = Duration::from_secs_f64(60.0 * minutes.unwrap_or(0.0));
     let min_kills = minutes.map_or(1, |_| MIN_TIMED_RUN_KILLS);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::proxy::{Fault, Proxy};
 use crate::support::second_slot::SecondSlot;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
@@ -18,7 +18,7 @@ const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(6);
 /// Pauses the broker for longer than `wal_sender_timeout`. Once `max.queue.size` events are in
 /// flight, outboxd stops reading from the socket.
 async fn run_long_broker_pause(queue_size: &str) {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     database
         .execute(&format!(
@@ -159,8 +159,7 @@ struct StalledRelay {
 
 impl StalledRelay {
     async fn start() -> Self {
-        let broker_proxy = Proxy::new(Framing::Kafka).await;
-        let kafka = DedicatedKafka::start_behind_proxy(&broker_proxy);
+        let (kafka, broker_proxy) = DedicatedKafka::borrow_behind_proxy().await;
         let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
         database
             .execute(&format!(

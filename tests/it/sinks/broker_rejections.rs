@@ -5,7 +5,7 @@
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::proxy::Fault;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
@@ -107,8 +107,7 @@ async fn topic_name_collision_is_reported_until_fixed() {
 /// The bootstrap address is reachable, but the broker advertises an unreachable address.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_advertised_address_is_reported_until_fixed() {
-    let advertised_proxy = Proxy::new(Framing::Kafka).await;
-    let kafka = DedicatedKafka::start_behind_proxy(&advertised_proxy);
+    let (kafka, advertised_proxy) = DedicatedKafka::borrow_behind_proxy().await;
     advertised_proxy.set_fault(Fault::Cut);
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     topic::create(&kafka.address(), &topic_name(&database), 1).await;

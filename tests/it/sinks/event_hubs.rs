@@ -73,7 +73,7 @@ async fn debezium_server_config_needs_only_connection_string_and_hub() {
              INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'CLM-4', 't', NULL)",
         )
         .await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     let records = topic::read_all(&kafka.address(), &hub);
     let mut keys: Vec<String> = records.iter().map(topic::Record::key_text).collect();
     keys.sort();
@@ -98,7 +98,7 @@ async fn debezium_server_config_needs_only_connection_string_and_hub() {
         for key in ["CLM-1", "CLM-2", "CLM-3"] {
             database.insert_event(key, "{}").await;
         }
-        database.wait_until_confirmed().await;
+        database.wait_for_confirmed_lsn().await;
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
         let mut records = topic::read_all(&kafka.address(), &hub);
         assert_eq!(records.len(), number);

@@ -14,7 +14,7 @@ async fn stdout_sink_prints_topic_key_headers_and_value() {
     let id = database
         .insert_event("CLM-1001", r#"{"amount": 1250.50}"#)
         .await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     assert_eq!(outboxd.stop().await, 0);
     assert_eq!(
         outboxd.stdout(),

@@ -62,7 +62,7 @@ async fn assert_blocks_until_fixed(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_topic_is_reported_and_retried_until_created() {
-    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let first = format!("{}.first.events", database.name);
     topic::create(&kafka.address(), &first, 1).await;
@@ -74,12 +74,7 @@ async fn missing_topic_is_reported_and_retried_until_created() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unauthorised_topic_is_reported_and_retried_until_granted() {
-    let kafka = DedicatedKafka::start_with(&[
-        "--prop",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "--prop",
-        "allow.everyone.if.no.acl.found=true",
-    ]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     for kind in ["first", "second"] {
         let topic = format!("{}.{kind}.events", database.name);

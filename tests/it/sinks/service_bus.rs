@@ -78,7 +78,7 @@ async fn event_is_delivered_to_topic_and_partitioned_session_queue() {
             .push(("SSL_CERT_FILE".to_owned(), ca_path.clone()));
         let mut outboxd = setup.start().await;
         let id = database.insert_event("CLM-1", r#"{"by": "Zoë"}"#).await;
-        database.wait_until_confirmed().await;
+        database.wait_for_confirmed_lsn().await;
         outboxd.wait_for_ready_status(200).await;
         let messages = bus.receive(read, 1, options);
         let messages: Vec<Value> = messages.into_iter().map(without_number).collect();
@@ -161,10 +161,10 @@ async fn service_faults_do_not_lose_or_reorder_events() {
             // The events may have been sent in too few transfers to trigger the fault.
             while bus.pending_fault_count().await > 0 {
                 write(&database, &mut written).await;
-                database.wait_until_confirmed().await;
+                database.wait_for_confirmed_lsn().await;
             }
         }
-        database.wait_until_confirmed().await;
+        database.wait_for_confirmed_lsn().await;
         let received = bus.accepted();
         assert_eq!(
             count_delivery_errors(&received, written),
@@ -196,7 +196,7 @@ async fn closing_idle_links_and_connections_logs_no_warning() {
     let bus = MockServiceBus::start(&["--queue", "claims,dedup"]);
     let mut outboxd = setup(&database, &bus, "claims").start().await;
     database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     for (path, body) in [
         // Idle links are detached after 10 minutes.
         ("/clock", json!({"advance": 700})),
@@ -206,7 +206,7 @@ async fn closing_idle_links_and_connections_logs_no_warning() {
     ] {
         bus.send_control(path, &body).await;
         database.insert_event("CLM-1", "{}").await;
-        database.wait_until_confirmed().await;
+        database.wait_for_confirmed_lsn().await;
     }
     assert_eq!(bus.receive("claims", 5, &[]).len(), 5);
     outboxd.wait_for_ready_status(200).await;
@@ -239,7 +239,7 @@ async fn events_are_delivered_once_missing_queue_is_created() {
     );
     bus.send_control("/entities", &json!({"queue": "claims"}))
         .await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     outboxd.wait_for_ready_status(200).await;
     let messages = bus.receive("claims", 1, &[]);
     assert_eq!(messages[0]["message_id"], id.to_string());
@@ -270,7 +270,7 @@ async fn oversized_message_or_key_is_rejected_individually() {
     ] {
         ids.push(database.insert_event(key, payload).await.to_string());
     }
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     let message_ids = |messages: &[Value]| -> Vec<String> {
         let ids = messages
             .iter()
@@ -323,12 +323,12 @@ async fn rejected_or_expired_token_is_replaced() {
     let output = outboxd.wait_for_ready_status(503).await;
     assert!(output.contains("rejected the credentials"), "{output}");
     std::fs::write(&token_file, "first").expect("write the token");
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     // The token expires while the link is in use.
     std::fs::write(&token_file, "second").expect("write the token");
     bus.send_control("/clock", &json!({"advance": 1100})).await;
     let next = database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
+    database.wait_for_confirmed_lsn().await;
     let read = bus.receive("claims", 2, &[]);
     let ids = read.iter().map(|message| message["message_id"].as_str());
     let expected = [id.to_string(), next.to_string()];

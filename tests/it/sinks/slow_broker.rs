@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::proxy::Fault;
 use crate::support::services::{DedicatedKafka, Services};
 
 /// Longer than the timeout of a first request for metadata.
@@ -12,8 +12,7 @@ const RESPONSE_DELAY: Duration = Duration::from_millis(600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_is_delivered_and_audited_although_every_response_is_late() {
-    let proxy = Proxy::new(Framing::Kafka).await;
-    let kafka = DedicatedKafka::start_behind_proxy(&proxy);
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
     proxy.set_fault(Fault::Delayed(RESPONSE_DELAY));
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);

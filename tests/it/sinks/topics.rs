@@ -11,7 +11,7 @@ fn insert_event_sql(aggregate: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn creation_uses_group_settings_and_leaves_existing_topics_unchanged() {
-    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let address = kafka.address();
     let [existing, plain, audit] =
@@ -57,7 +57,7 @@ async fn creation_uses_group_settings_and_leaves_existing_topics_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_creation_blocks_events_until_topic_exists() {
-    let kafka = DedicatedKafka::start_with(&["--prop", "auto.create.topics.enable=false"]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.claim.events", database.name);
     let mut setup = Setup::new(&database);

@@ -1,6 +1,6 @@
 //! Seeded sequences of faults (lanes), which run concurrently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -147,8 +147,51 @@ pub async fn run_lanes<T: FaultTarget>(
         required,
         effective: AtomicUsize::new(0),
     });
-    let spawn = |lane| tokio::spawn(run_lane(Arc::clone(target), lane, Arc::clone(&schedule)));
-    let tasks: Vec<_> = lanes.into_iter().map(spawn).collect();
+    let run = |lane| run_lane(Arc::clone(target), lane, Arc::clone(&schedule));
+    join_lanes(lanes.into_iter().map(run)).await
+}
+
+/// Runs the lanes until each kind of fault has taken effect once, however long that takes.
+pub async fn run_each_kind<T: FaultTarget>(
+    target: &Arc<T>,
+    lanes: Vec<Faults<T::Fault>>,
+) -> InjectedFaults {
+    let run = |lane| run_each_kind_of_lane(Arc::clone(target), lane);
+    let faults = join_lanes(lanes.into_iter().map(run)).await;
+    for (label, effect) in &faults.0 {
+        assert!(
+            faults.has_effective(label),
+            "{label} never took effect: {effect:?}"
+        );
+    }
+    faults
+}
+
+async fn run_each_kind_of_lane<T: FaultTarget>(
+    target: Arc<T>,
+    lane: Faults<T::Fault>,
+) -> Vec<(String, Effect)> {
+    // This many faults contain even a rare kind more than ten times.
+    const PLANNED_FAULTS: usize = 2000;
+    let (mut effects, mut effective) = (Vec::new(), BTreeSet::new());
+    for (delay, fault) in lane.take(PLANNED_FAULTS) {
+        let label = T::label(fault);
+        if effective.contains(&label) {
+            continue;
+        }
+        tokio::time::sleep(delay).await;
+        let effect = target.inject(fault).await;
+        println!("{fault:?}: {effect:?}");
+        effective.extend(effect.is_ok().then(|| label.clone()));
+        effects.push((label, effect));
+    }
+    effects
+}
+
+async fn join_lanes(
+    lanes: impl Iterator<Item = impl Future<Output = Vec<(String, Effect)>> + Send + 'static>,
+) -> InjectedFaults {
+    let tasks: Vec<_> = lanes.map(tokio::spawn).collect();
     let mut faults = Vec::new();
     for task in tasks {
         faults.extend(task.await.expect("the lane should not panic"));

@@ -5,10 +5,10 @@
 //! servers at the end of the run.
 
 use std::fs::{File, TryLockError};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use super::{postgres_version, required_env, start_postgres};
+use super::{postgres_version, run_dir, set_owner, start_postgres};
 
 /// A server reserved for this process until it exits.
 pub(super) struct PooledServer {
@@ -28,37 +28,25 @@ pub(super) fn borrow_postgres() -> &'static PooledServer {
 }
 
 fn try_borrow(index: usize) -> Option<PooledServer> {
-    let dir = Path::new(&required_env("OUTBOXD_TEST_DIR")).join(format!("pg-pool-{index}"));
+    let dir = run_dir().join(match index {
+        // The server that `dev/with-services` started.
+        0 => "postgres".to_owned(),
+        _ => format!("pg-pool-{index}"),
+    });
     let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
     match lock.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return None,
         Err(error) => panic!("cannot lock {}: {error}", dir.display()),
     }
-    let (port, ca) = match index {
-        // The server that `dev/with-services` started.
-        0 => (
-            required_env("OUTBOXD_TEST_PG_PORT")
-                .parse()
-                .expect("parse the port"),
-            required_env("OUTBOXD_TEST_PG_CA").into(),
-        ),
-        _ => (start_once(&dir), dir.join("certs/ca.pem")),
-    };
+    if !dir.join("port").exists() {
+        start_postgres(&dir, &["--version", &postgres_version().to_string()], &[]);
+    }
+    set_owner(&dir);
+    let port = std::fs::read_to_string(dir.join("port")).expect("read the port");
     Some(PooledServer {
-        port,
-        ca,
+        port: port.trim().parse().expect("parse the port"),
+        ca: dir.join("certs/ca.pem"),
         _lock: lock,
     })
-}
-
-/// Starts the server in the given directory unless an earlier test did, and returns its port.
-fn start_once(dir: &Path) -> u16 {
-    let port_file = dir.with_extension("started");
-    if let Ok(port) = std::fs::read_to_string(&port_file) {
-        return port.parse().expect("parse the port");
-    }
-    let port = start_postgres(dir, &["--version", &postgres_version().to_string()], &[]);
-    std::fs::write(port_file, port.to_string()).expect("record the port");
-    port
 }

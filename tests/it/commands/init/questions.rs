@@ -75,10 +75,32 @@ async fn question_is_asked_on_a_terminal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_are_deleted_only_with_the_flag() {
-    let database = database_with("CREATE TABLE outbox (id serial PRIMARY KEY, payload text)").await;
+    let database = database_with(
+        "CREATE TABLE outbox (id serial PRIMARY KEY, payload text);
+         INSERT INTO outbox (payload) VALUES ('first')",
+    )
+    .await;
+    let count_rows = async || {
+        database
+            .query_text("SELECT count(*)::text FROM outbox")
+            .await
+    };
     let user = NewUser::new(&database);
     user.init_with("")
         .assert_exit(0, &["reads the WAL", "--delete-delivered"]);
+    let to_stdout = ["--set", "outboxd.sink.type=stdout"];
+    let mut outboxd = user.setup().spawn_command("run", &to_stdout);
+    outboxd.wait_for_ready_status(200).await;
+    database
+        .execute("INSERT INTO outbox (payload) VALUES ('second')")
+        .await;
+    eventually("the event is delivered", async || {
+        outboxd.stdout().contains("value=second").then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0);
+    assert_eq!(count_rows().await.as_deref(), Some("2"));
+
     let assert_refused = |arguments| {
         let init = user.init_with(arguments);
         assert!(
@@ -92,6 +114,18 @@ async fn rows_are_deleted_only_with_the_flag() {
         .execute("ALTER TABLE outbox ADD available_at timestamptz")
         .await;
     assert_refused("");
+
+    user.init_with("--delete-delivered").assert_exit(0, &[]);
+    let outboxd = user.printing_setup().spawn();
+    eventually("the rows are deleted", async || {
+        (count_rows().await? == "0").then_some(())
+    })
+    .await;
+    let printed = outboxd.stdout();
+    assert!(
+        printed.contains("value=first") && printed.contains("value=second"),
+        "{printed}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,10 +212,30 @@ async fn rare_pending_rows_are_found_in_a_large_table() {
     init.assert_exit(0, &["10000 or more"]);
     assert_lines(&user, &["outboxd.poll.pending=status = 'NEW'"]);
     let text = std::fs::read_to_string(user.file()).expect("the file");
-    assert!(
-        text.contains("'FAILED'") || init.stdout.contains("too large to search"),
-        "{text}"
-    );
+    assert!(text.contains("'FAILED'"), "{text}");
+    assert!(!init.stdout.contains("too large to search"), "{init}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_for_rare_states_that_times_out_is_reported() {
+    // The planner evaluates the constraint, which makes only the search outlast its timeout.
+    let database = database_with(
+        "CREATE TABLE outbox (id bigserial PRIMARY KEY, payload text, status text NOT NULL);
+         INSERT INTO outbox (payload, status)
+         SELECT repeat('x', 100), CASE n WHEN 5000 THEN 'FAILED' WHEN 12000 THEN 'NEW' ELSE 'SENT' END
+         FROM generate_series(1, 12000) AS n;
+         CREATE FUNCTION delay_search() RETURNS boolean IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+             IF current_setting('statement_timeout') = '2s' THEN PERFORM pg_sleep(60); END IF;
+             RETURN true;
+         END $$;
+         ALTER TABLE outbox ADD CHECK (delay_search());
+         DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET constraint_exclusion = on', current_database()); END $$",
+    )
+    .await;
+    let user = NewUser::new(&database);
+    let init = CommandOutput::from_output(user.run_in_shell(&user.init_command()));
+    assert!(init.stdout.contains("too large to search"), "{init}");
+    assert_lines(&user, &["outboxd.poll.pending=status = 'NEW'"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

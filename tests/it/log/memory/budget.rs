@@ -57,7 +57,7 @@ async fn stalled_connectors_stay_within_their_shares() {
             (10, 0, 10_000, 300),
         ],
     };
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let (slow_broker, healthy_broker) = (kafka.address(), Services::shared().kafka);
     let mut allowance = Allowance::for_test_size().await;
     for &(stalled, healthy, events, size) in cases {

@@ -98,7 +98,7 @@ async fn snapshot_and_commands_read_large_rows_after_small_ones() {
 /// The snapshot keeps the rows of unacknowledged records, including columns that are not sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_stops_reading_while_broker_is_paused() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let mut allowance = Allowance::for_test_size().await;
     let columns: &[&str] = if is_full_size() {
         &["unsent", "payload"]

@@ -201,7 +201,7 @@ async fn dropped_slot_fails_connector_and_is_not_recreated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalidated_slot_fails_running_connector() {
     let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
-    let kafka = DedicatedKafka::start();
+    let kafka = DedicatedKafka::borrow();
     let services = Services::shared()
         .with_postgres(&postgres)
         .with_kafka(&kafka);

@@ -256,7 +256,7 @@ async fn publication_created_after_slot_is_detected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;
     database.execute(&CREATE_SLOT.replace("$N", name)).await;
-    database.insert_event("CLM-1", "{}").await;
+    database.insert_unchecked_event("CLM-1", "{}").await;
     database
         .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
         .await;

@@ -8,6 +8,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 
+use crate::support::backlog::BacklogLimit;
 use crate::support::database::{TestDatabase, connect_with_retry};
 
 /// The table that lists every committed event, even if its commit was never acknowledged.
@@ -28,7 +29,11 @@ impl Load {
             let mut ticker = tokio::time::interval(WRITE_INTERVAL);
             ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let mut session = connect_with_retry(port, &database).await;
+            let mut backlog = BacklogLimit::default();
             while !is_finished.is_cancelled() {
+                if !backlog.has_room(&session).await {
+                    continue;
+                }
                 ticker.tick().await;
                 if write_event(&session, keeps_rows).await.is_err() {
                     session = connect_with_retry(port, &database).await;

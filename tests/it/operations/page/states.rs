@@ -122,7 +122,9 @@ impl StateSnapshots {
                     "{state} lacks '{fragment}': {section}"
                 );
             }
-            assert!(!section.contains(">-"), "negative size: {section}");
+            // A hyphen between two spans is part of a long name.
+            let values = section.replace("</span>-<span>", "");
+            assert!(!values.contains(">-"), "negative size: {section}");
         }
     }
 }
@@ -141,7 +143,7 @@ async fn write_wal(database: &TestDatabase) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn page_labels_every_state_correctly() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let postgres = DedicatedPostgres::start_with(&[
         "max_wal_size=32MB",
         "min_wal_size=32MB",

@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::{keys, setup};
 use crate::operations::gaps::{stored_gaps, wait_until_no_gap};
+use crate::support::backlog::BacklogLimit;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
@@ -41,7 +42,11 @@ impl Application {
         let (count, stop) = (Arc::clone(&written), Arc::clone(&should_stop));
         let task = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(WRITE_INTERVAL);
+            let mut backlog = BacklogLimit::default();
             while !stop.load(Ordering::SeqCst) {
+                if !backlog.has_room(&session).await {
+                    continue;
+                }
                 let number = count.load(Ordering::SeqCst);
                 execute(&session, &format!("EXECUTE write ('{number}'); {delete}")).await;
                 count.fetch_add(1, Ordering::SeqCst);

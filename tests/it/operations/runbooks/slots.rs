@@ -52,7 +52,7 @@ async fn lost_slot_runbook_recovers_missing_events() {
         (database.slot_column("active").await.as_deref() == Some("false")).then_some(())
     })
     .await;
-    database.insert_event("CLM-2", "{}").await;
+    database.insert_unchecked_event("CLM-2", "{}").await;
     for _ in 0..3 {
         let write_wal = "SELECT pg_logical_emit_message(false, 'x', repeat('x', 1000000)); SELECT pg_switch_wal()";
         database.execute(write_wal).await;
@@ -90,7 +90,7 @@ async fn lost_slot_runbook_supports_service_bus_and_failover_slots() {
     let outboxd = setup.start().await;
     let mut runbook = RunbookRunner::open("slot-lost", &database, &setup);
     runbook.set_instance(&outboxd).await;
-    database.insert_event("CLM-1", "{}").await;
+    database.insert_unchecked_event("CLM-1", "{}").await;
     wait_for_delivery(&outboxd, &database).await;
     wait_until_no_gap(&outboxd).await;
 
@@ -101,7 +101,7 @@ async fn lost_slot_runbook_supports_service_bus_and_failover_slots() {
         (database.slot_column("active").await.as_deref() == Some("false")).then_some(())
     })
     .await;
-    database.insert_event("CLM-2", "{}").await;
+    database.insert_unchecked_event("CLM-2", "{}").await;
     if postgres_version() >= 17 {
         runbook.skip_next("'pgoutput')");
         runbook.run_next("false, false, true");

@@ -35,6 +35,8 @@ const BULK_ROWS: std::ops::Range<usize> = 4000..12_000;
 /// The backlog above which a bulk insert waits. Tests make every instance count the backlog each
 /// second, so a larger one would leave a small machine no time to deliver it.
 const MAX_BACKLOG_ROWS: usize = 30_000;
+/// Every so many transactions, other inserts wait too if the backlog is twice as large.
+const BACKLOG_CHECK_INTERVAL: u32 = 100;
 
 /// A lock for which bulk inserts wait.
 pub type BulkGate = Arc<RwLock<()>>;
@@ -82,6 +84,7 @@ impl Application {
                 random: random.fork(),
                 clock_offset: offset.copied().unwrap_or(0),
                 last_created: 0,
+                attempts: 0,
                 late_key: None,
                 // Every run has a backlog, however short it is.
                 until_bulk: (index == WRITERS - 1).then_some(10),
@@ -112,6 +115,8 @@ struct Writer {
     shape: Shape,
     random: fastrand::Rng,
     clock_offset: i64,
+    /// The number of transactions that were started.
+    attempts: u32,
     /// The latest creation time that was used, in microseconds.
     last_created: i64,
     /// A key of the previous transaction, if that committed late. It is written again at once, so
@@ -155,7 +160,10 @@ impl Writer {
         let next_bulk = self.random.u32(..2 * BULK_INTERVAL);
         self.until_bulk = self.until_bulk.unwrap_or(next_bulk).checked_sub(1);
         let is_bulk = self.until_bulk.is_none();
-        while is_bulk && table::exceeds_backlog(session, MAX_BACKLOG_ROWS).await? {
+        self.attempts += 1;
+        let is_checked = is_bulk || self.attempts.is_multiple_of(BACKLOG_CHECK_INTERVAL);
+        let limit = MAX_BACKLOG_ROWS * if is_bulk { 1 } else { 2 };
+        while is_checked && table::exceeds_backlog(session, limit).await? {
             if stop.load(Ordering::Relaxed) {
                 return Ok(());
             }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::support::proxy::{Framing, Proxy};
+use crate::support::proxy::Proxy;
 use crate::support::services::DedicatedKafka;
 
 const REQUEST_TIMED_OUT: i16 = 7;
@@ -39,8 +39,7 @@ pub(super) struct Gateway {
 
 impl Gateway {
     pub(super) async fn start(mode: Mode) -> Self {
-        let proxy = Proxy::new(Framing::Kafka).await;
-        let kafka = DedicatedKafka::start_behind_proxy(&proxy);
+        let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         proxy.set_target(&listener.local_addr().unwrap().to_string());
         let (mode, receiver) = watch::channel(mode);
