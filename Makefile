@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-large gaps fuzz lint bench micro image image-test install-test release
+.PHONY: help build demo test stress unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-large gaps fuzz lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -11,8 +11,11 @@ build: ## builds target/release/outboxd
 demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
 	@dev/demo $(DEMO)
 
-test: ## runs all tests against real PostgreSQL and Kafka servers; PG=all, PG=16 or PG="14 18" selects the PostgreSQL versions
+test: ## runs the unit tests, and the functional tests against real PostgreSQL and Kafka servers; PG=all, PG=16 or PG="14 18" selects the PostgreSQL versions
 	@dev/test $(PG)
+
+stress: ## runs the chaos, kill, memory, cutover and bulk tests with fixed seeds; T=name selects some, SEED=n or random another seed, PG=16 the version
+	@SEED="$(SEED)" PG="$(PG)" dev/stress $(T)
 
 unit: ## runs the unit tests whose names contain T=name; installs and starts nothing
 	@dev/unit $(T)

@@ -1,29 +1,33 @@
 """Runs a Rust test binary with one process per test. dev/it passes it to Cargo as the runner.
 
 On stable Rust, libtest cannot order tests, limit concurrency by category, or time them.
-tests/it/plan.ini specifies which tests start first, which are CPU-bound, and which do not depend on the
-PostgreSQL version. Every test runs once; failures are not retried.
+tests/it/plan.ini assigns the tests to levels and schedules them. Every test runs once; failures are not retried.
 """
 
 import argparse
 import configparser
 import os
+import re
 import signal
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+
+from server_cpu import ServerCpu
 
 # Tests also wait for servers and timers. This many keep a core busy; more only add contention.
 TESTS_PER_CORE = 3
 # Each test can bring a Kafka broker of up to 512 MB.
 MAX_TESTS = 12
 TIMEOUT_SECONDS = 900
+SAMPLE_SECONDS = 1
 
 
 class UsageError(Exception):
@@ -35,20 +39,42 @@ class Plan:
     """The sections of the plan, each expanded to test names."""
 
     first: list[str]
-    bulk: frozenset[str]
-    any_postgres: frozenset[str]
+    weights: dict[str, int]
+    waiting: frozenset[str]
+    stress: frozenset[str]
+    every_postgres: frozenset[str]
+    frequent_checks: frozenset[str]
     on_request: frozenset[str]
 
 
 @dataclass(frozen=True)
 class Result:
-    """The outcome of one test. `failure` is None if it passed."""
+    """The outcome of one test. It has passed if it has neither a `failure` nor a `skip_reason`."""
 
     name: str
     failure: str | None
+    skip_reason: str | None
     seconds: float
     cpu_seconds: float
     output: str
+
+
+@dataclass
+class Queue:
+    """Tests that start in order, while the sum of their weights fits the capacity."""
+
+    pending: deque[str]
+    capacity: int
+    weights: dict[str, int]
+    running: set[str] = field(default_factory=set)
+
+    def take_startable(self) -> Iterator[str]:
+        while self.pending:
+            weight = sum(self.weights.get(name, 1) for name in [*self.running, self.pending[0]])
+            if self.running and weight > self.capacity:
+                return
+            self.running.add(self.pending[0])
+            yield self.pending.popleft()
 
 
 def list_tests(binary: str) -> list[str]:
@@ -72,29 +98,52 @@ def read_plan(path: Path, tests: list[str]) -> Plan:
     sections.read_string(path.read_text(), source=str(path))
     return Plan(
         first=expand(sections["first"], tests),
-        bulk=frozenset(expand(sections["bulk"], tests)),
-        any_postgres=frozenset(expand(sections["any-postgres"], tests)),
+        weights={test: int(weight) for entry, weight in sections["weights"].items() for test in expand([entry], tests)},
+        waiting=frozenset(expand(sections["waiting"], tests)),
+        stress=frozenset(expand(sections["stress"], tests)),
+        every_postgres=frozenset(expand(sections["every-postgres"], tests)),
+        frequent_checks=frozenset(expand(sections["frequent-checks"], tests)),
         on_request=frozenset(expand(sections["on-request"], tests)),
     )
 
 
-def select(tests: list[str], plan: Plan, filters: list[str], version_dependent: bool) -> list[str]:
-    """The tests to run, in the order in which they start."""
-    if version_dependent:
-        tests = [test for test in tests if test not in plan.any_postgres]
+def select(tests: list[str], plan: Plan, filters: list[str], group: str | None) -> list[str]:
+    """The tests to run, in the order in which they start. Without a group, a filter selects from all tests."""
+    groups = {
+        "functional": set(tests) - plan.stress - plan.on_request,
+        "stress": plan.stress - plan.on_request,
+        "every-postgres": plan.every_postgres,
+        "on-request": plan.on_request,
+    }
+    chosen = set(tests) if filters and not group else groups[group or "functional"]
     for text in filters:
-        if not any(text in test for test in tests):
-            raise UsageError(f"no test has '{text}' in its name; `make it T=--list` prints all names")
-    chosen = {test for test in tests if any(text in test for text in filters)} if filters else set(tests) - plan.on_request
-    return [test for test in dict.fromkeys(plan.first + tests) if test in chosen]
+        if not any(text in test for test in chosen):
+            raise UsageError(f"no {group or 'integration'} test has '{text}' in its name; `dev/it --list ::` prints all names")
+    return [test for test in dict.fromkeys(plan.first + tests) if test in chosen and any(text in test for text in filters or [""])]
 
 
-def run_test(binary: str, name: str, timeout: float) -> Result:
+def schedule(tests: list[str], plan: Plan, jobs: int) -> list[list[Queue]]:
+    """The phases of a run, each with its concurrent queues."""
+
+    def queue(names: Iterable[str], capacity: int) -> Queue:
+        return Queue(deque(sorted(set(names) & set(tests), key=tests.index)), capacity, plan.weights)
+
+    waiting = plan.waiting - plan.stress if jobs > 1 else frozenset()
+    return [
+        [queue(set(tests) - waiting - plan.stress, jobs), queue(waiting, jobs // 2)],
+        [queue(plan.stress, jobs // TESTS_PER_CORE)],
+    ]
+
+
+def run_test(binary: str, name: str, plan: Plan, timeout: float) -> Result:
+    environment = os.environ | {"OUTBOXD_TEST_NAME": name}
+    if name not in plan.frequent_checks:
+        environment["OUTBOXD_TEST_RARE_CHECKS"] = "1"
     started = time.monotonic()
     # A file, because a server that outlives the test would keep a pipe open.
     with tempfile.TemporaryFile() as log:
         command = [binary, "--exact", name, "--include-ignored", "--nocapture"]
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         watchdog = threading.Timer(timeout, os.kill, (process.pid, signal.SIGKILL))
         watchdog.start()
         _, status, usage = os.wait4(process.pid, 0)
@@ -110,24 +159,20 @@ def run_test(binary: str, name: str, timeout: float) -> Result:
         failure = f"exit status {process.returncode}"
     elif "test result: ok. 1 passed" not in output:
         failure = "the process ended without a test result"
-    return Result(name, failure, seconds, usage.ru_utime + usage.ru_stime, output)
+    skipped = None if failure else re.search(r"^SKIPPED: (.+)", output, re.MULTILINE)
+    return Result(name, failure, skipped[1] if skipped else None, seconds, usage.ru_utime + usage.ru_stime, output)
 
 
-def run_all(binary: str, tests: list[str], bulk: frozenset[str], jobs: int, bulk_jobs: int, timeout: float) -> Iterator[Result]:
-    """Runs at most `jobs` tests at a time, at most `bulk_jobs` of them from `bulk`."""
-    pending = list(tests)
-    running: dict[Future[Result], str] = {}
-    with ThreadPoolExecutor(jobs) as pool:
-        while pending or running:
-            for name in list(pending):
-                if len(running) == jobs:
-                    break
-                if name not in bulk or sum(other in bulk for other in running.values()) < bulk_jobs:
-                    pending.remove(name)
-                    running[pool.submit(run_test, binary, name, timeout)] = name
-            for finished in wait(running, return_when=FIRST_COMPLETED).done:
-                del running[finished]
-                yield finished.result()
+def run_phase(queues: list[Queue], run: Callable[[str], Result], servers: ServerCpu) -> Iterator[Result]:
+    running: dict[Future[Result], Queue] = {}
+    with ThreadPoolExecutor(sum(max(queue.capacity, 1) for queue in queues)) as pool:
+        while running or any(queue.pending for queue in queues):
+            running |= {pool.submit(run, name): queue for queue in queues for name in queue.take_startable()}
+            finished = wait(running, SAMPLE_SECONDS, FIRST_COMPLETED).done
+            servers.sample([name for queue in queues for name in queue.running])
+            for future in finished:
+                running.pop(future).running.remove(future.result().name)
+                yield future.result()
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -136,13 +181,12 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("binary")
     parser.add_argument("filters", nargs="*", help="run the tests whose names contain one of these")
     parser.add_argument("--plan", type=Path, required=True)
-    parser.add_argument("--version-dependent", action="store_true", help="skip the tests under [any-postgres]")
+    parser.add_argument("--group", choices=["functional", "stress", "every-postgres", "on-request"])
     parser.add_argument("--jobs", type=int, default=min(cores * TESTS_PER_CORE, MAX_TESTS))
-    parser.add_argument("--bulk-jobs", type=int, default=cores)
     parser.add_argument("--timeout", type=float, default=TIMEOUT_SECONDS, help="seconds per test")
     parser.add_argument("--show-output", action="store_true", help="also print the output of tests that pass")
     parser.add_argument("--list", action="store_true", help="print the selected tests and run nothing")
-    parser.add_argument("--timings", type=Path, help="append wall seconds, CPU seconds and name of each test to this file")
+    parser.add_argument("--timings", type=Path, help="append each test's wall, CPU and server CPU seconds and name to this file")
     return parser.parse_intermixed_args()
 
 
@@ -151,7 +195,7 @@ def main() -> int:
     tests = list_tests(arguments.binary)
     try:
         plan = read_plan(arguments.plan, tests)
-        tests = select(tests, plan, arguments.filters, arguments.version_dependent)
+        tests = select(tests, plan, arguments.filters, arguments.group)
     except UsageError as error:
         print(f"run_tests: {error}", file=sys.stderr)
         return 2
@@ -159,18 +203,25 @@ def main() -> int:
         print(*tests, sep="\n")
         return 0
     results = []
-    for result in run_all(arguments.binary, tests, plan.bulk, arguments.jobs, arguments.bulk_jobs, arguments.timeout):
-        results.append(result)
-        print(f"{'FAILED' if result.failure else 'ok':6} {result.seconds:6.1f} s  {result.name}", flush=True)
-        if result.failure or arguments.show_output:
-            print(result.output, flush=True)
+    directory = os.environ.get("OUTBOXD_TEST_DIR")
+    servers = ServerCpu(Path(directory) if directory else None)
+    for queues in schedule(tests, plan, arguments.jobs):
+        for result in run_phase(queues, lambda name: run_test(arguments.binary, name, plan, arguments.timeout), servers):
+            results.append(result)
+            verdict = "FAILED" if result.failure else "skipped" if result.skip_reason else "ok"
+            print(f"{verdict:7} {result.seconds:6.1f} s  {result.name}", flush=True)
+            if result.failure or arguments.show_output:
+                print(result.output, flush=True)
     if arguments.timings:
         with arguments.timings.open("a") as file:
-            file.writelines(f"{result.seconds:.1f}\t{result.cpu_seconds:.1f}\t{result.name}\n" for result in results)
+            file.writelines(f"{it.seconds:.2f}\t{it.cpu_seconds:.2f}\t{servers.by_test[it.name]:.2f}\t{it.name}\n" for it in results)
+    skipped = [result for result in results if result.skip_reason]
+    for result in skipped:
+        print(f"skipped: {result.name} ({result.skip_reason})")
     failed = [result for result in results if result.failure]
     for result in failed:
         print(f"failed: {result.name} ({result.failure})")
-    print(f"{len(results) - len(failed)} passed, {len(failed)} failed")
+    print(f"{len(results) - len(failed) - len(skipped)} passed, {len(failed)} failed, {len(skipped)} skipped")
     return 1 if failed or not results else 0
 
 

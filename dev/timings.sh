@@ -1,4 +1,4 @@
-# Sourced by .ci/run and dev/test: times their steps, and prints the steps and the slowest tests on exit.
+# Sourced by .ci/run and the test scripts: times their steps, and prints where the time went on exit.
 # A nested script adds its steps to the outermost script's table.
 # shellcheck shell=bash
 
@@ -24,13 +24,30 @@ timed() {
   return "$status"
 }
 
+# print_costliest COUNT DEPTH FILE: the tests with the most CPU time, grouped by the first DEPTH parts of their paths.
+print_costliest() {
+  awk -F '\t' -v depth="$2" '
+    {
+      parts = split($4, path, "::"); name = path[1]
+      for (i = 2; i <= depth && i <= parts; i++) name = name "::" path[i]
+      tests[name]++; wall[name] += $1; own[name] += $2; servers[name] += $3
+    }
+    END { for (name in tests) printf "%7.0f %7.0f %7.0f %5d  %s\n", own[name] + servers[name], servers[name], wall[name], tests[name], name }
+  ' "$3" | LC_ALL=C sort -rn | sed -n "1,$1p"
+}
+
 print_timings() {
-  local tests=("$OUTBOXD_TIMINGS"/*.tests)
-  if [[ -e "${tests[0]}" ]]; then
-    printf '\nThe 20 slowest tests (CPU: the test and outboxd, without the servers)\n%8s %8s  %s\n' wall CPU test
-    awk -F '\t' '{ run = FILENAME; gsub(/^.*\/|\.tests$/, "", run); printf "%6.1f s %6.1f s  %s (%s)\n", $1, $2, $3, run }' "${tests[@]}" |
-      LC_ALL=C sort -rn | sed -n 1,20p
-  fi
+  local file
+  for file in "$OUTBOXD_TIMINGS"/*.tests; do
+    [[ -e "$file" ]] || continue
+    printf '\n%s: seconds per module; CPU includes the servers\n' "$(basename "$file" .tests)"
+    printf '%7s %7s %7s %5s\n' CPU servers wall tests
+    print_costliest 99 1 "$file"
+    echo 'The costliest submodules:'
+    print_costliest 10 2 "$file"
+    echo 'The costliest tests:'
+    print_costliest 5 99 "$file"
+  done
   [[ -e "$OUTBOXD_TIMINGS/steps" ]] || return 0
   printf '\n%-26s %-6s %7s %7s  (min:s; CPU: the whole machine)\n' step result wall CPU
   awk -F '\t' '

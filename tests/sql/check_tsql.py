@@ -9,6 +9,8 @@ from parsers import find_errors, load
 from templates import collapse_whitespace, find_templates
 
 ROOT = Path(__file__).resolve().parents[2]
+SOURCES = ["source/sqlserver/**/*.rs", "relay/changes/**/*.rs", "cli/setup/sqlserver.rs"]
+KEYWORDS = "ALTER|BEGIN|CREATE|DECLARE|DELETE|DROP|EXEC|GRANT|IF|INSERT|SELECT|SET|UPDATE"
 # The mock's errors for SQL that a test has made invalid on purpose. The parsers must reject it too.
 SYNTAX_ERRORS = {102, 105, 4145}
 # Only one of the parsers knows the built-in functions.
@@ -49,7 +51,7 @@ def main(directory: Path) -> list[str]:
         elif errors and mock_error not in SYNTAX_ERRORS and mock_error != UNKNOWN_FUNCTION:
             problems.append("\n".join([*errors, batch[:2000]]))
     texts = [collapse_whitespace(batch) for batch, error in collected.items() if error not in SYNTAX_ERRORS]
-    templates = list(find_templates(ROOT))
+    templates = list(find_templates(ROOT, SOURCES, KEYWORDS))
     for template in templates:
         if not any(map(template.matches, texts)):
             problems.append(f"{template.location}: no test sent or printed this statement, so it was not checked")
