@@ -46,7 +46,7 @@ impl LocalServers {
             (":5673", format!(":{}", self.service_bus)),
             // The binary under test is already in the PATH.
             (
-                "cargo install --path . --locked",
+                r#"cargo build --features failpoints && export PATH="$PWD/target/debug:$PATH""#,
                 "outboxd --version".into(),
             ),
         ];
