@@ -51,7 +51,8 @@ def main() -> None:
         session.execute("CREATE PUBLICATION golden FOR ALL TABLES")
         for path in sorted(GOLDEN.glob("recordings/*.json")):
             recording = json.loads(path.read_text())
-            needs_servers = recording["topics"] or recording.get("sql_errors") or path.stem in differences
+            # Only a running relay can show that it stops.
+            needs_servers = recording["outcome"] != "ok" or recording["topics"] or recording.get("sql_errors") or path.stem in differences
             if path.stem.startswith(FAMILIES) and not needs_servers and (stored := record(session, recording)):
                 lines.append(json.dumps(stored) + "\n")
     (GOLDEN / "pgoutput.jsonl").write_text("".join(lines))
