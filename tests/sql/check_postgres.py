@@ -13,6 +13,8 @@ KEYWORDS = "ALTER|BEGIN|CLOSE|COMMENT|CREATE|DECLARE|DELETE|DO|DROP|FETCH|GRANT|
 COMPLETED = re.compile(r"LOG:  duration: \S+ ms  (?:statement|execute [^:]+): (.*(?:\n\t.*)*)")
 # Fragments of the statements that need not run, by reason.
 EXEMPT = [
+    # Row filters need PostgreSQL 15.
+    "SELECT name, pg_catalog.pg_get_expr(r.prqual",
     # Only printed, as a suggested fix.
     "DISABLE ROW LEVEL SECURITY",
     # Part of the Rust API, but not called by outboxd.
