@@ -170,12 +170,14 @@ async fn concurrent_secret_rotation_never_mixes_credential_versions() {
         std::os::unix::fs::symlink(version, &link).expect("create the symlink");
         std::fs::rename(&link, dir.join("..data")).expect("replace the symlink");
     };
-    for version in ["one", "two"] {
+    // A real rotation never returns to a version. With few, two mixed reads could agree by chance.
+    let all_versions: Vec<String> = (0..47).map(|number| format!("v{number}")).collect();
+    for version in &all_versions {
         let role = role(version);
         let sql = format!("CREATE ROLE \"{role}\" SUPERUSER LOGIN PASSWORD '{version}'");
         database.execute(&sql).await;
     }
-    mount("one");
+    mount(&all_versions[0]);
     for key in ["username", "password"] {
         std::os::unix::fs::symlink(format!("..data/{key}"), dir.join(key))
             .expect("create the symlink");
@@ -188,7 +190,7 @@ async fn concurrent_secret_rotation_never_mixes_credential_versions() {
         setup.set(key, &format!("${{dir:{}:{name}}}", path_str(&dir)));
     }
     let mut outboxd = setup.start().await;
-    let mut versions = ["two", "one"].into_iter().cycle();
+    let mut versions = all_versions.iter().cycle().skip(1);
     let terminate_sessions = format!(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{}' AND application_name = 'outboxd'",
         database.name
@@ -197,7 +199,10 @@ async fn concurrent_secret_rotation_never_mixes_credential_versions() {
         for version in versions.by_ref().take(200) {
             mount(version);
         }
-        database.execute(&terminate_sessions).await;
+        // On a slow machine, outboxd could otherwise never finish connecting.
+        if outboxd.get("/health/ready").await.0 == 200 {
+            database.execute(&terminate_sessions).await;
+        }
         (outboxd.metric("outboxd_reconnects_total").await >= Some(10.0)).then_some(())
     })
     .await;
@@ -206,7 +211,7 @@ async fn concurrent_secret_rotation_never_mixes_credential_versions() {
     let log = outboxd.log();
     assert!(!log.contains("28P01"), "{log}");
     assert_eq!(outboxd.stop().await, 0);
-    for version in ["one", "two"] {
+    for version in &all_versions {
         let role = role(version);
         let drop_role = format!("REASSIGN OWNED BY \"{role}\" TO postgres; DROP ROLE \"{role}\"");
         database.execute(&drop_role).await;
