@@ -74,8 +74,10 @@ chaos: ## injects faults under load and checks that no event is lost: SEED=n (or
 exactly-once-kills: ## kills two replicas KILLS=200 times for each source, with and without exactly-once delivery, and counts duplicates; SEED=n repeats a run
 	@OUTBOXD_TEST_KILLS=$(or $(KILLS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::kills:: --show-output
 
-exactly-once-large: build ## kills a release build halfway through an INSERT and a COPY of ROWS=1000000 rows, and checks for duplicates and the limit of 64 MiB
-	@OUTBOXD_TEST_ROWS=$(or $(ROWS),1000000) OUTBOXD_TEST_RELEASE_BINARY="$(CURDIR)/target/release/outboxd" \
+exactly-once-large: ## kills a dist build halfway through an INSERT and a COPY of ROWS=1000000 rows, and checks for duplicates and the limit of 64 MiB
+	dev/install build
+	cargo build --profile dist
+	@OUTBOXD_TEST_ROWS=$(or $(ROWS),1000000) OUTBOXD_TEST_RELEASE_BINARY="$(CURDIR)/target/dist/outboxd" \
 	  dev/it exactly_once::large:: --show-output --jobs 1
 
 gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
