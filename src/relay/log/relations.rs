@@ -34,6 +34,7 @@ impl Catalog for SessionCatalog<'_> {
         relation: &Relation,
         types: TypeNames,
     ) -> Result<TableFacts, SourceError> {
+        self.database.wait_for_catalog(self.transaction).await?;
         self.database.relation_facts(relation, &types).await
     }
 

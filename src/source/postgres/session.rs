@@ -26,3 +26,4 @@ mod survey;
 pub(super) mod takeover;
 mod time_zone;
 pub(super) mod user_tables;
+mod visibility;

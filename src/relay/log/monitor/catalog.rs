@@ -4,7 +4,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
-use crate::model::{Begin, Lsn, Relation, RelationId, TypeNames, Xid};
+use crate::model::{Begin, Relation, RelationId, TypeNames, Xid};
 use crate::relay::log::relations::Catalog;
 use crate::source::postgres::{Database, Server, SourceError, TableFacts, TableHistories};
 
@@ -15,7 +15,7 @@ pub(super) struct CatalogRequest {
 }
 
 enum CatalogQuery {
-    Facts(Relation, TypeNames, Option<Lsn>, Reply<TableFacts>),
+    Facts(Relation, TypeNames, Option<Begin>, Reply<TableFacts>),
     Histories(Vec<RelationId>, Option<Xid>, Reply<TableHistories>),
 }
 
@@ -55,8 +55,7 @@ impl Catalog for MonitorCatalog<'_> {
         relation: &Relation,
         types: TypeNames,
     ) -> Result<TableFacts, SourceError> {
-        let commit = self.transaction.map(|begin| begin.final_lsn);
-        self.request(|reply| CatalogQuery::Facts(relation.clone(), types, commit, reply))
+        self.request(|reply| CatalogQuery::Facts(relation.clone(), types, self.transaction, reply))
             .await
     }
 
@@ -73,7 +72,7 @@ impl MonitorTask {
         CatalogRequest { server, query_kind }: CatalogRequest,
     ) {
         match query_kind {
-            CatalogQuery::Facts(relation, types, commit, reply) => {
+            CatalogQuery::Facts(relation, types, begin, reply) => {
                 let stream = self.current_stream.borrow().number;
                 let cache = self
                     .facts_cache
@@ -82,7 +81,7 @@ impl MonitorTask {
                 let mut cache = cache.map(|(_, cache)| cache).unwrap_or_default();
                 let (source, outboxes) = (self.config.source.clone(), self.gaps.table_ids());
                 let query = async |database: &Database| {
-                    let facts = cache.get((database, &source), &outboxes, relation.id, commit);
+                    let facts = cache.get((database, &source), &outboxes, relation.id, begin);
                     database
                         .add_former_types(facts.await?, &relation, &types)
                         .await

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use crate::model::{Lsn, RelationId};
+use crate::model::{Begin, Lsn, RelationId, Xid};
 use crate::source::postgres::{Database, SourceError, SourceOptions, TableFacts};
 
 /// The number of queries for single tables after which all are read.
@@ -15,20 +15,23 @@ const MAX_MISSES: usize = 20;
 #[derive(Debug, Default)]
 pub(super) struct FactsCache {
     read_at: Lsn,
+    /// The transactions whose changes may be missing although they committed before that.
+    invisible: Vec<Xid>,
     tables: HashMap<RelationId, TableFacts>,
     misses: usize,
 }
 
 impl FactsCache {
-    /// Returns metadata that is at least as new as the transaction that commits at `commit`.
+    /// Returns metadata that is at least as new as the stream's transaction.
     pub(super) async fn get(
         &mut self,
         (database, source): (&Database, &SourceOptions),
         outboxes: &[RelationId],
         table: RelationId,
-        commit: Option<Lsn>,
+        transaction: Option<Begin>,
     ) -> Result<TableFacts, SourceError> {
-        let is_current = commit.is_some_and(|commit| commit < self.read_at);
+        let is_current = transaction
+            .is_some_and(|it| it.final_lsn < self.read_at && !self.invisible.contains(&it.xid));
         if let Some(facts) = self.tables.get(&table).filter(|_| is_current) {
             return Ok(facts.clone());
         }
@@ -39,6 +42,9 @@ impl FactsCache {
                 .await
                 .unwrap_or_default();
         }
+        database
+            .wait_for_catalog(transaction.map(|it| it.xid))
+            .await?;
         database.table_facts(table).await
     }
 
@@ -49,6 +55,7 @@ impl FactsCache {
     ) -> Result<Self, SourceError> {
         Ok(Self {
             read_at: database.observe(source, &[]).await?.log_end,
+            invisible: database.invisible_schema_changes().await?,
             tables: database.tables_facts(outboxes).await?,
             misses: 0,
         })

@@ -2,9 +2,10 @@
 //! Debezium's. The recordings named `defaults-*` cover the stream and the snapshot.
 
 use crate::support::database::TestDatabase;
+use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::polled::PolledOutbox;
-use crate::support::services::Services;
+use crate::support::services::{DedicatedPostgres, Services};
 use crate::support::topic;
 
 const ADD_DEFAULTS: &str = "ALTER TABLE outbox ALTER id SET DEFAULT gen_random_uuid(),
@@ -71,6 +72,47 @@ async fn changed_default_applies_to_later_events() {
         database.wait_until_confirmed().await;
     }
     assert_eq!(records(&database), [r#"a {} Some("")"#, r#"b {} Some("")"#]);
+}
+
+/// A missing synchronous standby prolongs the moment in which a commit is streamed but invisible.
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_default_applies_before_its_commit_is_visible() {
+    let settings = [
+        "synchronous_standby_names=absent",
+        "synchronous_commit=local",
+    ];
+    let postgres = DedicatedPostgres::start_with(&settings);
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    database.execute(ADD_DEFAULTS).await;
+    let outboxd = Setup::new(&database).start().await;
+    let topic = format!("{}.claim.events", database.name);
+    let kafka = &database.services.kafka;
+    topic::create(kafka, &topic, 1).await;
+    let commit_until = async |statements: &str, is_done: &dyn Fn() -> bool| {
+        let session = database.open_session().await;
+        let sql = format!("SET synchronous_commit = on; {statements}");
+        let release = async {
+            eventually("outboxd has read the commit", async || {
+                is_done().then_some(())
+            })
+            .await;
+            let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity
+                WHERE wait_event = 'SyncRep' AND datname = current_database()";
+            database.execute(cancel).await;
+        };
+        let (committed, ()) = tokio::join!(session.batch_execute(&sql), release);
+        committed.expect("commit");
+    };
+
+    // A transaction that changes no table is not waited for.
+    let insert = format!("{INSERT_NULLS}; NOTIFY events");
+    commit_until(&insert, &|| topic::count(kafka, &topic) == 1).await;
+    let migration =
+        format!("ALTER TABLE outbox ALTER aggregate_id SET DEFAULT 'a'; {INSERT_NULLS}");
+    let is_read = || topic::count(kafka, &topic) == 2 || outboxd.log().contains("not yet visible");
+    commit_until(&migration, &is_read).await;
+    database.wait_until_confirmed().await;
+    assert_eq!(records(&database), [r#"k {} Some("")"#, r#"a {} Some("")"#]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

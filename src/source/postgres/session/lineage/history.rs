@@ -74,6 +74,7 @@ impl Database {
         slot: &SlotName,
         event: Option<Xid>,
     ) -> Result<TableHistories, SourceError> {
+        self.wait_for_catalog(event).await?;
         let ids: Vec<u32> = tables.iter().map(|id| id.0).collect();
         let event = event.map(|xid| xid.0.to_string());
         let operation = "checking whether a published table was the outbox";
