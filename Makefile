@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test stress unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-large gaps fuzz lint bench micro image image-test install-test release
+.PHONY: help build demo test stress unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large gaps fuzz lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -73,6 +73,9 @@ chaos: ## injects faults under load and checks that no event is lost: SEED=n (or
 
 exactly-once-kills: ## kills two replicas KILLS=200 times for each source, with and without exactly-once delivery, and counts duplicates; SEED=n repeats a run
 	@OUTBOXD_TEST_KILLS=$(or $(KILLS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::kills:: --show-output
+
+exactly-once-faults: ## drops, delays or repeats FAULTS=200 transactional requests for each source, and counts missing and duplicated events; SEED=n changes their timing
+	@OUTBOXD_TEST_FAULTS=$(or $(FAULTS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::late_requests::seeded --show-output
 
 exactly-once-large: ## kills a dist build halfway through an INSERT and a COPY of ROWS=1000000 rows, and checks for duplicates and the limit of 64 MiB
 	dev/install build

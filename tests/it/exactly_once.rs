@@ -8,6 +8,7 @@ mod fixture;
 mod isolation;
 mod kills;
 mod large;
+mod late_requests;
 mod poison;
 mod polling;
 mod position;

@@ -23,6 +23,7 @@ mod printed_tsql;
 pub mod prometheus;
 pub mod proxy;
 pub mod registry;
+pub mod request_proxy;
 pub mod runbook;
 pub mod second_slot;
 pub mod service_bus;

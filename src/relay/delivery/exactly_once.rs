@@ -61,7 +61,7 @@ struct KafkaClient<'c> {
     reports: &'c Reports,
     kafka: &'c mut KafkaTransactions,
     topic: &'c PositionTopic,
-    partition: i32,
+    stored: &'c mut StoredValue,
     sealed: &'c mut Vec<u8>,
     journal: &'c mut Journal,
 }
@@ -75,7 +75,7 @@ impl Client for KafkaClient<'_> {
         self.sink.enqueue(sequence, record)
     }
 
-    fn enqueue_position(&mut self) -> Result<(), SinkError> {
+    fn capture_position(&mut self) -> Result<(), SinkError> {
         let position = match self.journal {
             Journal::None => None,
             Journal::Wal(journal) => journal.position(),
@@ -83,9 +83,13 @@ impl Client for KafkaClient<'_> {
         };
         let missing = || "the source has not reported its position".to_owned();
         *self.sealed = position.ok_or_else(|| restart(missing()))?;
+        Ok(())
+    }
+
+    fn enqueue_position(&mut self) -> Result<(), SinkError> {
         let record = OutgoingRecord {
             topic: &self.topic.name,
-            partition: Some(self.partition),
+            partition: Some(self.stored.partition),
             timestamp: None,
             key: Some(&self.topic.key),
             value: Some(self.sealed),
@@ -108,7 +112,11 @@ impl Client for KafkaClient<'_> {
     }
 
     fn poll_commit(&mut self) -> bool {
-        self.kafka.poll_commit()
+        let is_committed = self.kafka.poll_commit();
+        if is_committed {
+            self.stored.value = Some(std::mem::take(self.sealed));
+        }
+        is_committed
     }
 }
 
@@ -123,7 +131,7 @@ impl ExactlyOnce {
             reports,
             kafka: &mut self.kafka,
             topic: &self.guarantee.topic,
-            partition: self.stored.partition,
+            stored: &mut self.stored,
             sealed: &mut self.sealed,
             journal: &mut self.journal,
         };
@@ -157,17 +165,10 @@ impl ExactlyOnce {
         if !buffer.is_empty() {
             self.kafka.on_reports();
         }
-        // The state machine may seal the next transaction at once.
-        let sealed = std::mem::take(&mut self.sealed);
         let (transactions, mut client) = self.split(sink, reports);
         let is_committed = transactions.advance(&mut client, buffer);
-        if is_committed {
-            self.stored.value = Some(sealed);
-            if self.transactions.awaited_reports().is_some() {
-                self.kafka.on_resumed();
-            }
-        } else if self.sealed.is_empty() {
-            self.sealed = sealed;
+        if is_committed && self.transactions.awaited_reports().is_some() {
+            self.kafka.on_resumed();
         }
         if reports.is_finished() {
             self.kafka.diagnose();

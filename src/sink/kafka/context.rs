@@ -148,13 +148,6 @@ impl DeliveryContext {
         (*timestamp >= since).then(|| text.clone())
     }
 
-    /// Returns whether a connection whose name starts with `prefix` has had an error since then.
-    pub(super) fn has_connection_failed(&self, prefix: &str, since: Instant) -> bool {
-        let errors = self.errors();
-        let mut errors = errors.broker_errors.iter();
-        errors.any(|(name, (_, timestamp))| name.starts_with(prefix) && *timestamp >= since)
-    }
-
     /// Returns the latest error for any broker, unless it is older than `since`.
     pub(super) fn last_error(&self, since: Instant) -> Option<String> {
         let errors = self.errors();

@@ -13,7 +13,7 @@ mod write_probe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::error::KafkaError;
 use rdkafka::producer::{Producer, PurgeConfig};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -31,8 +31,6 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(200);
 /// The time for aborting a transaction when its producer is closed. Otherwise the transaction ends
 /// when the next producer fences it, or when it times out.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The prefix of the client's name for its connection to the transaction coordinator.
-const COORDINATOR: &str = "TxnCoordinator";
 
 /// The control over a sink's transactions. Once it has [fenced](Self::fence) earlier producers, a
 /// transaction is open except during a commit. An empty one does not exist on the brokers.
@@ -41,18 +39,12 @@ pub(crate) struct KafkaTransactions {
     reports: Arc<Reports>,
     client_settings: KafkaClientSettings,
     options: TransactionOptions,
-    /// The commit in progress.
-    commit: Option<Commit>,
+    /// The channel for the result of the commit in progress. Dropping it cancels the commit's thread.
+    commit: Option<oneshot::Receiver<Result<(), KafkaError>>>,
     pause: CommitPause,
     /// The start of a transaction that followed the pause at once, until its first report.
     resumed_at: Option<Instant>,
     has_fenced: bool,
-}
-
-struct Commit {
-    started_at: Instant,
-    /// The channel for the result. Dropping it cancels the commit's thread.
-    result: oneshot::Receiver<Result<(), KafkaError>>,
 }
 
 impl KafkaTransactions {
@@ -89,7 +81,7 @@ impl KafkaTransactions {
     pub(crate) fn start_commit(&mut self) {
         let (sender, result) = oneshot::channel();
         let (producer, reports) = (Arc::clone(&self.producer), Arc::clone(&self.reports));
-        let (started_at, pause) = (Instant::now(), self.pause.choose());
+        let pause = self.pause.choose();
         tokio::task::spawn_blocking(move || {
             let outcome = loop {
                 match producer.commit_transaction(CALL_TIMEOUT) {
@@ -106,7 +98,7 @@ impl KafkaTransactions {
             let _ = sender.send(outcome);
             reports.wake();
         });
-        self.commit = Some(Commit { started_at, result });
+        self.commit = Some(result);
     }
 
     /// Returns `true` once, when the commit has succeeded. Any other result fails the producer, and
@@ -115,19 +107,15 @@ impl KafkaTransactions {
         let Some(commit) = &mut self.commit else {
             return false;
         };
-        let outcome = match commit.result.try_recv() {
+        let outcome = match commit.try_recv() {
             Err(TryRecvError::Empty) => return false,
             Err(TryRecvError::Closed) => Err(KafkaError::Canceled),
             Ok(outcome) => outcome,
         };
-        let started_at = commit.started_at;
         self.commit = None;
-        match &outcome {
-            Ok(()) => self.check_single_request(started_at),
-            Err(error) => {
-                let failure = DeliveryFailure::from_transaction_error(error);
-                self.reports.fail_producer(failure);
-            }
+        if let Err(error) = &outcome {
+            let failure = DeliveryFailure::from_transaction_error(error);
+            self.reports.fail_producer(failure);
         }
         outcome.is_ok()
     }
@@ -141,23 +129,6 @@ impl KafkaTransactions {
     pub(crate) fn on_reports(&mut self) {
         if let Some(resumed_at) = self.resumed_at.take() {
             self.pause.record(resumed_at.elapsed());
-        }
-    }
-
-    /// Fails the producer if the client may have repeated its commit request. The first request
-    /// could still arrive, and would commit a part of the next transaction without its position
-    /// (KIP-890, which librdkafka does not implement). A new producer's epoch invalidates it.
-    fn check_single_request(&self, started_at: Instant) {
-        while self.producer.in_flight_count() > 0 {
-            self.producer.poll(Duration::ZERO);
-        }
-        let context = self.producer.context();
-        if context.has_connection_failed(COORDINATOR, started_at) {
-            self.reports
-                .fail_producer(DeliveryFailure::from_producer_error(
-                    RDKafkaErrorCode::Inconsistent,
-                    "the connection to the transaction coordinator failed during a commit, which succeeded",
-                ));
         }
     }
 
@@ -175,6 +146,9 @@ impl KafkaTransactions {
     }
 
     /// Tries to abort the open transaction, which would hide later records from consumers. Blocks.
+    ///
+    /// This ends the producer. A late abort request could otherwise discard acknowledged records of
+    /// its next transaction, but the next producer's epoch invalidates it.
     pub(crate) fn abort(self) {
         if !self.has_fenced || self.commit.is_some() {
             return;

@@ -63,9 +63,14 @@ impl DedicatedKafka {
     /// Like [`Self::borrow`], with a proxy as in [`Self::start_behind_proxy`].
     pub async fn borrow_behind_proxy() -> (Self, Proxy) {
         let kafka = Self::borrow();
-        let proxy = Proxy::on_port(kafka.read_port("proxy-port"), Framing::Kafka).await;
+        let proxy = Proxy::on_port(kafka.proxy_port(), Framing::Kafka).await;
         proxy.set_target(&kafka.second_address());
         (kafka, proxy)
+    }
+
+    /// Returns the port that a borrowed broker advertises on its second listener.
+    pub fn proxy_port(&self) -> u16 {
+        self.read_port("proxy-port")
     }
 
     /// Returns the shared broker that creates no topics by itself. It also enforces ACLs, which a

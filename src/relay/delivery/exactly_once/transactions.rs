@@ -1,8 +1,11 @@
 //! The state machine that groups records into Kafka transactions.
 //!
-//! It is synchronous and performs no I/O. A transaction is *open* until its position has been
-//! enqueued, *sealed* until all its records have been delivered, and then *committing*. Records
-//! that arrive meanwhile are queued and form the next one, so transactions grow with the load.
+//! It is synchronous and performs no I/O. Records that arrive while a transaction is ending are
+//! queued and form the next one, so transactions grow with the load.
+//!
+//! A position is sent only after the brokers have acknowledged its records. The client repeats a
+//! commit request that gets no answer, and the first one can still arrive and commit the next
+//! transaction at any point (KIP-890). That can then duplicate records, but never skip any.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +29,10 @@ pub(super) trait Client {
     fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
     -> Result<(), SinkError>;
 
-    /// Adds the position after all records accepted so far, with the number [`POSITION`].
+    /// Builds the position after all records accepted so far.
+    fn capture_position(&mut self) -> Result<(), SinkError>;
+
+    /// Adds the captured position to the open transaction, with the number [`POSITION`].
     fn enqueue_position(&mut self) -> Result<(), SinkError>;
 
     /// Has a record reported as failed, which fails the producer.
@@ -43,10 +49,12 @@ pub(super) trait Client {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Open,
-    /// The transaction has a single record that may be rejected or wait for its topic. Its position
-    /// follows only after its delivery, so that it blocks no consumer and is blamed for no other
-    /// failure.
+    /// The transaction has a single record that may be rejected or wait for its topic. No other is
+    /// accepted until it has been delivered.
     Trial,
+    /// The position has been captured, and waits for the delivery of the records.
+    Closed,
+    /// The position has been enqueued.
     Sealed,
     Committing,
 }
@@ -110,7 +118,7 @@ impl Transactions {
             return Ok(());
         }
         let size = record.size() + Self::OVERHEAD * (record.headers.len() + 1);
-        // A position always follows the last record accepted, so none may pass a trial.
+        // A captured position covers every record accepted, so none may pass a trial.
         if is_trial || self.phase == Phase::Trial || size >= self.max_queued_bytes {
             return Err(SinkError::Full);
         }
@@ -166,21 +174,29 @@ impl Transactions {
     }
 
     fn step(&mut self, client: &mut impl Client) {
-        match self.phase {
+        let is_complete = match self.phase {
             Phase::Open => {
                 self.release_queue(client);
-                if self.queue.is_empty() && !self.records.is_empty() {
-                    self.seal(client);
-                }
+                self.queue.is_empty() && !self.records.is_empty()
             }
-            Phase::Trial if self.undelivered == 0 => self.seal(client),
-            Phase::Sealed if self.undelivered == 0 && self.is_position_delivered => {
+            Phase::Trial => self.undelivered == 0,
+            Phase::Closed | Phase::Sealed | Phase::Committing => false,
+        };
+        if is_complete {
+            let outcome = client.capture_position();
+            if is_accepted(client, POSITION, outcome) {
+                self.phase = Phase::Closed;
+            }
+        }
+        match self.phase {
+            Phase::Closed if self.undelivered == 0 => self.seal(client),
+            Phase::Sealed if self.is_position_delivered => {
                 failpoint::maybe_crash(CrashPoint::BeforeCommit);
                 client.start_commit();
                 failpoint::maybe_crash(CrashPoint::DuringCommit);
                 self.phase = Phase::Committing;
             }
-            Phase::Trial | Phase::Sealed | Phase::Committing => {}
+            _ => {}
         }
     }
 

@@ -16,6 +16,7 @@ enum Entry {
 #[derive(Default)]
 struct Model {
     accepted: u64,
+    captured: u64,
     open: Vec<Entry>,
     unreported: VecDeque<Sequence>,
     reports: Vec<DeliveryReport>,
@@ -46,8 +47,17 @@ impl Client for Model {
         self.add(sequence, Entry::Record(sequence.0))
     }
 
+    fn capture_position(&mut self) -> Result<(), SinkError> {
+        self.captured = self.accepted;
+        Ok(())
+    }
+
     fn enqueue_position(&mut self) -> Result<(), SinkError> {
-        self.add(POSITION, Entry::Position(self.accepted))
+        assert!(
+            self.unreported.is_empty() && !self.has_failed,
+            "a late commit could store the position without its records"
+        );
+        self.add(POSITION, Entry::Position(self.captured))
     }
 
     fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure) {
@@ -281,18 +291,20 @@ fn records_that_arrive_during_a_commit_share_the_next_transaction() {
 }
 
 #[test]
-fn position_of_a_trial_waits_for_its_delivery() {
-    let mut harness = Harness::new();
-    harness.run(&[Step::Send(Kind::NewTopic), Step::Advance, Step::Advance]);
-    assert_eq!(harness.model.open, [Entry::Record(0)]);
-    harness.run(&[
-        Step::Deliver(0),
-        Step::Advance,
-        Step::Reject(0),
-        Step::Advance,
-    ]);
-    assert!(harness.model.has_failed && harness.machine.has_delivered_all());
-    assert!(harness.failed.is_empty() && harness.acknowledged.is_empty());
+fn position_waits_for_its_records_and_its_rejection_blames_none() {
+    for kind in [Kind::Plain, Kind::NewTopic] {
+        let mut harness = Harness::new();
+        harness.run(&[Step::Send(kind), Step::Advance, Step::Advance]);
+        assert_eq!(harness.model.open, [Entry::Record(0)]);
+        harness.run(&[
+            Step::Deliver(0),
+            Step::Advance,
+            Step::Reject(0),
+            Step::Advance,
+        ]);
+        assert!(harness.model.has_failed && harness.machine.has_delivered_all());
+        assert!(harness.failed.is_empty() && harness.acknowledged.is_empty());
+    }
 }
 
 #[test]

@@ -1,0 +1,188 @@
+//! A Kafka proxy that drops, delays or repeats single transactional requests.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::eventually;
+use super::services::DedicatedKafka;
+
+/// A kind of request of a transactional producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    InitProducer,
+    AddPartitions,
+    Events,
+    Position,
+    Commit,
+    Abort,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Close the connection instead of forwarding the request.
+    DropRequest,
+    /// Forward the request, and close the connection instead of answering.
+    DropResponse,
+    /// Close the connection, and forward the request later.
+    Delay,
+    /// Forward the request now, and again later.
+    Repeat,
+}
+
+/// A fault for the next request of one kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RequestFault {
+    pub request: Request,
+    pub action: Action,
+    /// A late request arrives after this many requests of this kind have been answered.
+    pub late_after: (usize, Request),
+}
+
+/// The proxy. Dropping it closes its connections.
+pub struct RequestProxy {
+    port: u16,
+    state: Arc<State>,
+    _listener: JoinSet<()>,
+}
+
+struct State {
+    broker: String,
+    position_topic: String,
+    faults: Mutex<Faults>,
+}
+
+#[derive(Default)]
+struct Faults {
+    armed: Vec<RequestFault>,
+    /// The late requests, with the number of answers that each still waits for.
+    kept: Vec<(RequestFault, Vec<u8>)>,
+}
+
+impl RequestProxy {
+    /// Starts a proxy for a [borrowed](DedicatedKafka::borrow) broker.
+    pub async fn start(kafka: &DedicatedKafka, position_topic: String) -> Self {
+        let port = kafka.proxy_port();
+        let bind = async || TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.ok();
+        let socket = eventually("the proxy's port is free", bind).await;
+        let state = Arc::new(State {
+            broker: kafka.second_address(),
+            position_topic,
+            faults: Mutex::default(),
+        });
+        let (mut listener, shared) = (JoinSet::new(), Arc::clone(&state));
+        listener.spawn(async move {
+            let mut connections = JoinSet::new();
+            loop {
+                let (client, _) = socket.accept().await.expect("accept");
+                connections.spawn(Arc::clone(&shared).serve(client));
+            }
+        });
+        Self {
+            port,
+            state,
+            _listener: listener,
+        }
+    }
+
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
+    pub fn inject(&self, fault: RequestFault) {
+        self.state.faults().armed.push(fault);
+    }
+
+    /// Returns whether a fault is still waiting for such a request.
+    pub fn is_armed(&self, request: Request) -> bool {
+        let faults = self.state.faults();
+        faults.armed.iter().any(|it| it.request == request)
+    }
+
+    /// Returns whether a late request has yet to arrive.
+    pub fn has_kept_request(&self) -> bool {
+        !self.state.faults().kept.is_empty()
+    }
+}
+
+impl State {
+    fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.faults.lock().expect("lock the faults")
+    }
+
+    /// Forwards one request at a time, which is how a broker handles a connection.
+    async fn serve(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
+        let mut broker = TcpStream::connect(&self.broker).await?;
+        client.set_nodelay(true)?;
+        loop {
+            let frame = read_frame(&mut client).await?;
+            let request = self.classify(&frame);
+            let action = request.and_then(|request| self.faults().apply(request, &frame));
+            if matches!(action, Some(Action::DropRequest | Action::Delay)) {
+                return Ok(());
+            }
+            let response = exchange(&mut broker, &frame).await?;
+            let due = request.map(|request| self.faults().take_due(request));
+            for late in due.into_iter().flatten() {
+                let mut connection = TcpStream::connect(&self.broker).await?;
+                exchange(&mut connection, &late).await?;
+            }
+            if action == Some(Action::DropResponse) {
+                return Ok(());
+            }
+            client.write_all(&response).await?;
+        }
+    }
+
+    fn classify(&self, frame: &[u8]) -> Option<Request> {
+        let topic = self.position_topic.as_bytes();
+        Some(match u16::from_be_bytes([frame[4], frame[5]]) {
+            0 if frame.windows(topic.len()).any(|it| it == topic) => Request::Position,
+            0 => Request::Events,
+            22 => Request::InitProducer,
+            24 => Request::AddPartitions,
+            // The result is the last field of EndTxn up to version 2.
+            26 if frame.ends_with(&[1]) => Request::Commit,
+            26 => Request::Abort,
+            _ => return None,
+        })
+    }
+}
+
+impl Faults {
+    fn apply(&mut self, request: Request, frame: &[u8]) -> Option<Action> {
+        let index = self.armed.iter().position(|it| it.request == request)?;
+        let fault = self.armed.remove(index);
+        if matches!(fault.action, Action::Delay | Action::Repeat) {
+            self.kept.push((fault, frame.to_vec()));
+        }
+        Some(fault.action)
+    }
+
+    fn take_due(&mut self, answered: Request) -> Vec<Vec<u8>> {
+        let due = self.kept.extract_if(.., |(fault, _)| {
+            let (count, request) = &mut fault.late_after;
+            *count -= usize::from(*request == answered);
+            *count == 0
+        });
+        due.map(|(_, frame)| frame).collect()
+    }
+}
+
+async fn exchange(broker: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
+    broker.write_all(request).await?;
+    read_frame(broker).await
+}
+
+/// Reads a message, including its length.
+async fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let length = stream.read_u32().await?;
+    let mut frame = length.to_be_bytes().to_vec();
+    frame.resize(4 + length as usize, 0);
+    stream.read_exact(&mut frame[4..]).await?;
+    Ok(frame)
+}
