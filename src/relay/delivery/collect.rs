@@ -33,7 +33,7 @@ impl Delivery {
     /// only triggers a status update to the server, which is sent at most every few milliseconds.
     pub(crate) async fn wait_for_report(&self) {
         let delay = match (self.in_flight(), self.reports_before_commit()) {
-            (0, _) => Self::IDLE_POLL_INTERVAL,
+            (0, _) if !self.has_transaction() => Self::IDLE_POLL_INTERVAL,
             (_, None) => Self::POLL_INTERVAL,
             (_, Some(..=Self::LAST_REPORTS)) => return Self::wait_briefly().await,
             (_, Some(_)) => Self::COMMIT_POLL_INTERVAL,
@@ -84,7 +84,7 @@ impl Delivery {
         work: impl Future<Output = T>,
     ) -> Result<T, RelayError> {
         let mut work = std::pin::pin!(work);
-        while self.exactly_once.is_some() && self.in_flight() > 0 {
+        while self.exactly_once.is_some() && self.in_flight() > 0 || self.has_transaction() {
             tokio::select! {
                 biased;
                 output = &mut work => return Ok(output),

@@ -43,6 +43,12 @@ pub(crate) enum Journal {
     Rows(RowJournal),
 }
 
+impl Journal {
+    fn is_position_outdated(&self) -> bool {
+        matches!(self, Self::Rows(journal) if journal.is_position_outdated())
+    }
+}
+
 /// The transactional side of a [`Delivery`].
 pub(crate) struct ExactlyOnce {
     transactions: Transactions,
@@ -75,11 +81,15 @@ impl Client for KafkaClient<'_> {
         self.sink.enqueue(sequence, record)
     }
 
+    fn is_position_outdated(&self) -> bool {
+        self.journal.is_position_outdated()
+    }
+
     fn capture_position(&mut self) -> Result<(), SinkError> {
         let position = match self.journal {
             Journal::None => None,
             Journal::Wal(journal) => journal.position(),
-            Journal::Rows(journal) => Some(journal.position()),
+            Journal::Rows(journal) => Some(journal.capture_position()),
         };
         let missing = || "the source has not reported its position".to_owned();
         *self.sealed = position.ok_or_else(|| restart(missing()))?;
@@ -151,7 +161,7 @@ impl ExactlyOnce {
         match &mut self.journal {
             Journal::None => {}
             Journal::Wal(journal) => journal.on_sent(),
-            Journal::Rows(journal) => journal.on_sent(),
+            Journal::Rows(journal) => journal.on_sent(record.topic),
         }
         Ok(())
     }
@@ -241,6 +251,13 @@ impl Delivery {
             Journal::Rows(journal) => Some(journal),
             Journal::None | Journal::Wal(_) => None,
         }
+    }
+
+    /// Returns whether a Kafka transaction is in progress, or is due because of an outdated position.
+    pub(crate) fn has_transaction(&self) -> bool {
+        let exactly_once = self.exactly_once.as_ref();
+        exactly_once
+            .is_some_and(|it| it.transactions.is_active() || it.journal.is_position_outdated())
     }
 
     /// See [`WalJournal::is_tentative`].

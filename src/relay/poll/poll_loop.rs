@@ -280,7 +280,7 @@ impl PollLoop<'_, '_> {
         }
     }
 
-    /// Waits for the rows in flight and marks them.
+    /// Waits for the rows in flight, marks them, and removes them from the stored position.
     async fn finish(mut self) -> Result<(), RelayError> {
         self.delivery.on_disconnected();
         loop {
@@ -290,7 +290,10 @@ impl PollLoop<'_, '_> {
             if self.delivery.in_flight() > 0 && Instant::now() >= self.next_metrics_refresh {
                 self.refresh_metrics().await?;
             }
-            if self.delivery.in_flight() == 0 && !self.has_rows_to_mark() {
+            if self.delivery.in_flight() == 0
+                && !self.has_rows_to_mark()
+                && !self.delivery.has_transaction()
+            {
                 if self.holds_locks {
                     self.session.unlock_rows().await?;
                 }

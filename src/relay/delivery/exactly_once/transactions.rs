@@ -29,6 +29,9 @@ pub(super) trait Client {
     fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
     -> Result<(), SinkError>;
 
+    /// Returns whether the last position must be replaced even if no record follows.
+    fn is_position_outdated(&self) -> bool;
+
     /// Builds the position after all records accepted so far.
     fn capture_position(&mut self) -> Result<(), SinkError>;
 
@@ -177,7 +180,7 @@ impl Transactions {
         let is_complete = match self.phase {
             Phase::Open => {
                 self.release_queue(client);
-                self.queue.is_empty() && !self.records.is_empty()
+                self.queue.is_empty() && (!self.records.is_empty() || client.is_position_outdated())
             }
             Phase::Trial => self.undelivered == 0,
             Phase::Closed | Phase::Sealed | Phase::Committing => false,
@@ -223,7 +226,12 @@ impl Transactions {
     /// Returns the number of undelivered records if the next step waits for delivery reports, which
     /// requires polling.
     pub(super) fn awaited_reports(&self) -> Option<usize> {
-        (!self.records.is_empty() && self.phase != Phase::Committing).then_some(self.undelivered)
+        (self.is_active() && self.phase != Phase::Committing).then_some(self.undelivered)
+    }
+
+    /// Returns whether a record or a position has yet to be committed.
+    pub(super) fn is_active(&self) -> bool {
+        !self.records.is_empty() || self.phase != Phase::Open
     }
 
     /// Returns whether the brokers have accepted every event of the transaction, so that none of

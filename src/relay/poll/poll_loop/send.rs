@@ -1,19 +1,21 @@
 //! The part of the polling loop that sends the rows of a batch and handles their rejection.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tracing::Level;
 
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
-use crate::model::{ErrorClass, Lsn, quantity, scale_interval};
+use crate::config::PoisonPolicy;
+use crate::model::{ErrorClass, Lsn, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, RelayError};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
 use crate::sink::SinkError;
-use crate::source::poll::{PolledRow, RowHasher};
+use crate::source::poll::{PolledRow, RowDigest, RowHasher};
 use crate::translate::{Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
@@ -43,10 +45,12 @@ impl PollLoop<'_, '_> {
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
         let hasher = self.is_exactly_once.then(|| RowHasher::new(&table.mapping));
+        let mut committed = 0_usize;
         for row in &rows {
-            if let Some((journal, hasher)) = self.delivery.row_journal().zip(hasher.as_ref())
-                && journal.on_row(table.id(), row.id(), hasher.digest(row)?)
+            if let Some(hasher) = &hasher
+                && self.is_committed(table, row, hasher.digest(row)?)?
             {
+                committed += 1;
                 self.status.metrics().skipped_duplicates.increment(1);
                 self.unmarked.on_skipped(table.id(), row.handle.clone());
                 continue;
@@ -65,7 +69,52 @@ impl PollLoop<'_, '_> {
                 held_keys.extend(key.filter(|_| table.blocked.blocks_keys()));
             }
         }
+        if committed > 0 {
+            tracing::info!(
+                "Marking {} of {} without sending, because the position in Kafka shows that their events \
+                 are committed.",
+                quantity(committed, "row", "rows"),
+                table.mapping.name()
+            );
+        }
         self.delivery.commit(Lsn::ZERO)
+    }
+
+    /// Moves the journal to this row. Returns whether its event is already in the topic to which it
+    /// would be sent now, or in the dead-letter topic.
+    fn is_committed(
+        &mut self,
+        table: &PolledTable,
+        row: &PolledRow,
+        digest: RowDigest,
+    ) -> Result<bool, RelayError> {
+        let journal = self.delivery.row_journal();
+        if !journal.is_some_and(|journal| journal.on_row(table.id(), row.id(), digest)) {
+            return Ok(false);
+        }
+        let topic = self.topic_of(table, row)?;
+        let dead_letter_topic = match self.poison {
+            PoisonPolicy::DeadLetter(topic) => Some(topic),
+            PoisonPolicy::Stop => None,
+        };
+        let topics = topic.as_deref().into_iter().chain(dead_letter_topic);
+        let journal = self.delivery.row_journal();
+        Ok(journal.is_some_and(|journal| journal.skip_if_sent_to(topics.map(TopicName::as_str))))
+    }
+
+    /// Returns the row's topic, unless the row is dropped or cannot be translated.
+    fn topic_of(
+        &mut self,
+        table: &PolledTable,
+        row: &PolledRow,
+    ) -> Result<Option<Arc<TopicName>>, RelayError> {
+        let event = event_from_row(table.id(), &row.values)?;
+        let position = Position::from_table_row(Lsn::ZERO, 0);
+        Ok(match self.translator.translate(&event, position) {
+            Ok(Some(translated)) => Some(translated.topic),
+            Err(TranslationFailure::Unresolved(schema)) => Some(schema.topic),
+            Ok(None) | Err(_) => None,
+        })
     }
 
     /// Returns `None` unless the row's topic is held, and then whether the row is sent as a trial.
@@ -73,13 +122,9 @@ impl PollLoop<'_, '_> {
         if self.held_topics.is_empty() {
             return Ok(None);
         }
-        let event = event_from_row(table.id(), &row.values)?;
-        let position = Position::from_table_row(Lsn::ZERO, 0);
         // A row that cannot be translated is rejected when it is sent.
-        let topic = match self.translator.translate(&event, position) {
-            Ok(Some(translated)) => translated.topic,
-            Err(TranslationFailure::Unresolved(schema)) => schema.topic,
-            Ok(None) | Err(_) => return Ok(None),
+        let Some(topic) = self.topic_of(table, row)? else {
+            return Ok(None);
         };
         let (topic, route) = (topic.as_str(), table.route(row)?);
         let is_held = self.held_topics.contains(topic);

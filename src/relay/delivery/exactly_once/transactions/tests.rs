@@ -17,6 +17,7 @@ enum Entry {
 struct Model {
     accepted: u64,
     captured: u64,
+    is_outdated: bool,
     open: Vec<Entry>,
     unreported: VecDeque<Sequence>,
     reports: Vec<DeliveryReport>,
@@ -47,7 +48,12 @@ impl Client for Model {
         self.add(sequence, Entry::Record(sequence.0))
     }
 
+    fn is_position_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
     fn capture_position(&mut self) -> Result<(), SinkError> {
+        self.is_outdated = false;
         self.captured = self.accepted;
         Ok(())
     }
@@ -90,6 +96,7 @@ enum Step {
     Reject(usize),
     FinishCommit,
     SetFull(bool),
+    OutdatePosition,
     Advance,
 }
 
@@ -187,6 +194,7 @@ impl Harness {
                 }
                 Step::FinishCommit => {}
                 Step::SetFull(is_full) => self.model.is_full = is_full,
+                Step::OutdatePosition => self.model.is_outdated = true,
                 Step::Advance => {
                     let mut reports = std::mem::take(&mut self.model.reports);
                     self.machine.advance(&mut self.model, &mut reports);
@@ -203,7 +211,7 @@ impl Harness {
 
     fn settle(&mut self) {
         self.model.is_full = false;
-        for _ in 0..self.model.accepted + 10 {
+        for _ in 0..self.model.accepted + 20 {
             self.run(&[Step::Deliver(0), Step::FinishCommit, Step::Advance]);
         }
     }
@@ -220,7 +228,7 @@ impl Harness {
                 .trials
                 .iter()
                 .any(|it| (next..next + count).contains(it));
-            assert!(count == 1 || count > 1 && !has_trial, "{entries:?}");
+            assert!(count == 1 || !has_trial, "{entries:?}");
             next += count;
         }
         next
@@ -238,6 +246,7 @@ fn steps(has_rejections: bool) -> impl Strategy<Value = Vec<Step>> {
         20 => Just(Step::FinishCommit),
         1 => Just(Step::SetFull(true)),
         9 => Just(Step::SetFull(false)),
+        5 => Just(Step::OutdatePosition),
         40 => Just(Step::Advance),
     ];
     prop::collection::vec(step, 0..300)
@@ -270,6 +279,7 @@ proptest! {
         harness.settle();
         prop_assert_eq!(harness.check_commits(), harness.model.accepted);
         prop_assert_eq!(harness.acknowledged.len() as u64, harness.model.accepted);
+        prop_assert!(!harness.model.is_outdated && !harness.machine.is_active());
     }
 }
 
