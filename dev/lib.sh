@@ -124,7 +124,8 @@ install_during() {
 }
 
 # help: prints the header comment of the running script.
-help() { sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0"; }
+# It succeeds even if its reader has left, because the script would otherwise go on.
+help() { sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0" || true; }
 
 free_port() { "$DEV/free-port"; }
 
