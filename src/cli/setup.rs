@@ -1,6 +1,7 @@
 //! `outboxd setup`: prints or runs the SQL that prepares the database.
 
 mod polled;
+mod similar;
 mod slot;
 pub(super) mod sqlserver;
 mod statements;
@@ -91,23 +92,29 @@ impl SetupArgs {
 
     /// Prints a psql script. If the database is unreachable, the script assumes an empty database.
     pub(super) async fn print(&self, config: &Config) -> Exit {
-        let (is_inspected, steps) = match self.plan(config).await {
-            Ok((_, steps)) => (true, steps),
+        let (session, steps) = match self.plan(config).await {
+            Ok((database, steps)) => (Some(database), steps),
             Err(error) => {
                 print_error(&error, Exit::Clean);
                 let all_steps = match &config.polling {
                     None => plan_steps(None, &RowFacts::default(), config),
                     Some(polling) => polled::plan_steps(None, config, polling),
                 };
-                (false, all_steps)
+                (None, all_steps)
             }
         };
         let steps = match steps {
             Ok(steps) => steps,
             Err(reason) => return print_error(&reason, Exit::Preflight),
         };
+        if let Some(session) = &session {
+            let problem = find_misspelt_table(session, &steps).await;
+            if let Some(problem) = problem.unwrap_or_else(|error| Some(error.to_string())) {
+                print_error(&format_args!("warning: {problem}"), Exit::Clean);
+            }
+        }
         let database = &config.source.database;
-        print_line(&match is_inspected {
+        print_line(&match session.is_some() {
             true => format!("-- Remaining setup for database {database}."),
             false => format!(
                 "-- Full setup for database {database}; its current state could not be inspected."
@@ -141,6 +148,16 @@ impl SetupArgs {
             Ok(steps) => steps,
             Err(reason) => return print_error(&reason, Exit::Preflight),
         };
+        match find_misspelt_table(&database, &steps).await {
+            Ok(None) => {}
+            Ok(Some(problem)) => {
+                return print_error(
+                    &format_args!("nothing was changed: {problem}"),
+                    Exit::Preflight,
+                );
+            }
+            Err(error) => return print_error(&error, Exit::Failed),
+        }
         // Send only the password verifier to the server, never the password itself.
         let verifier = match &config.source.password {
             // A role that authenticates with tokens has no password.
@@ -285,6 +302,23 @@ async fn inspect_rows(
         is_snapshot_due: slot::snapshot_has_rows(database, facts, config).await,
         deletable,
     })
+}
+
+/// Returns the problem with the first table that would be created next to one with a similar name.
+async fn find_misspelt_table(
+    database: &Database,
+    steps: &[SetupStep],
+) -> Result<Option<String>, SourceError> {
+    let mut new_tables = steps
+        .iter()
+        .filter_map(|step| step.new_table.as_ref())
+        .peekable();
+    if new_tables.peek().is_none() {
+        return Ok(None);
+    }
+    let tables = database.tables().await?.into_iter();
+    let existing: Vec<_> = tables.map(|table| table.name).collect();
+    Ok(new_tables.find_map(|(name, option)| similar::check_new_table(name, option, &existing)))
 }
 
 /// Returns whether the connector's role has the privileges of the publication's owner.

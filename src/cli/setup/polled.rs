@@ -6,10 +6,10 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::statements::{
     PASSWORD_PLACEHOLDER, ROLE_SQL, SetupStep, create_outbox_table_sql, extract_statement, notice,
-    step,
+    step, table_step,
 };
 use crate::config::{Config, Instances, Polling};
-use crate::model::{SlotName, TableName};
+use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::findings::Finding;
 use crate::relay::{PlannedTable, RelayError, expired_rows_finding};
 use crate::router::AutoDetect;
@@ -149,10 +149,13 @@ pub(super) fn plan_steps(
     let lease_name = config.source.tables.mapping().lease_table.as_ref();
     steps.extend(lease_name.map(|name| {
         let state = facts.map_or_else(LeaseTable::default, |facts| facts.lease_table);
-        step(
-            format!("lease table {name}"),
-            state.setup_sql(name, &config.source.user),
-        )
+        SetupStep {
+            new_table: Some((name.clone(), MappingOptions::LEASE_TABLE)),
+            ..step(
+                format!("lease table {name}"),
+                state.setup_sql(name, &config.source.user),
+            )
+        }
     }));
     // Notifications do not pass through a pooler, and would only slow down the application's commits.
     let can_listen = lease_name.is_none() && !facts.is_some_and(|facts| facts.has_shared_backend);
@@ -205,10 +208,7 @@ pub(super) fn plan_steps(
         );
     }
     for name in names {
-        steps.push(step(
-            format!("table {name}"),
-            Some(create_table_sql(&name, config)),
-        ));
+        steps.push(table_step(&name, Some(create_table_sql(&name, config))));
         if schemas.insert(name.schema.clone()) {
             steps.push(usage_step(&name, config, false));
         }

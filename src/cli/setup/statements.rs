@@ -33,6 +33,8 @@ pub(super) struct SetupStep {
     /// Whether the step transfers the publication. Its statement also succeeds if the transfer is
     /// not allowed, so the result must be checked.
     pub(super) is_ownership_transfer: bool,
+    /// The table that the statement creates unless it exists, and the option that names it.
+    pub(super) new_table: Option<(TableName, &'static str)>,
 }
 
 /// Facts about the rows of the existing outbox tables.
@@ -72,7 +74,7 @@ pub(super) fn plan_steps(
             let sql = existing
                 .is_none()
                 .then(|| create_outbox_table_sql(name, &config.router));
-            step(format!("table {name}"), sql)
+            table_step(name, sql)
         })
         .collect();
     steps.extend(plan_role_steps(facts, config));
@@ -96,6 +98,15 @@ pub(super) fn step(description: String, sql: Option<String>) -> SetupStep {
         note: String::new(),
         is_notice: false,
         is_ownership_transfer: false,
+        new_table: None,
+    }
+}
+
+/// Returns the step for an outbox table, which `sql` creates.
+pub(super) fn table_step(name: &TableName, sql: Option<String>) -> SetupStep {
+    SetupStep {
+        new_table: sql.is_some().then(|| (name.clone(), "table.include.list")),
+        ..step(format!("table {name}"), sql)
     }
 }
 

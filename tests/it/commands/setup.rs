@@ -408,3 +408,36 @@ async fn unrelated_slot_does_not_cause_rows_to_be_marked() {
     let pending = "SELECT count(*)::text FROM messages WHERE processed_on_utc IS NULL";
     assert_eq!(database.query_text(pending).await.as_deref(), Some("8"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_is_not_created_next_to_one_with_a_similar_name() {
+    for is_polling in [false, true] {
+        let database = TestDatabase::empty(Services::shared()).await;
+        database
+            .execute(r#"CREATE SCHEMA fleet; CREATE TABLE fleet."TripEvents" (id uuid PRIMARY KEY, payload text)"#)
+            .await;
+        let mut setup = Setup::new(&database);
+        setup.set("table.include.list", "fleet.TripEvent");
+        if is_polling {
+            setup.use_polling();
+        }
+        let objects = "SELECT concat(count(*), ' ', (SELECT count(*) FROM pg_publication))
+                       FROM pg_tables WHERE schemaname = 'fleet'";
+        let refused = setup.run_command("setup", &["--apply"]);
+        assert!(
+            refused.code == 3 && refused.stderr.contains("fleet.TripEvents"),
+            "{refused}"
+        );
+        assert_eq!(database.query_text(objects).await.as_deref(), Some("1 0"));
+
+        let printed = setup.run_command("setup", &[]);
+        assert!(
+            printed.code == 0 && printed.stderr.contains("fleet.TripEvents"),
+            "{printed}"
+        );
+        psql(&database, &printed.stdout);
+        setup
+            .run_command("setup", &["--apply"])
+            .assert_exit(0, &["already exists", "fleet.TripEvent"]);
+    }
+}
