@@ -47,7 +47,8 @@ impl AdoptArgs {
 }
 
 fn check_takeover(sources: &ConfigArgs, connector: PathBuf) -> Exit {
-    let config = match sources.load(Some(connector)) {
+    // A wrong assumption would change the records that consumers receive.
+    let config = match sources.load_verified(connector) {
         Ok(loaded) => loaded.config,
         Err(errors) => return print_error(&errors, Exit::Usage),
     };

@@ -1,6 +1,6 @@
 //! Configuration arguments shared by all commands, and configuration loading.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -11,6 +11,9 @@ use crate::config::{
 };
 use crate::ops::AccessSettings;
 use crate::relay::recovery_command;
+
+type Loader =
+    fn(&Path, Option<&Path>, &[String], &Environment) -> Result<LoadedConfig, ConfigErrors>;
 
 /// Sources of settings in addition to the connector file.
 #[derive(Debug, Default, Args)]
@@ -66,12 +69,27 @@ impl ConfigArgs {
     /// # Errors
     /// Fails if several connectors are found or the configuration is invalid, listing all errors.
     pub(super) fn load(&self, connector: Option<PathBuf>) -> Result<LoadedConfig, LoadError> {
+        self.load_with(config::load, connector)
+    }
+
+    /// Like [`Self::load`], but refuses a value that cannot be verified instead of assuming it.
+    ///
+    /// # Errors
+    /// Also fails for such a value.
+    pub(super) fn load_verified(&self, connector: PathBuf) -> Result<LoadedConfig, LoadError> {
+        self.load_with(config::load_verified, Some(connector))
+    }
+
+    fn load_with(
+        &self,
+        load: Loader,
+        connector: Option<PathBuf>,
+    ) -> Result<LoadedConfig, LoadError> {
         recovery_command::remember_flags(&self.env_file, &self.overrides);
         let environment = self.environment()?;
         let files = self.files(connector.into_iter().collect(), &environment)?;
         let (connector, worker) = (files.single_connector()?, files.worker.as_deref());
-        let loaded = config::load(connector, worker, &self.overrides, &environment)?;
-        Ok(loaded)
+        Ok(load(connector, worker, &self.overrides, &environment)?)
     }
 
     /// Loads one or more connectors, from the given files or from the default locations. An invalid

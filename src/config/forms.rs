@@ -88,8 +88,9 @@ impl ConnectorInput {
             let properties = env_file::worker_from_env(environment);
             self.worker = properties.map(|properties| entries(Layer::Worker, properties, report));
         }
-        let keys = self.connector.iter().chain(self.worker.iter().flatten());
-        let keys = keys.chain(overrides);
+        let worker = self.worker.iter().flatten();
+        let worker = worker.filter(|(_, entry)| entry.is_usable());
+        let keys = self.connector.iter().chain(worker).chain(overrides);
         let mut keys = keys.map(|(key, _)| key.as_str());
         let is_sink_key = |key: &str| {
             let names = ["bootstrap.servers", "producer.override.bootstrap.servers"];

@@ -466,7 +466,31 @@ pub fn load(
     overrides: &[String],
     environment: &Environment,
 ) -> Result<LoadedConfig, ConfigErrors> {
-    let mut report = ConfigReport::default();
+    let report = ConfigReport::default();
+    load_into(connector, worker, overrides, environment, report)
+}
+
+/// Like [`load`], but refuses a value that cannot be verified instead of assuming it.
+///
+/// # Errors
+/// Returns all problems together.
+pub(crate) fn load_verified(
+    connector: &Path,
+    worker: Option<&Path>,
+    overrides: &[String],
+    environment: &Environment,
+) -> Result<LoadedConfig, ConfigErrors> {
+    let report = ConfigReport::refusing_assumptions();
+    load_into(connector, worker, overrides, environment, report)
+}
+
+fn load_into(
+    connector: &Path,
+    worker: Option<&Path>,
+    overrides: &[String],
+    environment: &Environment,
+    mut report: ConfigReport,
+) -> Result<LoadedConfig, ConfigErrors> {
     let loaded = load_connector(connector, worker, overrides, environment, &mut report);
     let config = loaded.map(|(config, _)| config);
     let (config, warnings) = report.finish(config)?;

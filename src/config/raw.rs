@@ -132,20 +132,29 @@ impl RawConfig {
         }
     }
 
-    /// Reports invalid values, except those overridden by another input, and unknown values of
-    /// options that have an effect.
-    pub(super) fn report_invalid(&self, report: &mut ConfigReport) {
+    /// Reports invalid values, except those overridden by another input, and unknown or assumed
+    /// values of options that have an effect. Removes the keys that are assumed not to be set.
+    pub(super) fn report_invalid(&mut self, report: &mut ConfigReport) {
         for (key, entry) in &self.entries {
             let is_needed = || {
                 options::is_essential(key, entry.origin().layer())
                     && !options::avro::is_unused_option(self, key)
             };
-            if let Some((message, remedy)) = &entry.error
-                && (!entry.is_unknown() || key.starts_with("outboxd.") || is_needed())
-            {
+            if entry.is_unknown() && !key.starts_with("outboxd.") && !is_needed() {
+                continue;
+            }
+            if let Some((message, remedy)) = &entry.error {
                 report.problem(entry.origin(), &self.display_key(key), message, remedy);
+            } else if let Some((message, remedy)) = &entry.assumption {
+                let value = match entry.is_unset() {
+                    true => "that the option is not set".to_owned(),
+                    false => entry.display_value(),
+                };
+                let key = self.display_key(key);
+                report.assumption(entry.origin(), &key, message, &value, remedy);
             }
         }
+        self.entries.retain(|_, entry| !entry.is_unset());
     }
 
     /// Returns a copy with the given entries replaced.

@@ -62,9 +62,38 @@ pub(super) struct ConfigReport {
     /// The index of the first problem for each origin and key.
     first_problems: BTreeMap<(Origin, String), usize>,
     warnings: Vec<ConfigFinding>,
+    /// Whether an assumed value is a problem instead of a warning.
+    refuses_assumptions: bool,
 }
 
 impl ConfigReport {
+    pub(super) fn refusing_assumptions() -> Self {
+        Self {
+            refuses_assumptions: true,
+            ..Self::default()
+        }
+    }
+
+    /// Reports that `value` is used although it cannot be verified.
+    pub(super) fn assumption(
+        &mut self,
+        origin: &Origin,
+        key: &str,
+        cause: &str,
+        value: &str,
+        remedy: &str,
+    ) {
+        match self.refuses_assumptions {
+            true => self.problem(origin, key, cause, remedy),
+            false => self.warning(
+                origin,
+                key,
+                format!("{cause}; outboxd assumes {value}"),
+                remedy,
+            ),
+        }
+    }
+
     pub(super) fn problem(
         &mut self,
         origin: &Origin,

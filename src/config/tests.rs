@@ -202,6 +202,16 @@ impl ConfigFixture {
         self.format_findings(self.load().unwrap_err().problems())
     }
 
+    /// Returns the problems for which `adopt` refuses the configuration.
+    fn unverified(&self) -> Vec<String> {
+        let environment: Environment = self.variables.iter().cloned().collect();
+        let worker = self.worker.as_deref();
+        match load_verified(&self.connector, worker, &self.overrides, &environment) {
+            Ok(_) => Vec::new(),
+            Err(errors) => self.format_findings(errors.problems()),
+        }
+    }
+
     fn warnings(&self) -> Vec<String> {
         self.format_findings(&self.load().unwrap().warnings)
     }

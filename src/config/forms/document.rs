@@ -87,6 +87,13 @@ pub(super) enum Value {
     Nested,
     /// A value that only another program can evaluate.
     Unknown { message: String, fix: String },
+    /// A value that cannot be verified, and that nothing in the file contradicts.
+    Assumed {
+        /// `None` if the option is assumed not to be set.
+        value: Option<Box<Value>>,
+        message: String,
+        fix: String,
+    },
 }
 
 /// An error or warning about a line. It never quotes a value, because values may be secrets.
@@ -174,8 +181,17 @@ impl Value {
         }
     }
 
+    pub(super) fn assumed(value: Option<Self>, cause: &Diagnostic) -> Self {
+        Self::Assumed {
+            value: value.map(Box::new),
+            message: cause.message.clone(),
+            fix: cause.fix.clone(),
+        }
+    }
+
+    /// Returns whether the value is unknown or only assumed.
     pub(super) fn is_unknown(&self) -> bool {
-        matches!(self, Self::Unknown { .. })
+        matches!(self, Self::Unknown { .. } | Self::Assumed { .. })
     }
 
     /// Returns a part of this value, which is as confidential as the whole.
@@ -183,6 +199,14 @@ impl Value {
         match self {
             Self::Text(_) => Self::Text(text),
             Self::External(_) => Self::External(text),
+            Self::Assumed {
+                value: Some(value),
+                message,
+                fix,
+            } => Self::assumed(
+                Some(value.with_text(text)),
+                &Diagnostic::new(0, message, fix),
+            ),
             _ => Self::Secret(text),
         }
     }
@@ -191,6 +215,7 @@ impl Value {
     pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Text(text) | Self::External(text) | Self::Secret(text) => Some(text),
+            Self::Assumed { value, .. } => value.as_ref()?.text(),
             Self::Null | Self::Nested | Self::Unknown { .. } => None,
         }
     }
@@ -206,6 +231,7 @@ impl fmt::Debug for Value {
             Self::Null => "Null",
             Self::Nested => "Nested",
             Self::Unknown { .. } => "Unknown",
+            Self::Assumed { .. } => "Assumed",
         })
     }
 }

@@ -14,8 +14,32 @@ pub(super) struct Excerpt {
     external: Vec<Range<usize>>,
     /// Warnings about this fragment.
     warnings: Vec<Diagnostic>,
-    /// Offsets of missing values that only another program can evaluate.
-    unknown: Vec<(usize, Diagnostic)>,
+    /// The values that only another program can evaluate, in order.
+    unknown: Vec<Missing>,
+}
+
+#[derive(Clone)]
+struct Missing {
+    offset: usize,
+    cause: Diagnostic,
+    /// Set if the text at the offset is the only value that the document offers.
+    assumption: Option<Assumption>,
+}
+
+/// The value that a variable is assumed to have.
+#[derive(Clone)]
+pub(super) struct Assumption {
+    pub(super) variable: String,
+    pub(super) text: String,
+}
+
+impl Missing {
+    fn at(&self, offset: usize) -> Self {
+        Self {
+            offset,
+            ..self.clone()
+        }
+    }
 }
 
 impl Excerpt {
@@ -56,7 +80,33 @@ impl Excerpt {
 
     /// Marks the current offset as the position of a value that only another program can evaluate.
     pub(super) fn mark_missing(&mut self, diagnostic: Diagnostic) {
-        self.unknown.push((self.text.len(), diagnostic));
+        self.unknown.push(Missing {
+            offset: self.text.len(),
+            cause: diagnostic,
+            assumption: None,
+        });
+    }
+
+    /// Appends the value that a variable has unless something outside the document changes it.
+    pub(super) fn append_assumed(&mut self, variable: &str, value: &Self, cause: Diagnostic) {
+        self.unknown.push(Missing {
+            offset: self.text.len(),
+            cause,
+            assumption: Some(Assumption {
+                variable: variable.to_owned(),
+                text: value.text.clone(),
+            }),
+        });
+        self.append(value);
+    }
+
+    /// Makes the assumed values unknown if `is_wrong` holds for them.
+    pub(super) fn withdraw_assumptions(&mut self, is_wrong: impl Fn(&Assumption) -> bool) {
+        for missing in &mut self.unknown {
+            missing
+                .assumption
+                .take_if(|assumption| is_wrong(assumption));
+        }
     }
 
     /// Returns the excerpt without its first `bytes` bytes.
@@ -65,7 +115,7 @@ impl Excerpt {
         let lines = self.lines.iter().filter(|(from, _)| *from > bytes);
         let shift = |(from, line): (usize, usize)| (from.saturating_sub(bytes), line);
         let external = self.external.iter().filter(|range| range.end > bytes);
-        let unknown = self.unknown.iter().filter(|(at, _)| *at >= bytes);
+        let unknown = self.unknown.iter().filter(|it| it.offset >= bytes);
         Self {
             text: self.text.get(bytes..).unwrap_or_default().to_owned(),
             lines: std::iter::once(line)
@@ -76,9 +126,7 @@ impl Excerpt {
                 .map(|range| range.start.saturating_sub(bytes)..range.end - bytes)
                 .collect(),
             warnings: self.warnings.clone(),
-            unknown: unknown
-                .map(|(at, diagnostic)| (at - bytes, diagnostic.clone()))
-                .collect(),
+            unknown: unknown.map(|it| it.at(it.offset - bytes)).collect(),
         }
     }
 
@@ -94,7 +142,7 @@ impl Excerpt {
         self.warnings.extend_from_slice(&other.warnings);
         let shifted = other.unknown.iter();
         self.unknown
-            .extend(shifted.map(|(at, diagnostic)| (start + at, diagnostic.clone())));
+            .extend(shifted.map(|it| it.at(start + it.offset)));
     }
 
     /// Returns the source line of the byte at `offset`.
@@ -115,9 +163,13 @@ impl Excerpt {
 
     /// Returns the diagnostic for the first missing value in the range.
     pub(super) fn missing_in(&self, part: &Range<usize>) -> Option<&Diagnostic> {
-        let index = self.unknown.partition_point(|(at, _)| *at < part.start);
-        let entry = self.unknown.get(index).filter(|(at, _)| part.contains(at));
-        entry.map(|(_, diagnostic)| diagnostic)
+        self.missing_values(part).first().map(|it| &it.cause)
+    }
+
+    fn missing_values(&self, part: &Range<usize>) -> &[Missing] {
+        let index = |offset| self.unknown.partition_point(|it| it.offset < offset);
+        let values = self.unknown.get(index(part.start)..index(part.end));
+        values.unwrap_or_default()
     }
 
     /// Returns whether no value is missing.
@@ -126,25 +178,31 @@ impl Excerpt {
     }
 
     /// Iterates over the missing values and their offsets, in order.
-    pub(super) fn missing(&self) -> impl Iterator<Item = &(usize, Diagnostic)> {
-        self.unknown.iter()
+    pub(super) fn missing(&self) -> impl Iterator<Item = (usize, &Diagnostic)> {
+        self.unknown.iter().map(|it| (it.offset, &it.cause))
     }
 
     /// Returns the approximate cost of a copy, in bytes.
     pub(super) fn size(&self) -> usize {
         let diagnostics = self.unknown.len() + self.warnings.len();
-        self.text.len() + self.external.len() + diagnostics * size_of::<Diagnostic>()
+        let assumptions = self.unknown.iter().filter_map(|it| it.assumption.as_ref());
+        let assumed: usize = assumptions.map(|it| it.text.len()).sum();
+        self.text.len() + self.external.len() + assumed + diagnostics * size_of::<Diagnostic>()
     }
 
     /// Returns the value that the range represents.
     pub(super) fn value(&self, part: &Range<usize>, text: String) -> Value {
-        match self.missing_in(part) {
-            Some(Diagnostic { message, fix, .. }) => Value::Unknown {
-                message: message.clone(),
-                fix: fix.clone(),
-            },
-            None if self.is_external(part) => Value::External(text),
-            None => Value::Text(text),
+        let missing = self.missing_values(part);
+        if let Some(Missing { cause, .. }) = missing.iter().find(|it| it.assumption.is_none()) {
+            return Value::unknown(&cause.message, &cause.fix);
+        }
+        let value = match self.is_external(part) {
+            true => Value::External(text),
+            false => Value::Text(text),
+        };
+        match missing.first() {
+            Some(Missing { cause, .. }) => Value::assumed(Some(value), cause),
+            None => value,
         }
     }
 

@@ -164,30 +164,11 @@ impl File {
                 );
                 report.warning(&origin, &key, message, "remove one of them");
             }
-            let entry = match value {
-                Value::Null => {
-                    for index in earlier.drain(..) {
-                        entries.get_mut(index).and_then(Option::take);
-                    }
-                    continue;
+            let Some(entry) = to_entry(&key, value, origin) else {
+                for index in earlier.drain(..) {
+                    entries.get_mut(index).and_then(Option::take);
                 }
-                Value::Text(text) => Entry::new(&key, text, origin),
-                Value::External(text) => {
-                    let mut entry = Entry::new(&key, text, origin);
-                    entry.mark_external();
-                    entry
-                }
-                Value::Secret(text) => {
-                    let mut entry = Entry::new(&key, text, origin);
-                    entry.hide();
-                    entry
-                }
-                Value::Nested => Entry::invalid(
-                    origin,
-                    "the value is an object or a list",
-                    "use a string, a number, true or false",
-                ),
-                Value::Unknown { message, fix } => Entry::unknown(origin, &message, &fix),
+                continue;
             };
             earlier.push(entries.len());
             entries.push(Some((key, entry)));
@@ -204,4 +185,39 @@ impl File {
         } = error;
         report.problem(&self.line(line), &key, message, fix);
     }
+}
+
+/// Returns the entry for a value, or `None` if the value is null.
+fn to_entry(key: &str, value: Value, origin: Origin) -> Option<Entry> {
+    Some(match value {
+        Value::Null => return None,
+        Value::Text(text) => Entry::new(key, text, origin),
+        Value::External(text) => {
+            let mut entry = Entry::new(key, text, origin);
+            entry.mark_external();
+            entry
+        }
+        Value::Secret(text) => {
+            let mut entry = Entry::new(key, text, origin);
+            entry.hide();
+            entry
+        }
+        Value::Nested => Entry::invalid(
+            origin,
+            "the value is an object or a list",
+            "use a string, a number, true or false",
+        ),
+        Value::Unknown { message, fix } => Entry::unknown(origin, &message, &fix),
+        Value::Assumed {
+            value,
+            message,
+            fix,
+        } => {
+            let entry = match value {
+                Some(value) => to_entry(key, *value, origin)?,
+                None => Entry::unset(origin),
+            };
+            entry.assumed(message, fix)
+        }
+    })
 }

@@ -3,6 +3,8 @@
 //! The JSON may be in a script's `curl` command, a Markdown guide, an `.http` request file, or the
 //! body of an HTTP response.
 
+mod loaded;
+
 use std::collections::HashMap;
 
 use super::document::{Diagnostic, Document, Input, RawProperty};
@@ -11,6 +13,7 @@ use super::variables::{self, ContainerVariable};
 use super::{json, shell};
 use crate::config::environment::Environment;
 use crate::config::limits::{Limit, MAX_VALUE_BYTES};
+use loaded::LoadedVariables;
 
 /// Reads text that contains connector JSON but does not start with JSON.
 pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
@@ -42,6 +45,12 @@ pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
                 Some(earlier) => earlier.add_use(body),
                 None => bodies.push(body),
             }
+        }
+    }
+    if bodies.iter().any(|body| !body.json.is_complete()) {
+        let loaded = LoadedVariables::read(input);
+        for body in &mut bodies {
+            body.json.withdraw_assumptions(|it| loaded.contradicts(it));
         }
     }
     (!bodies.is_empty()).then(|| parse_bodies(&bodies))
@@ -76,7 +85,13 @@ pub(super) fn read_variables(input: &Input<'_>) -> Option<Result<Document, Diagn
     if input.text.len() > MAX_VALUE_BYTES {
         return Some(Err(Diagnostic::limit(0, Limit::ScriptSize)));
     }
-    let assignments = shell::variables(&Excerpt::new(input.text, 1), input.environment);
+    let mut assignments = shell::variables(&Excerpt::new(input.text, 1), input.environment);
+    if assignments.values().any(|value| !value.is_complete()) {
+        let loaded = LoadedVariables::read(input);
+        for value in assignments.values_mut() {
+            value.withdraw_assumptions(|it| loaded.contradicts(it));
+        }
+    }
     let variables = assignments
         .into_iter()
         .map(|(name, text)| ContainerVariable {

@@ -5,7 +5,7 @@ pub(super) mod image;
 use std::sync::Arc;
 
 use super::document::{Diagnostic, Document, RawProperty, Value};
-use super::worker::{self, BROKERS, Settings, Worker};
+use super::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER, Settings, Worker};
 use image::Family;
 
 /// An environment variable and the location of its definition.
@@ -36,7 +36,20 @@ pub(super) struct Container {
     pub(super) is_file_only: bool,
     /// The reason that the container may have settings that cannot be read.
     pub(super) unread: Option<Diagnostic>,
+    pub(super) unread_effect: UnreadEffect,
     pub(super) warnings: Vec<Diagnostic>,
+}
+
+/// What the settings that cannot be read do to those that can.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnreadEffect {
+    /// They may add to them, so the defaults are assumed.
+    #[default]
+    MayAdd,
+    /// They may replace them, so those that can be read are assumed too.
+    MayReplace,
+    /// They are known to configure the converters, so nothing is assumed.
+    SetsConverters,
 }
 
 /// The key prefixes of Debezium Server, as opposed to variables such as `DEBEZIUM_VERSION`.
@@ -122,7 +135,16 @@ impl Container {
         self.runs_connect |= self.has_worker_variables();
         self.variables.retain(|it| server_key(&it.name).is_some());
         self.mounted.clear();
-        self.unread = Some(cause);
+        self.set_unread(cause, UnreadEffect::SetsConverters);
+    }
+
+    pub(super) fn set_unread(&mut self, cause: Diagnostic, effect: UnreadEffect) {
+        (self.unread, self.unread_effect) = (Some(cause), effect);
+    }
+
+    /// Returns whether an entry point that outboxd does not know may read the worker's variables.
+    pub(super) fn has_custom_variables(&self) -> bool {
+        self.has_worker_variables() && self.image.as_deref().and_then(Family::of_image).is_none()
     }
 
     fn has_worker_variables(&self) -> bool {
@@ -157,7 +179,10 @@ impl Container {
             false => format!("{kind} {name} is not recognisable as a Connect worker"),
         };
         let fix = "pass the worker's properties file with --worker";
-        worker::mark_absent(&mut settings, &Diagnostic::new(self.line, message, fix));
+        let cause = self.unread.clone();
+        let cause = cause.unwrap_or_else(|| Diagnostic::new(self.line, message, fix));
+        let family = Family::of_container(&self).first().copied();
+        self.fill_absent(&mut settings, family.unwrap_or(Family::Confluent), &cause);
         document.workers.push(Worker {
             kind,
             name: self.name,
@@ -189,7 +214,7 @@ impl Container {
             let mut formats = Settings::new();
             for key in ["debezium.format.key", "debezium.format.value"] {
                 if properties.iter().all(|property| property.key != key) {
-                    worker::insert_unknown(&mut formats, key, cause);
+                    self.fill(&mut formats, key, "json", cause);
                 }
             }
             properties.extend(formats.into_values());
@@ -223,15 +248,47 @@ impl Container {
         if let Some(cause) = &self.unread
             && (!settings.is_empty() || self.runs_connect)
         {
-            worker::mark_unread(&mut settings, cause);
+            if self.unread_effect == UnreadEffect::MayReplace {
+                worker::assume_present(&mut settings, cause);
+            }
+            self.fill_absent(&mut settings, family, cause);
+            for key in worker::schema_switches(&settings) {
+                self.fill(&mut settings, &key, "true", cause);
+            }
         }
         settings
+    }
+
+    /// Assumes the default of an option that `settings` lacks, or else marks it as unknown.
+    fn fill(&self, settings: &mut Settings, key: &str, default: &str, cause: &Diagnostic) {
+        match self.unread_effect {
+            UnreadEffect::SetsConverters => worker::insert_unknown(settings, key, cause),
+            _ => worker::insert_assumed(settings, key, Some(default), cause),
+        }
+    }
+
+    /// Like [`Self::fill`], for the brokers and converters. Only Debezium's images have defaults.
+    fn fill_absent(&self, settings: &mut Settings, family: Family, cause: &Diagnostic) {
+        if self.unread_effect == UnreadEffect::SetsConverters {
+            return worker::mark_absent(settings, cause);
+        }
+        let is_named_debezium = self
+            .image
+            .as_ref()
+            .is_some_and(|it| it.contains("debezium"));
+        let is_debezium = family == Family::Debezium
+            || is_named_debezium && Family::of_container(self).is_empty();
+        let converter = (is_debezium && !self.is_file_only).then_some(JSON_CONVERTER);
+        worker::assume_absent(settings, converter, cause);
     }
 
     /// Adds the default converters of Debezium's image, unless something may replace them.
     fn add_defaults(&self, settings: &mut Settings, warnings: &mut Vec<Diagnostic>) {
         if let Some(cause) = &self.unread {
-            return worker::mark_absent(settings, cause);
+            for key in CONVERTERS {
+                self.fill(settings, key, JSON_CONVERTER, cause);
+            }
+            return;
         }
         let is_official = self.image.as_deref().and_then(Family::of_image).is_some();
         let is_custom = !is_official && !self.kind.is_empty();

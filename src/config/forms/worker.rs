@@ -143,26 +143,63 @@ pub(super) fn mark_absent(settings: &mut Settings, cause: &Diagnostic) {
     }
 }
 
-/// Like [`mark_absent`], for a worker with further settings that cannot be read. These could also
-/// disable the schemas of a JSON converter.
-pub(super) fn mark_unread(settings: &mut Settings, cause: &Diagnostic) {
+/// Like [`mark_absent`], but assumes this converter, if any, and that the rest is not set.
+pub(super) fn assume_absent(settings: &mut Settings, converter: Option<&str>, cause: &Diagnostic) {
     for key in CONVERTERS {
-        let class = settings.get(key).and_then(|class| class.value.text());
-        if class.is_some_and(|class| class.contains("Json")) {
-            insert_unknown(settings, &format!("{key}.schemas.enable"), cause);
+        insert_assumed(settings, key, converter, cause);
+    }
+    insert_assumed(settings, BROKERS, None, cause);
+}
+
+/// Marks the brokers and converters in `settings` as assumed.
+pub(super) fn assume_present(settings: &mut Settings, cause: &Diagnostic) {
+    for key in CONVERTERS.into_iter().chain([BROKERS]) {
+        if let Some(property) = settings.get_mut(key).filter(|it| !it.value.is_unknown()) {
+            property.value = Value::assumed(Some(property.value.clone()), &explain_unknown(cause));
         }
     }
-    mark_absent(settings, cause);
+}
+
+/// Returns the options with which settings that cannot be read could disable the schemas of a JSON
+/// converter.
+pub(super) fn schema_switches(settings: &Settings) -> Vec<String> {
+    let is_json = |key: &&str| {
+        let class = settings.get(*key).and_then(|class| class.value.text());
+        class.is_some_and(|class| class.contains("Json"))
+    };
+    let keys = CONVERTERS.into_iter().filter(is_json);
+    keys.map(|key| format!("{key}.schemas.enable")).collect()
 }
 
 pub(super) fn insert_unknown(settings: &mut Settings, key: &str, cause: &Diagnostic) {
-    let message = format!("the value is unknown, because {}", cause.message);
-    let fix = format!("{}, or set the option with --set", cause.fix);
+    let Diagnostic { message, fix, .. } = explain_unknown(cause);
+    insert_absent(settings, key, Value::unknown(message, fix), cause.line);
+}
+
+/// Assumes a value, or that the option is not set, unless `settings` has it.
+pub(super) fn insert_assumed(
+    settings: &mut Settings,
+    key: &str,
+    text: Option<&str>,
+    cause: &Diagnostic,
+) {
+    let value = text.map(|text| Value::Text(text.to_owned()));
+    let value = Value::assumed(value, &explain_unknown(cause));
+    insert_absent(settings, key, value, cause.line);
+}
+
+fn insert_absent(settings: &mut Settings, key: &str, value: Value, line: usize) {
     let property = RawProperty {
-        value: Value::unknown(message, fix),
-        ..RawProperty::text(key, "", cause.line)
+        value,
+        ..RawProperty::text(key, "", line)
     };
     settings.entry(key.to_owned()).or_insert(property);
+}
+
+fn explain_unknown(cause: &Diagnostic) -> Diagnostic {
+    let message = format!("the value is unknown, because {}", cause.message);
+    let fix = format!("{}, or set the option with --set", cause.fix);
+    Diagnostic::new(cause.line, message, fix)
 }
 
 /// Returns properties by key. The last duplicate wins.

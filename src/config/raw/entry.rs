@@ -17,6 +17,8 @@ pub(in crate::config) struct Entry {
     pub(super) original_key: Option<String>,
     /// An error message and its fix, reported only if the entry is not overridden.
     pub(super) error: Option<(String, String)>,
+    /// The reason that the value is only assumed, and its fix.
+    pub(super) assumption: Option<(String, String)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,6 +52,7 @@ impl Entry {
             visibility,
             original_key: None,
             error: None,
+            assumption: None,
         }
     }
 
@@ -62,6 +65,7 @@ impl Entry {
             visibility: Visibility::Invalid,
             original_key: None,
             error: Some((message.to_owned(), remedy.to_owned())),
+            assumption: None,
         }
     }
 
@@ -71,6 +75,24 @@ impl Entry {
             visibility: Visibility::Unknown,
             ..Self::invalid(origin, message, remedy)
         }
+    }
+
+    /// Creates an entry that stands for the absence of its key, for [`Self::assumed`].
+    pub(in crate::config) fn unset(origin: Origin) -> Self {
+        Self {
+            error: None,
+            ..Self::unknown(origin, "", "")
+        }
+    }
+
+    /// Records that the value cannot be verified.
+    pub(in crate::config) fn assumed(mut self, message: String, remedy: String) -> Self {
+        self.assumption = Some((message, remedy));
+        self
+    }
+
+    pub(super) fn is_unset(&self) -> bool {
+        self.visibility == Visibility::Unknown && self.error.is_none()
     }
 
     /// Returns the untrimmed value.
@@ -126,6 +148,7 @@ impl Entry {
             visibility: self.visibility,
             original_key: self.original_key.clone(),
             error: self.error.clone(),
+            assumption: self.assumption.clone(),
         }
     }
 
@@ -172,8 +195,9 @@ impl Entry {
         !matches!(self.visibility, Visibility::Invalid | Visibility::Unknown)
     }
 
+    /// Returns whether the value is unknown or only assumed.
     pub(in crate::config) fn is_unknown(&self) -> bool {
-        self.visibility == Visibility::Unknown
+        self.visibility == Visibility::Unknown || self.assumption.is_some()
     }
 
     /// Returns whether the value is hidden only because it includes an environment variable.

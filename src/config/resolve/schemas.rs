@@ -4,23 +4,40 @@ use super::ConfigReader;
 use crate::convert::{self, Converter, FieldNames};
 use crate::model::name_adjustment::NameAdjustments;
 
+const MODES: [(&str, Result<FieldNames, &str>); 3] = [
+    ("none", Ok(FieldNames::AsTheyAre)),
+    ("avro", Ok(FieldNames::Avro)),
+    ("avro_unicode", Ok(FieldNames::AvroUnicode)),
+];
+
 /// Resolves the connector's name adjustment modes.
 pub(super) fn adjustments(reader: &mut ConfigReader<'_>) -> Option<NameAdjustments> {
-    let schemas = adjustment(reader, "schema.name.adjustment.mode");
-    let columns = adjustment(reader, "field.name.adjustment.mode");
+    let schemas = connector_adjustment(reader, "schema.name.adjustment.mode");
+    let columns = connector_adjustment(reader, "field.name.adjustment.mode");
     Some(NameAdjustments {
         schemas: schemas?,
         columns: columns?,
     })
 }
 
+/// Like [`adjustment`], but an invalid value is a warning, because files that have one must start.
+fn connector_adjustment(reader: &mut ConfigReader<'_>, key: &str) -> Option<FieldNames> {
+    let is_mode = |text: &str| {
+        MODES
+            .iter()
+            .any(|(name, _)| name.eq_ignore_ascii_case(text))
+    };
+    if reader.text(key).is_none_or(is_mode) {
+        return adjustment(reader, key);
+    }
+    let value = reader.display_value(key);
+    let message = format!("{value} is not a valid value, so names are not adjusted");
+    reader.warning(key, message, "use one of: none, avro, avro_unicode");
+    Some(FieldNames::AsTheyAre)
+}
+
 pub(super) fn adjustment(reader: &mut ConfigReader<'_>, key: &str) -> Option<FieldNames> {
-    let modes = [
-        ("none", Ok(FieldNames::AsTheyAre)),
-        ("avro", Ok(FieldNames::Avro)),
-        ("avro_unicode", Ok(FieldNames::AvroUnicode)),
-    ];
-    reader.choice(key, &modes)
+    reader.choice(key, &MODES)
 }
 
 /// Rejects schema-changing options if a converter writes schemas. Otherwise they have no effect.

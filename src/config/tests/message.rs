@@ -88,3 +88,12 @@ fn outbox_is_recognised_without_route_and_key_columns() {
     assert!(tables.resembles_outbox(|column| column == "payload"));
     assert!(!tables.resembles_outbox(|column| column == "aggregateid"));
 }
+
+#[test]
+fn invalid_name_adjustment_of_the_connector_is_a_warning() {
+    for key in ["schema.name.adjustment.mode", "field.name.adjustment.mode"] {
+        let fixture = ConfigFixture::minimal(&[(key, "true")]);
+        let [warning] = fixture.warnings().try_into().unwrap();
+        assert!(warning.contains("names are not adjusted"), "{warning}");
+    }
+}

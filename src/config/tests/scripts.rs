@@ -30,8 +30,10 @@ fn conditional_topic_is_refused_until_it_is_set() {
         "if [ \"$DEPLOY\" = production ]; then\n  STAGE=prod\nelse\n  STAGE=test\nfi",
         "[ -z \"$STAGE\" ] && STAGE=test",
         "STAGE=test\nsource ./site.env",
+        "STAGE=test\n. \"$(dirname \"$0\")/site.env\"",
     ] {
         let fixture = topic_script(preamble).variable("STAGE", "prod");
+        std::fs::write(fixture.dir.path().join("site.env"), "export STAGE=prod").unwrap();
         let [problem] = fixture.problems().try_into().unwrap();
         for fragment in [TOPIC, "depends on $STAGE", "--set"] {
             assert!(problem.contains(fragment), "{problem}");
@@ -39,6 +41,49 @@ fn conditional_topic_is_refused_until_it_is_set() {
         let config = fixture.set(&format!("{TOPIC}=prod.orders")).config();
         assert_eq!(config.settings[TOPIC], "prod.orders");
     }
+}
+
+#[test]
+fn only_value_that_a_script_offers_is_assumed_except_by_adopt() {
+    for preamble in [
+        "STAGE=dev-1\nsource ./absent.env",
+        "STAGE=dev-1\nsource ./site.env",
+        "[ -f .env ] && . ./.env\nSTAGE=${STAGE:-dev-1}",
+        "export $(xargs < .env)\n: \"${STAGE:=dev-1}\"",
+        "[ -z \"$STAGE\" ] && STAGE=dev-1",
+        "if [ -z \"${STAGE:-}\" ]; then\n  STAGE=dev-1\nfi",
+    ] {
+        let fixture = topic_script(preamble);
+        let loaded = "# STAGE=prod\nOTHER=1\nSTAGE='dev-1'";
+        std::fs::write(fixture.dir.path().join("site.env"), loaded).unwrap();
+        let config = fixture.config_ignoring_warnings();
+        assert_eq!(config.settings[TOPIC], "dev-1.orders", "{preamble}");
+        let [warning] = fixture.warnings().try_into().unwrap();
+        assert!(warning.contains("assumes \"dev-1.orders\""), "{warning}");
+        let [problem] = fixture.unverified().try_into().unwrap();
+        assert!(problem.contains("depends on $STAGE"), "{problem}");
+    }
+}
+
+#[test]
+fn value_with_an_alternative_is_not_assumed() {
+    for preamble in [
+        "if [ \"$DEPLOY\" = production ]; then STAGE=prod; fi",
+        "if [ -z \"$STAGE\" ]; then STAGE=a; else STAGE=b; fi",
+        "[ -z \"$STAGE\" ] && STAGE=a\nx && STAGE=b",
+        "[ -z \"$STAGE\" ] && STAGE=$(cat stage)",
+        "STAGE=a; x && STAGE=b; source absent.env",
+    ] {
+        let [problem] = topic_script(preamble).problems().try_into().unwrap();
+        assert!(problem.contains(TOPIC), "{preamble}: {problem}");
+    }
+}
+
+#[test]
+fn assumed_secret_is_not_shown() {
+    let fixture = script("P=s3cret\n. ./absent.env", "\"database.password\": \"$P\"");
+    let [warning] = fixture.warnings().try_into().unwrap();
+    assert!(!warning.contains("s3cret"), "{warning}");
 }
 
 #[test]

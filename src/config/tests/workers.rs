@@ -59,6 +59,7 @@ fn summarise(fixture: &ConfigFixture) -> String {
     let format = |converter: &Converter| match converter {
         Converter::Json { schemas: true, .. } => "schema",
         Converter::Json { .. } => "json",
+        Converter::Plain => "plain",
         other if other.to_string().contains("StringConverter") => "string",
         _ => "other",
     };
@@ -253,72 +254,140 @@ fn replicas_count_as_one_worker() {
 }
 
 #[test]
-fn settings_that_cannot_be_read_never_become_defaults() {
+fn settings_that_may_be_missing_are_assumed_except_by_adopt() {
     let with = |line: &str| format!("{CONNECT}    {line}\n");
     let service = |body: &str| format!("\n  w: {body}\n");
-    let cases: [(String, Files<'_>, &str); 13] = [
-        (with("env_file: w.env"), &[], "w.env does not exist"),
+    const DEBEZIUM: &str = "kafka:9092 string schema";
+    let cases: [(String, Files<'_>, &str, &str); 13] = [
+        (
+            with("env_file: w.env"),
+            &[],
+            "w.env does not exist",
+            DEBEZIUM,
+        ),
         (
             with("extends: {file: b.yml, service: b}"),
             &[],
             "b.yml does not exist",
+            DEBEZIUM,
         ),
-        (with("extends: connect"), &[], "circular"),
-        (
-            with("  VALUE_CONVERTER: ${FORMAT}"),
-            &[],
-            "FORMAT, which is not set",
-        ),
+        (with("extends: connect"), &[], "circular", DEBEZIUM),
         (
             with("  VALUE_CONVERTER:"),
             &[],
             "VALUE_CONVERTER, which is not set",
+            DEBEZIUM,
         ),
         (
-            with("command: connect-distributed.sh /w"),
+            with("volumes: ['./p:/kafka/config/connect-distributed.properties']"),
             &[],
-            "/w, which is not mounted",
-        ),
-        (
-            with("command: sh -c 'export VALUE_CONVERTER=x; run'"),
-            &[],
-            "its command sets",
+            "p does not exist",
+            DEBEZIUM,
         ),
         (
             with("build: ."),
             &[(
                 "Dockerfile",
-                "FROM debezium/connect\nENV VALUE_CONVERTER x\n",
+                "FROM debezium/connect\nCOPY p config/connect-distributed.properties\n",
             )],
             "its Dockerfile",
+            DEBEZIUM,
         ),
         (
-            CONNECT.to_owned(),
-            &[(
-                "compose.override.yml",
-                "services:\n  connect:\n    environment: !reset {}\n",
-            )],
-            "!reset",
+            with("command: connect-distributed.sh /w").replace("debezium/", "acme/"),
+            &[],
+            "/w, which is not mounted",
+            DEBEZIUM,
+        ),
+        (
+            service("{image: debezium/connect, env_file: w.env}"),
+            &[],
+            "w.env does not exist",
+            "localhost:9092 schema schema",
+        ),
+        (
+            service(
+                "{image: confluentinc/cp-kafka-connect, env_file: w.env, environment: [CONNECT_BOOTSTRAP_SERVERS=k:1]}",
+            ),
+            &[],
+            "w.env does not exist",
+            "k:1 plain plain",
         ),
         (
             service("{image: a, environment: [CONFIG_STORAGE_TOPIC=c]}"),
             &[],
             "does not set it",
+            "localhost:9092 schema schema",
         ),
         (
             service("{image: a, environment: [CONNECT_BOOTSTRAP_SERVERS=k:1]}"),
             &[],
             "does not set it",
+            "k:1 plain plain",
         ),
         (
             service("{image: a, environment: [BOOTSTRAP_SERVERS=k:1]}"),
             &[],
             "not recognisable",
+            "k:1 plain plain",
         ),
         (
-            service(
-                "{image: a, environment: [BOOTSTRAP_SERVERS=k:1, CONNECT_BOOTSTRAP_SERVERS=k:1, CONFIG_STORAGE_TOPIC=c, CONNECT_CONFIG_STORAGE_TOPIC=c, CONNECT_VALUE_CONVERTER=x]}",
-            ),
+            service("{image: acme/debezium, environment: [BOOTSTRAP_SERVERS=k:1]}"),
+            &[],
+            "not recognisable",
+            "k:1 schema schema",
+        ),
+    ];
+    for (services, files, cause, expected) in cases {
+        let fixture = compose(&services, files);
+        assert_eq!(summarise(&fixture), expected, "{services}");
+        let assumed = match expected.ends_with("schema") {
+            true => JSON,
+            false => "not set",
+        };
+        let is_cause = |it: &String| it.contains(": value.converter: ") && it.contains(cause);
+        let (warnings, problems) = (fixture.warnings(), fixture.unverified());
+        let warning = warnings.iter().find(|it| is_cause(it));
+        assert!(
+            warning.is_some_and(|it| it.contains(assumed)),
+            "{services}: {warnings:?}"
+        );
+        assert!(problems.iter().any(is_cause), "{services}: {problems:?}");
+        assert_eq!(
+            with_own_settings(fixture).unverified(),
+            [""; 0],
+            "{services}"
+        );
+    }
+}
+
+fn with_own_settings(fixture: ConfigFixture) -> ConfigFixture {
+    fixture
+        .set(&format!("key.converter={STRING}"))
+        .set(&format!("value.converter={STRING}"))
+        .set("producer.override.bootstrap.servers=own:1")
+}
+
+#[test]
+fn settings_that_are_set_but_cannot_be_read_are_refused() {
+    let with = |line: &str| format!("{CONNECT}    {line}\n");
+    let cases: [(String, Files<'_>, &str); 7] = [
+        (with("  VALUE_CONVERTER: ${FORMAT}"), &[], "FORMAT, which is not set"),
+        (with("command: connect-distributed.sh /w"), &[], "/w, which is not mounted"),
+        (with("command: connect-distributed.sh /w\n    volumes: ['./p:/w']"), &[], "p does not exist"),
+        (with("command: sh -c 'export VALUE_CONVERTER=x; run'"), &[], "its command sets"),
+        (
+            with("build: .\n    env_file: w.env"),
+            &[("Dockerfile", "FROM debezium/connect\nENV VALUE_CONVERTER x\n")],
+            "its Dockerfile",
+        ),
+        (
+            CONNECT.to_owned(),
+            &[("compose.override.yml", "services:\n  connect:\n    environment: !reset {}\n")],
+            "!reset",
+        ),
+        (
+            "\n  w: {image: a, environment: [BOOTSTRAP_SERVERS=k:1, CONNECT_BOOTSTRAP_SERVERS=k:1, CONFIG_STORAGE_TOPIC=c, CONNECT_CONFIG_STORAGE_TOPIC=c, CONNECT_VALUE_CONVERTER=x]}\n".to_owned(),
             &[],
             "both Debezium's and Confluent's",
         ),
@@ -328,10 +397,7 @@ fn settings_that_cannot_be_read_never_become_defaults() {
         let problems = fixture.problems();
         let is_cause = |it: &String| it.contains(": value.converter: ") && it.contains(cause);
         assert!(problems.iter().any(is_cause), "{services}: {problems:?}");
-        let fixture = fixture
-            .set(&format!("key.converter={STRING}"))
-            .set(&format!("value.converter={STRING}"))
-            .set("producer.override.bootstrap.servers=own:1");
+        let fixture = with_own_settings(fixture);
         assert_eq!(summarise(&fixture), "own:1 string string", "{services}");
     }
 }
@@ -339,13 +405,24 @@ fn settings_that_cannot_be_read_never_become_defaults() {
 #[test]
 fn unread_file_may_disable_schemas() {
     let services = format!("{CONNECT}      VALUE_CONVERTER: JSON_CLASS\n    env_file: w.env\n");
-    let [problem] = compose(&services, &[]).problems().try_into().unwrap();
+    let fixture = compose(&services, &[]);
+    assert_eq!(summarise(&fixture), "kafka:9092 string schema");
+    let [problem] = fixture.unverified().try_into().unwrap();
     assert!(
         problem.contains("value.converter.schemas.enable"),
         "{problem}"
     );
-    let fixture = compose(&services, &[]).set("value.converter.schemas.enable=false");
+    let fixture = fixture.set("value.converter.schemas.enable=false");
     assert_eq!(summarise(&fixture), "kafka:9092 string json");
+    assert_eq!(fixture.unverified(), [""; 0]);
+}
+
+#[test]
+fn brokers_that_cannot_be_read_come_from_the_environment() {
+    let services = "\n  w: {image: debezium/connect, env_file: w.env}\n";
+    let fixture = compose(services, &[]).variable("BOOTSTRAP_SERVERS", "env:1");
+    assert_eq!(summarise(&fixture), "env:1 schema schema");
+    assert!(!fixture.unverified().concat().contains("bootstrap.servers"));
 }
 
 #[test]
@@ -382,13 +459,13 @@ spec:
     };
     assert_eq!(summarise(&pod("")), "kafka:9092 string schema");
     assert_eq!(worker_name(&pod("")), "container connect (pod.yaml:5)");
-    for extra in [
-        "envFrom: [{configMapRef: {name: shared}}]",
-        "  - {name: VALUE_CONVERTER, valueFrom: {configMapKeyRef: {name: shared}}}",
-    ] {
-        let [problem] = pod(extra).problems().try_into().unwrap();
-        assert!(problem.contains("the ConfigMap shared"), "{problem}");
-    }
+    let inherited = pod("envFrom: [{configMapRef: {name: shared}}]");
+    assert_eq!(summarise(&inherited), "kafka:9092 string schema");
+    assert!(inherited.unverified()[0].contains("the ConfigMap shared"));
+    let referenced =
+        pod("  - {name: VALUE_CONVERTER, valueFrom: {configMapKeyRef: {name: shared}}}");
+    let [problem] = referenced.problems().try_into().unwrap();
+    assert!(problem.contains("the ConfigMap shared"), "{problem}");
     let cluster = |name: &str| {
         format!(
             "---\napiVersion: v\nkind: KafkaConnect\nmetadata: {{name: {name}}}\nspec: {{bootstrapServers: '{name}:1'}}\n"
@@ -421,4 +498,11 @@ fn debezium_server_is_selected_by_service_and_reads_its_mounted_file() {
     fixture.connector = format!("{}#b", fixture.connector.display()).into();
     assert_eq!(summarise(&fixture), "k:1 string schema");
     assert_eq!(fixture.config_ignoring_warnings().source.slot.as_str(), "b");
+
+    let text = format!("services:\n{}    env_file: absent.env\n", server("a"));
+    fixture.connector = fixture.dir.path().join("compose.yml");
+    std::fs::write(&fixture.connector, text).unwrap();
+    assert_eq!(summarise(&fixture), "k:1 string schema");
+    let [problem] = fixture.unverified().try_into().unwrap();
+    assert!(problem.contains("debezium.format.value"), "{problem}");
 }

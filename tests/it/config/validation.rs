@@ -1,6 +1,7 @@
 //! Tests that configuration errors are reported together, exit with code 2 and reveal no secrets.
 
 use crate::support::database::TestDatabase;
+use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::{Services, scratch_dir};
 
@@ -158,4 +159,35 @@ async fn password_is_read_from_file_and_never_logged() {
             "REASSIGN OWNED BY {role} TO postgres; DROP OWNED BY {role}; DROP ROLE {role}"
         ))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn absent_env_file_of_the_worker_stops_adopt_but_not_run() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    let compose = scratch_dir("compose").join("compose.yml");
+    let text = "services:\n  connect: {image: debezium/connect, env_file: connect.env}\n";
+    std::fs::write(&compose, text).expect("write the Compose file");
+    setup.set("outboxd.sink.type", "stdout");
+    let arguments = [
+        "--worker",
+        compose.to_str().expect("path should be valid UTF-8"),
+    ];
+    let adopt = setup.run_command("adopt", &arguments);
+    assert_eq!(adopt.code, 2, "{adopt}");
+    assert!(
+        adopt.to_string().contains("connect.env does not exist"),
+        "{adopt}"
+    );
+
+    let mut outboxd = setup.spawn_command("run", &arguments);
+    outboxd
+        .wait_for_log("assumes \"org.apache.kafka.connect.json.JsonConverter\"")
+        .await;
+    outboxd.wait_for_log("Streaming ").await;
+    database.insert_event("CLM-1", "{}").await;
+    eventually("the key is sent with its schema", async || {
+        outboxd.stdout().contains("schema").then_some(())
+    })
+    .await;
 }

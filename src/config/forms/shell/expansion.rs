@@ -123,6 +123,7 @@ impl Shell<'_> {
     /// Expands the default value of a variable that is not set.
     fn expand_default(&mut self, name: &str, default: &str, line: usize) -> Excerpt {
         let mut value = Excerpt::default();
+        self.state.flow.note_unset(name);
         if is_argument(name) {
             let message =
                 format!("the script is read without arguments, so ${name} has its default value");
@@ -133,7 +134,10 @@ impl Shell<'_> {
                 "the value depends on ${name}, which the code that line {source} loads may set"
             );
             let fix = format!("set {name} in outboxd's environment, or set the option with --set");
-            value.mark_missing(Diagnostic::new(line, message, fix));
+            let mut assumed = Excerpt::default();
+            self.push_expanded(default, line, &mut assumed);
+            value.append_assumed(name, &assumed, Diagnostic::new(line, message, fix));
+            return value;
         }
         self.push_expanded(default, line, &mut value);
         value
@@ -163,6 +167,7 @@ impl Shell<'_> {
         } else if name == "routedByValue" {
             push_verbatim(&format!("${{{raw}}}"), out, line);
         } else {
+            self.state.flow.note_unset(name);
             out.push_str(&format!("${{env:{name}}}"), line);
         }
     }

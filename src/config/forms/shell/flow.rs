@@ -3,7 +3,7 @@
 //! Conditions are never evaluated. An assignment is certain only for the rest of the branch, loop
 //! or function that contains it, and until the script runs code from elsewhere.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::config::forms::document::Diagnostic;
 use crate::config::forms::excerpt::Excerpt;
@@ -50,6 +50,8 @@ struct Variable {
     line: usize,
     /// The reason that the variable may have another value, as the end of a sentence.
     doubt: Option<String>,
+    /// Whether the only doubt is that of a default, as in `[ -z "$A" ] && A=b`.
+    is_default: bool,
 }
 
 struct Block {
@@ -102,6 +104,8 @@ pub(super) struct Flow {
     /// The number of characters read.
     pub(super) position: usize,
     variables: BTreeMap<String, Variable>,
+    /// The variables that the script has read while they were not set.
+    unset: HashSet<String>,
     blocks: Vec<Block>,
     /// The result of the first pass.
     ahead: Outline,
@@ -136,12 +140,35 @@ impl Flow {
         };
         let mut value = Excerpt::default();
         let message = format!("the value depends on ${name}, which {doubt}");
-        value.mark_missing(Diagnostic::new(line, message, UNKNOWN_VALUE_FIX));
+        let cause = Diagnostic::new(line, message, UNKNOWN_VALUE_FIX);
+        if let Some(variable) = variable.filter(|variable| self.can_assume(name, variable)) {
+            value.append_assumed(name, &variable.value, cause);
+            return Some(value);
+        }
+        value.mark_missing(cause);
         // A plain word keeps JSON such as `"port": $PORT` valid, so that --set can override it.
         let is_word = |text: &&str| text.len() < 32 && text.chars().all(char::is_alphanumeric);
         let word = variable.map(|it| it.value.text()).filter(is_word);
         value.push_str(word.unwrap_or_default(), line);
         Some(value)
+    }
+
+    /// Returns whether the script offers no other value for an uncertain variable.
+    fn can_assume(&self, name: &str, variable: &Variable) -> bool {
+        let assignments = self.ahead.assignments.get(name);
+        let later = assignments.and_then(|lines| self.find_later(lines, Some(variable.position)));
+        // An empty value may stand for a default, and one with quotes may hold whole options.
+        let text = variable.value.text();
+        let is_plain = !text.is_empty() && !text.contains('"');
+        is_plain
+            && (variable.doubt.is_none() || variable.is_default)
+            && later.is_none()
+            && !self.is_too_complex()
+    }
+
+    /// Records that a variable is read, and is set neither by the script nor in the environment.
+    pub(super) fn note_unset(&mut self, name: &str) {
+        self.unset.insert(name.to_owned());
     }
 
     fn find_doubt(&self, name: &str, variable: Option<&Variable>) -> Option<String> {
@@ -198,6 +225,7 @@ impl Flow {
             position: self.position,
             line,
             doubt: None,
+            is_default: false,
         };
         self.record_assignment(name, variable);
     }
@@ -209,6 +237,7 @@ impl Flow {
             position: self.position,
             line,
             doubt: Some(format!("line {line} sets when the script runs")),
+            is_default: false,
         };
         self.record_assignment(name, variable);
     }
@@ -355,7 +384,12 @@ impl Flow {
         for (name, mut variable) in block.assigned {
             let previous = self.variables.get(&name);
             if !previous.is_some_and(|previous| previous.has_same_value(&variable)) {
+                let is_default = previous.is_none()
+                    && matches!(block.kind, BlockKind::If | BlockKind::And | BlockKind::Or)
+                    && self.unset.contains(&name)
+                    && (variable.doubt.is_none() || variable.is_default);
                 variable.add_doubt(block.kind.describe());
+                variable.is_default = is_default;
                 self.update(&name, variable);
             }
         }
@@ -390,6 +424,7 @@ impl Variable {
 
     fn add_doubt(&mut self, circumstance: &str) {
         let line = self.line;
+        self.is_default = false;
         self.doubt
             .get_or_insert_with(|| format!("line {line} sets {circumstance}"));
     }

@@ -16,7 +16,7 @@ use crate::config::options;
 #[derive(Default)]
 pub(super) struct ServiceEnvironment {
     pub(super) variables: BTreeMap<String, ContainerVariable>,
-    /// The reason that an env file is missing.
+    /// The reason that variables may be missing.
     pub(super) unread: Option<Diagnostic>,
     /// The first error, with which Compose would reject the file.
     pub(super) error: Option<Diagnostic>,
@@ -74,12 +74,17 @@ impl ServiceEnvironment {
     /// Adds a variable, replacing any earlier one with the same name.
     fn set(&mut self, assignment: &Assignment<'_>, interpolation: &Interpolation<'_>) {
         let &Assignment { name, line, .. } = assignment;
-        let reference = format!("${{{name}}}");
         interpolation.take_references();
         let value = match (assignment.text, interpolation.variable(name)) {
             (Some(text), _) => interpolation.value(text, line),
             (None, Some(text)) => Ok(Value::External(text.to_owned())),
-            (None, None) if shapes_records(name) => interpolation.value(&reference, line),
+            (None, None) if shapes_records(name) => {
+                let message = format!("Compose may pass on the variable {name}, which is not set");
+                let fix = format!("set {name} in the environment or in .env");
+                self.unread
+                    .get_or_insert(Diagnostic::new(line, message, fix));
+                return;
+            }
             // The variable would be unset in the container too.
             (None, None) => return,
         };

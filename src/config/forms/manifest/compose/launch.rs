@@ -11,8 +11,8 @@ use super::interpolation::Interpolation;
 use super::service::{AVAILABLE_FIX, ComposeFile, Service, read_text};
 use crate::config::forms::document::{Diagnostic, RawProperty};
 use crate::config::forms::properties;
-use crate::config::forms::variables::Container;
 use crate::config::forms::variables::image::{self, Family};
+use crate::config::forms::variables::{Container, UnreadEffect};
 use crate::config::forms::yaml::Node;
 
 /// The file to which the entry point of Debezium's Connect image adds the variables.
@@ -79,8 +79,11 @@ impl Launch<'_> {
         }
         if sets_converters(&command) {
             container.discard_settings(self.cause("its command sets converter options"));
-        } else if sets_converters(&dockerfile) || dockerfile.contains("connect-distributed.prop") {
+        } else if sets_converters(&dockerfile) {
             let cause = self.cause("its Dockerfile configures the worker");
+            container.set_unread(cause, UnreadEffect::SetsConverters);
+        } else if dockerfile.contains("connect-distributed.prop") {
+            let cause = self.cause("its Dockerfile may configure the worker");
             container.unread.get_or_insert(cause);
         }
     }
@@ -94,7 +97,10 @@ impl Launch<'_> {
         }
         if mount.is_none() {
             let reason = format!("it starts Kafka Connect with {path}, which is not mounted");
-            container.discard_settings(self.cause(&reason));
+            match container.has_custom_variables() {
+                true => container.set_unread(self.cause(&reason), UnreadEffect::MayReplace),
+                false => container.discard_settings(self.cause(&reason)),
+            }
         } else if command.matches(path).count() > 1 {
             container.discard_settings(self.cause(&format!("its command may change {path}")));
         } else {
@@ -128,7 +134,12 @@ impl Launch<'_> {
                 container.mounted = properties.collect();
             }
             Err(message) => {
-                container.unread = Some(Diagnostic::new(self.service.line, message, AVAILABLE_FIX));
+                let effect = match container.is_file_only {
+                    true => UnreadEffect::SetsConverters,
+                    false => UnreadEffect::MayAdd,
+                };
+                let cause = Diagnostic::new(self.service.line, message, AVAILABLE_FIX);
+                container.set_unread(cause, effect);
             }
         }
     }
