@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::config_args::ConfigArgs;
 use super::{Exit, block_on, print_error, print_line, traces};
-use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode};
+use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode, Source};
 use crate::model::TopicName;
 use crate::relay::findings::{self, Finding, Fix, Severity, SlotUse};
 use crate::relay::{
@@ -94,11 +94,17 @@ impl CheckArgs {
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(super) async fn check_connector(config: &AnyConfig) -> Vec<Finding> {
     let database = async {
-        match config.mode() {
+        let (mut results, routes) = match config.mode() {
             RelayMode::Log(config) => check_database(config).await,
             RelayMode::Cdc(config) => (check_change_tables(config).await, Vec::new()),
             RelayMode::Poll(config) => check_polled_tables(config, print_notice).await,
+        };
+        if results.iter().all(|it| it.severity < Severity::Wait)
+            && let Source::PostgresLog(config) | Source::PostgresPoll(config, _) = config.source()
+        {
+            results.extend(Box::pin(findings::check_large_objects(config)).await);
         }
+        (results, routes)
     };
     let cleanup_after = match config.mode() {
         RelayMode::Log(config) => config.cleanup_after,

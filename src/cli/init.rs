@@ -210,6 +210,11 @@ impl InitArgs {
                 columns.join(", ")
             ))
         })?;
+        if let Some(finding) = connection::find_large_objects(surveyor, &survey, &table).await {
+            return Err(usage_error(format_args!(
+                "table {name} cannot be delivered as it is. {finding}"
+            )));
+        }
         let mode = self.select_mode(&table, name).map_err(usage_error)?;
         if surveyor.is_pooled() && mode == Mode::Log {
             return Err(usage_error(format_args!(

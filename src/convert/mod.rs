@@ -18,6 +18,7 @@ mod java_float;
 mod java_hash;
 mod json;
 mod literal;
+mod placeholder;
 mod registered;
 mod schema;
 mod text;
@@ -36,17 +37,20 @@ pub use encoder::{ConvertError, Encoder, Piece};
 pub(crate) use expand::STACK_BYTES;
 pub use expand::{EmptyArrays, Expansion, ExpansionError, NullMembers};
 pub use literal::literal;
+pub(crate) use placeholder::Placeholder;
 pub use schema::{Field, Kind, Schema};
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]
 pub use self::ExpansionError as WhyNot;
 
-const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
-const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
-const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
-const BYTE_ARRAY_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
-const BINARY_DATA_CONVERTER: &str = "io.debezium.converters.BinaryDataConverter";
+pub(crate) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+pub(crate) const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+pub(crate) const SIMPLE_HEADER_CONVERTER: &str =
+    "org.apache.kafka.connect.storage.SimpleHeaderConverter";
+pub(crate) const BYTE_ARRAY_CONVERTER: &str =
+    "org.apache.kafka.connect.converters.ByteArrayConverter";
+pub(crate) const BINARY_DATA_CONVERTER: &str = "io.debezium.converters.BinaryDataConverter";
 /// The BinaryDataConverter property that names the converter for non-binary values. It is also the
 /// prefix of that converter's properties.
 const DELEGATE_PROPERTY: &str = "delegate.converter.type";

@@ -5,12 +5,14 @@
 
 mod broker;
 mod exactly_once;
+mod large_objects;
 mod read_permissions;
 mod registry;
 mod service_bus;
 
 pub use broker::{check_broker, topics};
 pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
+pub(crate) use large_objects::check_large_objects;
 pub(crate) use read_permissions::check_read_permissions;
 pub(crate) use registry::check_registries;
 pub use service_bus::check_service_bus;
@@ -24,6 +26,7 @@ pub use crate::model::{Finding, Fix, Severity};
 pub use crate::source::postgres::findings::{
     check_version, diagnose_login, diagnose_replication_login,
 };
+pub(crate) use crate::translate::LargeObjectColumn;
 
 use crate::config;
 use crate::model::advice;

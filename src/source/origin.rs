@@ -11,3 +11,10 @@ pub struct SourceOrigin<'c> {
     /// The prefixes of the logical decoding messages that are events.
     pub(crate) messages: Option<&'c NameFilter>,
 }
+
+impl SourceOrigin<'_> {
+    /// Returns whether a row can refer to content that is stored outside its table.
+    pub(crate) fn has_large_objects(&self) -> bool {
+        self.connector == "postgresql"
+    }
+}

@@ -17,19 +17,26 @@ pub(super) struct TableColumns<'t> {
 }
 
 impl<'t> TableColumns<'t> {
-    /// Returns the column at `index` with its schema.
-    pub(super) fn column(self, index: usize) -> Result<Column, TableProblem> {
+    /// Returns the type of the column at `index`, with domains resolved.
+    pub(super) fn column_type(self, index: usize) -> Result<ColumnType, TableProblem> {
         let described = self.described(index)?;
         let user_type = self.facts.types.get(&described.type_oid);
         let current = self.facts.column(&described.name);
-        let column_type = match (user_type, current) {
+        Ok(match (user_type, current) {
             (Some(user_type), _) => user_type.column_type.clone(),
             // SQL Server's types have no OID that could be resolved.
             (None, Some(current)) if described.type_oid.is_user_defined() => {
                 current.column_type.clone()
             }
             (None, _) => ColumnType::from_oid(described.type_oid, described.type_modifier),
-        };
+        })
+    }
+
+    /// Returns the column at `index` with its schema.
+    pub(super) fn column(self, index: usize) -> Result<Column, TableProblem> {
+        let (described, column_type) = (self.described(index)?, self.column_type(index)?);
+        let user_type = self.facts.types.get(&described.type_oid);
+        let current = self.facts.column(&described.name);
         let not_null = current.is_some_and(|current| current.not_null);
         let default = self.facts.default_values.get(&described.name);
         let default = default.map(String::as_str);

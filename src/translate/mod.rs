@@ -7,11 +7,13 @@ pub(crate) mod avro;
 mod columns;
 mod envelope;
 mod event;
+mod large_objects;
 mod message;
 mod message_id;
 mod numeric;
 mod outbox_table;
 mod payload;
+mod placeholders;
 mod position;
 mod problem;
 mod record;
@@ -44,6 +46,7 @@ use trace::TraceHeaders;
 use transform::TransformResult;
 
 pub(crate) use event::Event;
+pub(crate) use large_objects::LargeObjectColumn;
 pub(crate) use message::EventMessage;
 pub(crate) use payload::write_part;
 pub(crate) use position::Position;
@@ -81,6 +84,8 @@ pub(crate) struct EventTranslator {
     /// The outboxes in which an event has had a NULL, so that their defaults are needed.
     tables_with_nulls: HashSet<RelationId>,
     type_names: TypeNames,
+    /// Whether the source's database can have large objects.
+    has_large_objects: bool,
     null_headers: bool,
     null_values: bool,
     state: TranslationState,
@@ -166,6 +171,7 @@ impl EventTranslator {
             outboxes: HashSet::new(),
             tables_with_nulls: HashSet::new(),
             type_names: TypeNames::new(),
+            has_large_objects: false,
             null_headers: config.null_headers,
             null_values: config.null_values,
             state: TranslationState {
@@ -247,6 +253,9 @@ impl EventTranslator {
                     }
                     None => return Err(TranslateError::Undescribed(event.relation).into()),
                 };
+                if let Some(column) = table.watch_payload(&event.row) {
+                    large_objects::warn_about_number(&column);
+                }
                 encode(
                     table,
                     event,

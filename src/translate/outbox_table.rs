@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::avro::AvroSerializers;
 use super::columns::TableColumns;
 use super::envelope::{Envelope, EnvelopeField, read};
+use super::large_objects::LargeObjectColumn;
 use super::numeric::{NumericColumn, partition, timestamp, validate_partition};
 use super::payload::Payload;
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
@@ -34,6 +35,8 @@ pub(crate) struct OutboxTable {
     pub(super) without_defaults: Option<Relation>,
     /// Whether the table's trace contexts are read, if there are any.
     pub(super) is_traced: bool,
+    /// The payload column, until a payload shows whether it may refer to large objects.
+    pub(super) watched_payload: Option<LargeObjectColumn>,
     old_key: OldKey,
     partition: Option<NumericColumn>,
     timestamp: Option<NumericColumn>,
@@ -155,6 +158,7 @@ impl OutboxTableBuilder<'_> {
                 headers.map(|header| header.name.clone()).collect(),
             )?,
             without_defaults: None,
+            watched_payload: None,
             is_traced: self.chain.is_traced(self.source_topic(&relation.table)),
             old_key: OldKey::new(key_fields.collect(), field_name, &source),
             partition: plan

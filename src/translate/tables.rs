@@ -100,6 +100,7 @@ impl EventTranslator {
                 let is_requested = self.tables_with_nulls.contains(&relation.id);
                 outbox.without_defaults =
                     (facts.is_empty() && !is_requested).then(|| relation.clone());
+                outbox.watched_payload = self.column_to_watch(relation, facts);
                 self.outboxes.insert(relation.id);
                 StreamTable::Outbox(Box::new(outbox))
             }

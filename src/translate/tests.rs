@@ -1,5 +1,6 @@
 //! Tests for the records that the message options produce.
 
+mod placeholders;
 mod trace;
 
 use super::*;

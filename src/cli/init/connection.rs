@@ -7,7 +7,7 @@ use super::dialect::Dialect;
 use super::infer::Table;
 use crate::config::AnyConfig;
 use crate::model::{ErrorClass, Relation};
-use crate::relay::findings;
+use crate::relay::findings::{self, Finding, LargeObjectColumn};
 use crate::source::poll::PollSource;
 use crate::source::table::survey::{SAMPLE_ROWS, Surveyor, TableSurvey};
 use crate::source::{DatabaseError, postgres, sqlserver};
@@ -85,4 +85,29 @@ pub(super) async fn survey(
             .extend(rows.into_iter().filter(|row| seen.insert(row.clone())));
     }
     Ok((survey, None))
+}
+
+/// Returns the finding for a payload column that refers to large objects. If the rows cannot be
+/// searched, the check of the written file reports that.
+pub(super) async fn find_large_objects(
+    surveyor: &dyn Surveyor,
+    survey: &TableSurvey,
+    table: &Table<'_>,
+) -> Option<Finding> {
+    for payload in table.possible_payloads() {
+        let Some(column) =
+            LargeObjectColumn::new(&survey.table, &payload.name, &payload.column_type)
+        else {
+            continue;
+        };
+        if column.is_certain()
+            || matches!(
+                surveyor.holds_large_objects(survey, &column.name).await,
+                Ok(Some(true))
+            )
+        {
+            return Some(column.finding());
+        }
+    }
+    None
 }

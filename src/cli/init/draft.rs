@@ -9,8 +9,6 @@ use super::infer::MessageMapping;
 use super::setting::{PLACEHOLDER, Setting};
 use crate::model::TableName;
 
-const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
-const BYTE_ARRAY_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const COMMENT_WIDTH: usize = 98;
 
 /// A generated configuration.
@@ -79,16 +77,11 @@ impl ConfigDraft {
 
     /// Adds the Kafka connection and the options that build messages.
     pub(super) fn add_messages(&mut self, brokers: &str, message: &MessageMapping) {
-        let value_converter = match message.has_binary_payload {
-            true => BYTE_ARRAY_CONVERTER,
-            false => STRING_CONVERTER,
-        };
-        self.0.extend([
+        self.0.push(
             Setting::new("bootstrap.servers", brokers)
                 .explain("Kafka connection. Keys and values are sent unchanged."),
-            Setting::new("key.converter", STRING_CONVERTER),
-            Setting::new("value.converter", value_converter),
-        ]);
+        );
+        self.0.extend(message.converters.iter().cloned());
         self.0.extend(message.settings.iter().cloned());
     }
 
@@ -293,6 +286,7 @@ mod tests {
             "outboxd.poll.due",
             "outboxd.poll.identity",
             "outboxd.message.topic",
+            "key.converter",
             "snapshot.mode",
         ] {
             let mode = if key == "snapshot.mode" {

@@ -69,6 +69,9 @@ const FRAMEWORKS: &[Framework] = &[
             ("2", Delivered),
             ("3", Failed),
         ],
+        caveat: Some(
+            "Rows that were left in progress (State = 1) are sent, although the broker may already have some of them.",
+        ),
         ..framework(
             "eShop",
             "integrationeventlog",
@@ -83,9 +86,11 @@ const FRAMEWORKS: &[Framework] = &[
             ("Succeeded", Delivered),
         ],
         pending: Some(
-            "{statusname} IN ('Scheduled', 'Delayed') OR ({statusname} = 'Failed' AND {retries} < 50)",
+            "{statusname} IN ('Scheduled', 'Delayed', 'Queued') OR ({statusname} = 'Failed' AND {retries} < 50)",
         ),
-        due: Some("{statusname} <> 'Delayed' OR {expiresat} <= {expiresat now}"),
+        due: Some(
+            "{statusname} NOT IN ('Delayed', 'Queued') OR {expiresat} IS NULL OR {expiresat} <= {expiresat now}",
+        ),
         topic: Some("name"),
         envelope: Some(("Value", "Headers")),
         caveat: Some(

@@ -2,7 +2,9 @@
 //!
 //! - `words`, `definition` and `table` read the evidence, and `role` classifies each column.
 //! - `status`, `mark` and `state` find what records delivery, and `clock` how times are stored.
-//! - `pending`, `due`, `failure`, `order`, `message` and `trace` write the remaining options.
+//! - `lease` finds a worker's claims, and `workers` tells the marks of several workers apart.
+//! - `pending`, `due`, `failure`, `order`, `message`, `encoding` and `trace` write the remaining
+//!   options.
 //! - `document` does the same for a Cosmos DB container.
 //!
 //! Where the evidence is missing or conflicts, an option is left as a question.
@@ -11,7 +13,9 @@ mod clock;
 mod definition;
 pub(super) mod document;
 mod due;
+mod encoding;
 mod failure;
+mod lease;
 mod mark;
 mod message;
 mod order;
@@ -24,6 +28,7 @@ mod table;
 mod tests;
 mod trace;
 pub(super) mod words;
+mod workers;
 
 use self::clock::Clocks;
 use self::message::Message;
@@ -32,7 +37,7 @@ use self::state::State;
 pub(super) use self::status::Meaning;
 pub(super) use self::table::Table;
 use super::setting::Setting;
-use crate::source::table::survey::ColumnKind;
+use crate::source::table::survey::{ColumnKind, SurveyColumn};
 
 pub(super) const PENDING_OPTION: &str = "outboxd.poll.pending";
 pub(super) const DUE_OPTION: &str = "outboxd.poll.due";
@@ -50,7 +55,7 @@ pub(super) enum Disposal {
 /// The options that build a table's messages.
 pub(super) struct MessageMapping {
     pub(super) settings: Vec<Setting>,
-    pub(super) has_binary_payload: bool,
+    pub(super) converters: Vec<Setting>,
     /// What the user must know about the messages, such as the columns that are not sent.
     pub(super) notes: Vec<String>,
 }
@@ -93,6 +98,12 @@ impl Table<'_> {
             .map(|field| field.index)
             .filter(|index| Some(*index) != payload)
             .collect()
+    }
+
+    /// Returns the payload column, or each column that may be it.
+    pub(super) fn possible_payloads(&self) -> Vec<&SurveyColumn> {
+        let fields = Message::infer(self).map(|message| message.possible_payloads());
+        fields.into_iter().flatten().map(|field| &**field).collect()
     }
 
     /// Returns a predicate for rows that would add evidence, if the sample may have missed any.
@@ -181,11 +192,11 @@ impl Table<'_> {
             ));
         }
         settings.extend(notes.iter().map(Setting::note));
+        let sent = self.fields.iter().filter(|it| used.contains(&it.index));
+        let sent: Vec<_> = sent.collect();
         Some(MessageMapping {
             settings,
-            has_binary_payload: message
-                .payload
-                .is_some_and(|field| field.kind == ColumnKind::Binary),
+            converters: encoding::settings(message.key().1, &message.possible_payloads(), &sent),
             notes,
         })
     }

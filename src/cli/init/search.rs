@@ -4,7 +4,7 @@ use super::dialect::Dialect;
 use super::frameworks::Framework;
 use super::infer::words::{WordList, Words};
 use super::infer::{Resemblance, Table};
-use crate::model::{Relation, WorkTable};
+use crate::model::{ColumnType, Relation, WorkTable};
 use crate::source::table::survey::{ColumnKind, ServerClock, SurveyColumn, TableSurvey};
 
 /// Words in the name of a table that accompanies an outbox.
@@ -113,6 +113,7 @@ pub(super) fn outline(relation: &Relation) -> TableSurvey {
     let columns = relation.columns.iter().map(|column| SurveyColumn {
         name: column.name.clone(),
         kind: ColumnKind::of(column.type_oid),
+        column_type: ColumnType::from_oid(column.type_oid, column.type_modifier),
         is_nullable: !column.is_key,
         is_auto_increment: false,
         is_computed: false,

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use crate::model::{
-    Column, MatchError, Relation, RelationId, TableFacts, TableKind, TableName, TableSelection,
+    Column, Finding, MatchError, Relation, RelationId, TableFacts, TableKind, TableName,
+    TableSelection,
 };
 use crate::relay::error::RelayError;
 use crate::source::sqlserver::{CaptureInstance, ChangeLog, LogPosition, SqlServerError, TableUse};
@@ -90,6 +91,14 @@ impl CapturedTables {
 
     pub(super) fn schema(&self, instance: &CaptureInstance) -> Option<&CapturedSchema> {
         self.schemas.get(&instance.id)?.as_ref()
+    }
+
+    /// Returns the warnings about columns that are sent as placeholders.
+    pub(super) fn check_placeholders(&self, translator: &EventTranslator) -> Vec<Finding> {
+        let schemas = self.instances.iter().filter_map(|it| self.schema(it));
+        let findings =
+            schemas.flat_map(|it| translator.check_placeholders(&it.relation, &it.facts));
+        findings.collect()
     }
 
     /// Returns the part of the range `(after, until]` to read from each change table.

@@ -54,6 +54,7 @@ impl CdcPreflight {
         results.extend(schemas.find_map(|schema| translator.check_message_ids(&schema.relation)));
         let schemas = tables.instances.iter().filter_map(|it| tables.schema(it));
         results.extend(schemas.filter_map(|it| translator.check_trace_columns(&it.relation)));
+        results.extend(tables.check_placeholders(translator));
         // Include and exclude lists are case-insensitive.
         let normalise = |name: &TableName| name.to_string().to_lowercase();
         let is_captured = |name: &TableName| {

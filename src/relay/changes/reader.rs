@@ -139,6 +139,9 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             return Ok(());
         }
         self.log_startup(&log, &preflight.tables);
+        for finding in preflight.tables.check_placeholders(&preflight.translator) {
+            tracing::warn!("{finding}.");
+        }
         let delivery = self.producer.open(&self.config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);

@@ -34,7 +34,12 @@ pub(crate) fn build_translator(
             ContextHeaders::NAMES.into_iter().zip(values).collect()
         }
     };
-    EventTranslator::new(build_rules(config, origin, &context)).map_err(RelayError::ContextHeaders)
+    let translator = EventTranslator::new(build_rules(config, origin, &context));
+    let mut translator = translator.map_err(RelayError::ContextHeaders)?;
+    if origin.has_large_objects() {
+        translator.expect_large_objects();
+    }
+    Ok(translator)
 }
 
 /// Returns the translation rules of a configuration.

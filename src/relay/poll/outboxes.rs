@@ -78,6 +78,7 @@ impl EventPlanner for Planner {
             findings.push(warning);
         }
         findings.extend(self.translator.check_trace_columns(relation));
+        findings.extend(self.translator.check_placeholders(relation, facts));
         let plan = self.translator.plan(relation.id)?;
         let name = |index: usize| {
             let column = relation.columns.get(index);

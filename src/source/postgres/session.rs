@@ -8,6 +8,7 @@ pub(super) mod cleanup;
 pub(super) mod gap;
 pub(super) mod horizon;
 pub(super) mod inspect;
+mod large_objects;
 pub(super) mod lineage;
 pub(crate) mod lock_wait;
 pub(super) mod observation;

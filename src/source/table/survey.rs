@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::model::{Relation, TableName, TypeOid};
+use crate::model::{ColumnType, Relation, TableName, TypeOid};
 use crate::source::DatabaseError;
 
 /// The maximum number of rows that a sample takes from each part of a table.
@@ -53,6 +53,16 @@ pub(crate) trait Surveyor: Send + Sync {
         predicate: &str,
         limit: u64,
     ) -> Result<Option<u64>, DatabaseError>;
+
+    /// Returns whether sampled values of a column are the numbers of large objects. Returns `None`
+    /// if that takes longer than [`SEARCH_TIMEOUT`].
+    async fn holds_large_objects(
+        &self,
+        _table: &TableSurvey,
+        _column: &str,
+    ) -> Result<Option<bool>, DatabaseError> {
+        Ok(Some(false))
+    }
 }
 
 /// A row with one entry for each column of its table: `None` if the value is NULL or was not read.
@@ -80,6 +90,8 @@ pub(crate) struct TableSurvey {
 pub(crate) struct SurveyColumn {
     pub(crate) name: String,
     pub(crate) kind: ColumnKind,
+    /// The type that determines how values are converted.
+    pub(crate) column_type: ColumnType,
     pub(crate) is_nullable: bool,
     /// Whether the server numbers the rows in it (an identity column or a sequence).
     pub(crate) is_auto_increment: bool,

@@ -1,7 +1,9 @@
 //! Following the instructions that `outboxd init` prints results in a delivered event.
 
+mod placeholders;
 mod questions;
 mod shapes;
+mod workers;
 
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};

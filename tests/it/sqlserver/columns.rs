@@ -179,3 +179,23 @@ async fn text_in_an_oem_code_page_is_read_by_every_command() {
         mock.assert_no_unknown_statements();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binary_key_that_is_sent_as_a_placeholder_is_reported() {
+    for mode in MODES {
+        let mut fixture = fixture(
+            mode,
+            "Id int IDENTITY PRIMARY KEY, MessageId uniqueidentifier NOT NULL, Type nvarchar(20) NOT NULL, \
+             PartitionKey varbinary(16) NOT NULL, Payload nvarchar(max) NULL, ProcessedOnUtc datetime2 NULL",
+        );
+        let setup = &mut fixture.setup;
+        setup.set(
+            "key.converter",
+            "org.apache.kafka.connect.storage.StringConverter",
+        );
+        setup
+            .run_command("check", &[])
+            .assert_exit(0, &["ByteArrayConverter"]);
+        setup.spawn().wait_for_log("ByteArrayConverter").await;
+    }
+}

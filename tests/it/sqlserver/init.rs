@@ -200,3 +200,36 @@ async fn nothing_is_inferred_from_masked_values() {
     let question = "outboxd.poll.on.delivered could not be inferred";
     assert!(output.stderr.contains(question), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_claim_with_binary_key_is_sent_after_init() {
+    let mock = MockSqlServer::start(Vec::new());
+    mock.run(
+        "CREATE TABLE OutboxEvents (Id int IDENTITY PRIMARY KEY, MessageKey varbinary(20) NULL, \
+         Payload nvarchar(max) NOT NULL, Status varchar(20) NOT NULL DEFAULT 'New', UpdatedAt datetimeoffset NOT NULL)",
+    );
+    for (status, age) in [("Sent", 60), ("Processing", 0), ("Processing", 60)] {
+        mock.run(&format!(
+            "INSERT INTO OutboxEvents (MessageKey, Payload, Status, UpdatedAt) \
+             VALUES (0x6B31, '{status} {age}', '{status}', DATEADD(minute, -{age}, SYSDATETIMEOFFSET()))"
+        ));
+    }
+    let (output, setup) = init(&mock, &[]);
+    output.assert_exit(0, &["pending          1", "not yet due      1"]);
+    let mut outboxd = setup.spawn();
+    eventually("the row is marked", async || {
+        (mock
+            .run("SELECT Id FROM OutboxEvents WHERE Status = 'Sent'")
+            .len()
+            == 2)
+            .then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0);
+    let record = outboxd.stdout();
+    assert!(
+        record.contains("key=k1 ") && record.ends_with("value=Processing 60\n"),
+        "{record}"
+    );
+    mock.assert_no_unknown_statements();
+}

@@ -18,7 +18,7 @@ use super::role::Role;
 use super::state::State;
 use super::table::Table;
 use super::words::{DELIVERED, FAILED, PENDING, STATUS, WordList, Words};
-use super::{DUE_OPTION, MessageMapping, ON_DELIVERED_OPTION, PENDING_OPTION};
+use super::{DUE_OPTION, MessageMapping, ON_DELIVERED_OPTION, PENDING_OPTION, encoding};
 use crate::cli::init::setting::Setting;
 use crate::cli::init::syntax::Syntax;
 use crate::model::{
@@ -256,7 +256,7 @@ impl<'d> Events<'d> {
         settings.iter_mut().for_each(reword);
         MessageMapping {
             settings,
-            has_binary_payload: false,
+            converters: encoding::text_settings(),
             notes,
         }
     }

@@ -9,6 +9,11 @@ use crate::cli::init::setting::Setting;
 impl State<'_> {
     /// Returns the options for rows that the broker rejects. `pending` is the inferred predicate.
     pub(super) fn failure(&self, pending: Option<&str>) -> Vec<Setting> {
+        if !self.rivals.is_empty() {
+            return vec![Setting::note(
+                "Rejections are not recorded, because the columns for them may be another worker's. A rejected row therefore stays pending and is retried, and later rows with its key wait for it.",
+            )];
+        }
         let table = self.table;
         let errors = table.all(Role::Error);
         let error = errors.min_by_key(|field| !field.words.has("error"));

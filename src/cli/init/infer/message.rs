@@ -190,6 +190,14 @@ impl<'t> Message<'t> {
             .filter(move |field| !taken.contains(&field.index))
     }
 
+    /// Returns the payload column, or each column that may be it.
+    pub(super) fn possible_payloads(&self) -> Vec<&'t Field<'t>> {
+        match self.payload {
+            Some(field) => vec![field],
+            None => self.rest().filter(|it| can_hold_document(it)).collect(),
+        }
+    }
+
     /// Returns a warning if the event id is only a part of the row's key.
     pub(super) fn id_warning(&self) -> Option<String> {
         let key = self.table.identity()?;
@@ -271,7 +279,7 @@ impl<'t> Message<'t> {
         )
     }
 
-    fn key(&self) -> (Setting, &'t Field<'t>) {
+    pub(super) fn key(&self) -> (Setting, &'t Field<'t>) {
         let rows = self.table.rows().len();
         let names_entity = |field: &&Field<'_>| {
             let distinct = field.values().collect::<BTreeSet<_>>().len();
@@ -345,7 +353,7 @@ impl<'t> Message<'t> {
         let mut settings = vec![topic, key];
         let payload = self.payload.map_or("the payload", |field| &field.name);
         if self.payload.is_none() {
-            let columns = self.rest().filter(|field| can_hold_document(field));
+            let columns = self.possible_payloads().into_iter();
             let question = Setting::question(
                 "outboxd.message.value",
                 columns.map(|field| field.name.clone()).collect(),

@@ -21,6 +21,12 @@ struct Condition {
 
 impl State<'_> {
     pub(super) fn pending(&self, clocks: &Clocks) -> Setting {
+        let question = self.ask_for_pending(clocks);
+        question.unwrap_or_else(|| self.own_pending(clocks))
+    }
+
+    /// Returns the option for this worker's columns, regardless of other workers.
+    pub(super) fn own_pending(&self, clocks: &Clocks) -> Setting {
         let table = self.table;
         let summary = "The rows to send.";
         if let Some(framework) = table.framework

@@ -21,9 +21,22 @@ pub(super) struct State<'t> {
     pub(super) others: Vec<Mark<'t>>,
     /// Columns that may be the mark of a table that has no certain one.
     pub(super) suspects: Vec<Mark<'t>>,
+    /// The columns with which other workers may record their own deliveries.
+    pub(super) rivals: Vec<State<'t>>,
 }
 
 impl<'t> State<'t> {
+    pub(super) fn new(table: &'t Table<'t>, status: Option<Status<'t>>) -> Self {
+        Self {
+            table,
+            status,
+            marks: Vec::new(),
+            others: Vec::new(),
+            suspects: Vec::new(),
+            rivals: Vec::new(),
+        }
+    }
+
     pub(super) fn infer(table: &'t Table<'t>) -> Self {
         let marks_with = |role| table.all(role).map(|field| Mark::new(table, field));
         let mut named: Vec<_> = marks_with(Role::Mark).collect();
@@ -45,19 +58,20 @@ impl<'t> State<'t> {
             .copied()
             .chain(weak.clone())
             .find(|mark| mark.count_set(&rows) > 0);
-        let status = Status::infer(table, in_use.or(named.first().copied()).as_ref());
+        let mut statuses =
+            Status::infer(table, in_use.or(named.first().copied()).as_ref()).into_iter();
         let unnamed = table.all(Role::Unknown);
         let unnamed = unnamed.filter(|field| {
             field.kind == ColumnKind::Boolean || field.is_time() && field.is_nullable
         });
         let unnamed = unnamed.map(|field| Mark::new(table, field));
-        let mut state = Self {
-            table,
-            status,
-            marks: Vec::new(),
-            others: Vec::new(),
-            suspects: Vec::new(),
-        };
+        let mut state = Self::new(table, statuses.next());
+        let rivals = statuses.filter(|it| {
+            !it.is_doubtful() && (it.has(Meaning::Pending) || it.has(Meaning::Delivered))
+        });
+        state
+            .rivals
+            .extend(rivals.map(|status| Self::new(table, Some(status))));
         if state.status.is_none() {
             let mut possible = weak.clone().chain(marks_with(Role::Deleted));
             let proven = || possible.clone().find(Mark::follows_age);
@@ -108,15 +122,20 @@ impl<'t> State<'t> {
                 set == all && mark.count_set(&unmarked) == 0 && (is_named || !unmarked.is_empty())
             }
         };
-        if is_set {
+        let is_in_use = is_set || is_named && !mark.is_set_by_default();
+        if is_in_use && !self.is_same_worker(&mark) {
+            self.add_to_rival(mark);
+        } else if is_set {
             self.marks.push(mark);
         } else if is_named {
             self.others.push(mark);
         }
     }
 
+    /// Returns whether the column is a flag or time of any worker.
     pub(super) fn is_mark(&self, column: usize) -> bool {
         self.marks.iter().any(|mark| mark.field.index == column)
+            || self.rivals.iter().any(|rival| rival.is_mark(column))
     }
 
     /// Returns whether any column records delivery, or may do so.
@@ -165,13 +184,14 @@ impl<'t> State<'t> {
 
     /// Returns the options that mark a row and that recognise a marked one.
     pub(super) fn mark_settings(&self, clocks: &Clocks) -> Vec<Setting> {
-        let on_delivered = self.on_delivered(clocks);
+        let question = self.ask_for_mark(clocks);
+        let on_delivered = question.unwrap_or_else(|| self.on_delivered(clocks));
         // Otherwise, the predicate is derived from the user's answer.
         let delivered = on_delivered.value.as_ref().and_then(|_| self.delivered());
         [on_delivered].into_iter().chain(delivered).collect()
     }
 
-    fn on_delivered(&self, clocks: &Clocks) -> Setting {
+    pub(super) fn on_delivered(&self, clocks: &Clocks) -> Setting {
         let render = |status: Option<&String>, marks: &[Mark<'_>]| {
             clocks.render_record(|clock| {
                 let marks = marks.iter().map(|mark| mark.assignment(clock));

@@ -1,5 +1,6 @@
 //! Infers what each value of a status column means.
 
+mod claims;
 mod evidence;
 mod meaning;
 
@@ -33,8 +34,9 @@ pub(super) struct Doubt {
 }
 
 impl<'t> Status<'t> {
-    /// Finds and interprets the status column. `mark` is the table's best flag or time.
-    pub(super) fn infer(table: &'t Table<'t>, mark: Option<&Mark<'t>>) -> Option<Self> {
+    /// Finds and interprets the status columns, the most likely first. `mark` is the table's best
+    /// flag or time.
+    pub(super) fn infer(table: &'t Table<'t>, mark: Option<&Mark<'t>>) -> Vec<Self> {
         let read = |field| Self::read(table, field);
         let own = table.all(Role::Status).map(read);
         // Under any other name, the values themselves must describe delivery.
@@ -49,16 +51,19 @@ impl<'t> Status<'t> {
         let candidates = own
             .chain(others)
             .filter(|status| !status.is_independent_of(mark));
-        let mut status = candidates.min_by_key(|status| !status.has(Meaning::Pending))?;
+        let mut statuses: Vec<_> = candidates.collect();
+        statuses.sort_by_key(|status| !status.has(Meaning::Pending));
         if table
             .framework
             .is_none_or(|framework| framework.statuses.is_empty())
         {
-            status.apply_mark(mark);
-            status.apply_definitions(mark);
-            status.apply_retries();
+            for status in &mut statuses {
+                status.apply_mark(mark);
+                status.apply_definitions(mark);
+                status.apply_retries();
+            }
         }
-        Some(status)
+        statuses
     }
 
     fn read(table: &'t Table<'t>, field: &'t Field<'t>) -> Self {
@@ -133,6 +138,12 @@ impl<'t> Status<'t> {
         self.with(meaning).next().is_some()
     }
 
+    /// Returns the words of each value that means delivered.
+    pub(super) fn delivered_words(&self) -> impl Iterator<Item = Words> {
+        let values = self.with(Meaning::Delivered);
+        values.filter_map(|value| value.text.as_deref().map(Words::of))
+    }
+
     pub(super) fn rows(&self, meaning: Meaning) -> Vec<&'t SampledRow> {
         self.with(meaning)
             .flat_map(|value| value.rows.iter().copied())
@@ -147,7 +158,7 @@ impl<'t> Status<'t> {
     }
 
     /// Returns the condition for rows with one of these values.
-    fn condition<'v>(&self, values: impl Iterator<Item = &'v Value<'v>>) -> Option<String> {
+    fn condition<'v>(&'v self, values: impl Iterator<Item = &'v Value<'t>>) -> Option<String> {
         let column = &self.field.sql;
         let (nulls, values): (Vec<_>, Vec<_>) = values.partition(|value| value.text.is_none());
         let constants: Vec<String> = values.iter().map(|value| self.constant(value)).collect();
@@ -167,7 +178,7 @@ impl<'t> Status<'t> {
     }
 
     pub(super) fn pending_sql(&self) -> Option<String> {
-        self.condition(self.pending_values())
+        self.condition_with_claims(self.pending_values())
             .filter(|_| self.has(Meaning::Pending))
     }
 
@@ -207,10 +218,10 @@ impl<'t> Status<'t> {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
-        let each = |values: &[&Value<'_>]| {
+        let each = |values: &[&Value<'t>]| {
             let conditions = values
                 .iter()
-                .map(|value| self.condition([*value].into_iter()));
+                .map(|value| self.condition_with_claims([*value].into_iter()));
             conditions.flatten().collect::<Vec<_>>()
         };
         let pending: Vec<_> = self.with(Meaning::Pending).collect();
@@ -248,13 +259,20 @@ impl<'t> Status<'t> {
             |value: &Value<'_>| self.field.kind == ColumnKind::Integer && value.text.is_some();
         let unclear = self.values.iter().filter(|value| match value.meaning {
             Meaning::Failed => self.may_be_retried(value),
-            Meaning::Unknown if is_code(value) => self.may_be_retried(value),
+            Meaning::Unknown if is_code(value) => {
+                self.may_be_retried(value)
+                    || self.has(Meaning::Delivered) && self.may_be_claimed(value)
+            }
             Meaning::Unknown => !value.rows.is_empty() && self.has(Meaning::Delivered),
             _ => false,
         });
         let unclear: Vec<_> = unclear.collect();
-        let wider = self.condition(self.pending_values().chain(unclear.iter().copied()));
-        (!unclear.is_empty()).then(|| Doubt {
+        if unclear.is_empty() {
+            return self.doubt_about_claims();
+        }
+        let wider =
+            self.condition_with_claims(self.pending_values().chain(unclear.iter().copied()));
+        Some(Doubt {
             reason: format!("Your worker may also send rows with {}.", list(&unclear)),
             choices: self.pending_sql().into_iter().chain(wider).collect(),
         })
@@ -286,7 +304,7 @@ impl<'t> Status<'t> {
             let meaning = match value.meaning {
                 Meaning::Pending | Meaning::Retry => "pending",
                 Meaning::Delivered => "delivered",
-                Meaning::InProgress => "in progress, ignored",
+                Meaning::InProgress => "claimed, and pending once the claim has expired",
                 Meaning::Unknown => "meaning unknown",
                 Meaning::Failed | Meaning::Exhausted | Meaning::Withdrawn => "ignored",
             };
@@ -305,6 +323,7 @@ impl<'t> Status<'t> {
         [summary]
             .into_iter()
             .chain(self.evidence.iter().cloned())
+            .chain(self.describe_unseen_claims())
             .collect()
     }
 }

@@ -1,9 +1,12 @@
 //! Tests of the inference on tables that are described in one line.
 
+mod claims;
+mod workers;
+
 use super::{Disposal, Table};
 use crate::cli::init::dialect::Dialect;
 use crate::cli::init::setting::Setting;
-use crate::model::TableName;
+use crate::model::{ColumnType, TableName, TypeOid};
 use crate::source::table::survey::{ColumnKind, ServerClock, SurveyColumn, TableSurvey};
 
 /// 2026-01-01 12:00:00 UTC.
@@ -25,8 +28,21 @@ fn survey(columns: &str, rows: &str) -> TableSurvey {
                 "tz" => ColumnKind::Instant,
                 "ts" => ColumnKind::LocalTime,
                 "json" => ColumnKind::Json,
+                "bytea" => ColumnKind::Binary,
+                "numeric" => ColumnKind::Integer,
+                "varbit" | "point" => ColumnKind::Other,
                 _ => ColumnKind::Text,
             },
+            column_type: ColumnType::from_oid(
+                match kind {
+                    "bytea" => TypeOid::BYTEA,
+                    "numeric" => TypeOid::NUMERIC,
+                    "varbit" => TypeOid::VARBIT,
+                    "point" => TypeOid::POINT,
+                    _ => TypeOid::TEXT,
+                },
+                -1,
+            ),
             is_nullable: parts[1].ends_with('?'),
             is_auto_increment: kind == "serial",
             is_computed: false,
@@ -76,9 +92,11 @@ fn survey(columns: &str, rows: &str) -> TableSurvey {
 fn option(survey: &TableSurvey, dialect: Dialect, name: &str) -> String {
     let table = Table::new(survey, dialect);
     let mut settings = table.poll_settings(Disposal::Mark);
-    settings.extend(table.message_mapping("db").unwrap().settings);
+    let message = table.message_mapping("db").unwrap();
+    settings.extend(message.settings.into_iter().chain(message.converters));
     let is_named = |setting: &Setting| {
         [
+            "",
             "outboxd.poll.",
             "outboxd.message.",
             "outboxd.tracing.",
@@ -133,7 +151,6 @@ fn flags_and_times_are_recognised_in_any_form() {
         sent_at int 0 / 1767268000; 0 / sent_at <= 0 / sent_at = floor(extract(epoch FROM now()))::bigint
         publish_date tz? / @10; - / publish_date IS NULL / publish_date = now()
         acked_at tz?, sent_at tz? / @10 @10; - - / sent_at IS NULL / sent_at = now()
-        processed_at tz?, published_at tz? / @10 @10; - @11; - - / published_at IS NULL / published_at = now()
         sent_at tz?, success bool false / @10 t; - f / sent_at IS NULL AND success = false / sent_at = now(), success = true
         sent bool, sent_at tz? / t -; f - / sent = false / sent = true
         sent bool, sent_at tz? / t @10; t @10; f @10; f - / sent = false / sent = true, sent_at = now()
@@ -155,7 +172,6 @@ fn doubtful_flags_and_times_are_questions() {
         sent bool, sent_at tz? / f @10; f @10; f - / ? / sent = true, sent_at = now()
         sent_at tz?, attempts int / @10 0; - 5; - 0 / ? / sent_at = now()
         sent_at int? / / sent_at IS NULL / ?
-        processed_at tz?, published_at tz? / / published_at IS NULL / ?
         publish_at tz? / / ? / ?
         verzonden bool / t; f / ? / ?
         sent_at tz?, error text? / - timeout; - - / ? / sent_at = now()
@@ -166,7 +182,7 @@ fn doubtful_flags_and_times_are_questions() {
 #[test]
 fn status_values_are_read_from_names_definitions_and_rows() {
     assert_options(STATE, "
-        status text / SENT; sent; SENT; new; NEW; IN_PROGRESS / status IN ('NEW', 'new') / status = 'SENT'
+        status text / SENT; sent; SENT; new; NEW / status IN ('NEW', 'new') / status = 'SENT'
         state NotPublished|Published|PublishedFailed / / state = 'NotPublished' / state = 'Published'
         status text 'READY' / DONE; RETRY; DEAD / status IN ('READY', 'RETRY') / status = 'DONE'
         status text? / SENT; - / status IS NULL / status = 'SENT'
@@ -174,13 +190,12 @@ fn status_values_are_read_from_names_definitions_and_rows() {
         status text 'PUBLISHED' / PUBLISHED; COMPLETED / status = 'PUBLISHED' / status = 'COMPLETED'
         status text 'P', sent_at tz? / E @10; P - / status = 'P' / status = 'E', sent_at = now()
         status int, sent_at tz?, error text? / 1 @10 -; 2 @10 x; 0 - - / status = 0 / status = 1, sent_at = now()
-        mail_status text, sent_at tz? / SENT @10; PENDING - / mail_status = 'PENDING' / mail_status = 'SENT', sent_at = now()
+        mail_status text, mail_sent_at tz? / SENT @10; PENDING - / mail_status = 'PENDING' / mail_status = 'SENT', mail_sent_at = now()
         status int 1 / 2; 2; 1 / status = 1 / status = 2
         saga_status text, outbox_status text / STARTED COMPLETED; FAILED STARTED / outbox_status = 'STARTED' / outbox_status = 'COMPLETED'
         status text, retries int / sent 0; failed 2; dead 5; new 0 / status IN ('new', 'failed') / status = 'sent'
         status text, retries int / sent 0; failed 5; new 0 / status = 'new' / status = 'sent'
         status text, sent bool / PAID t; PAID f; CREATED t; CREATED f / sent = false / sent = true
-        status text, verzonden_op tz?, updated_at tz? / SENT @10 @10; NEW - - / status = 'NEW' / status = 'SENT', verzonden_op = now()
     ");
 }
 
@@ -248,7 +263,6 @@ fn due_times_and_leases_delay_rows() {
         sent bool, send_at tz? / f @20 / (send_at IS NULL OR send_at <= now())
         sent bool, lease_expires_at tz, locked_by text? / / lease_expires_at <= now()
         sent bool, claimed_at tz? / / (claimed_at IS NULL OR claimed_at <= now() - interval '5 minutes')
-        sent bool, locked_by text? / / locked_by IS NULL
         sent bool, last_retry_at tz?, expires_at tz?, updated_at tz / /
         sent bool, retry_at int? / / ?
     ");
@@ -327,6 +341,30 @@ fn key_is_a_column_that_names_an_entity() {
 }
 
 #[test]
+fn converters_send_the_content_of_every_type() {
+    assert_options(
+        &["key.converter", "decimal.handling.mode"],
+        "
+        key text, amount numeric / / org.apache.kafka.connect.storage.StringConverter /
+        key bytea / / org.apache.kafka.connect.converters.ByteArrayConverter /
+        event_id bytea / / org.apache.kafka.connect.converters.ByteArrayConverter /
+        partition_key varbit / / org.apache.kafka.connect.converters.ByteArrayConverter /
+        aggregate_id numeric / / org.apache.kafka.connect.storage.StringConverter / string
+        key text, tenant_id numeric / / org.apache.kafka.connect.storage.StringConverter / string
+        key point / / ? /
+    ",
+    );
+}
+
+#[test]
+fn value_converter_fits_every_possible_payload() {
+    let mut survey = survey("art text, inhalt bytea, anhang bytea", "");
+    survey.columns[1].name = "headers".to_owned();
+    let options = ["value", "value.converter"].map(|name| option(&survey, Dialect::Postgres, name));
+    assert_eq!(options, ["?", "io.debezium.converters.BinaryDataConverter"]);
+}
+
+#[test]
 fn topic_and_headers_follow_names_and_values() {
     assert_options(&["topic", "headers", "fields.additional.placement"], "
         kafka_topic text, headers text / orders {} / {kafka_topic} / headers /
@@ -385,7 +423,7 @@ fn sql_server_gets_its_own_dialect() {
     assert_eq!(
         options,
         [
-            "[Status] = 'New' AND [IsSent] = 0",
+            "([Status] = 'New' OR NOT ([Status] = N'Envoyé') AND [LockedAt] IS NOT NULL) AND [IsSent] = 0",
             "[Status] = N'Envoyé', [IsSent] = 1, [SentOnUtc] = SYSUTCDATETIME()",
             "([LockedAt] IS NULL OR [LockedAt] <= DATEADD(minute, -5, SYSDATETIMEOFFSET()))",
         ]

@@ -110,6 +110,12 @@ impl Words {
         self.0.iter().any(|word| contains(list, word))
     }
 
+    /// Returns the first word that is in the list.
+    pub(super) fn find(&self, list: WordList) -> Option<&str> {
+        let mut words = self.0.iter().map(String::as_str);
+        words.find(|word| contains(list, word))
+    }
+
     pub(super) fn starts_with(&self, list: WordList) -> bool {
         self.0.first().is_some_and(|word| contains(list, word))
     }

@@ -3,12 +3,11 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::Config;
-use crate::convert::{BinaryMode, Converter};
-use crate::model::{Finding, Relation, TableName, TypeOid, advice, sql};
+use crate::model::{Finding, Relation, TableName, advice, sql};
 use crate::relay::event::translation;
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
-use crate::router::{self, MessageOptions, MissingColumn, Place};
+use crate::router::{self, MessageOptions, MissingColumn};
 use crate::source::postgres::{
     OtherTable, OutboxFacts, Partition, Storage, StreamFacts, TableKind, UnmatchedEntry, quoted,
 };
@@ -228,11 +227,11 @@ fn check_columns(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
     let translator = EventTranslator::new(translation::rules(config, &[]));
     // This error is not caused by the table, and `run` reports it separately.
     let Ok(translator) = translator else {
-        return check_bytea_columns(&relation, config);
+        return Vec::new();
     };
     let problems = translator.problems(&relation, &outbox.facts);
     if problems.is_empty() {
-        let mut findings = check_bytea_columns(&relation, config);
+        let mut findings = translator.check_placeholders(&relation, &outbox.facts);
         let columns = translator.differing_defaults(&relation, &outbox.facts);
         findings.extend(columns.iter().map(|name| default_finding(&relation, name)));
         findings.extend(translator.check_message_ids(&relation));
@@ -265,38 +264,6 @@ fn default_finding(relation: &Relation, column: &str) -> Finding {
             "if consumers or partitioning depend on the exact bytes, drop the default before taking over from Debezium",
         ),
     )
-}
-
-/// Warns about bytea columns passed to StringConverter, which loses their content, as in Debezium.
-fn check_bytea_columns(relation: &Relation, config: &Config) -> Vec<Finding> {
-    let router = config.router.with_detected_columns(relation);
-    let converters = &config.convert;
-    let headers = router.placements.iter();
-    let headers = headers.filter(|placement| placement.place == Place::Header);
-    let headers = headers.map(|placement| (&converters.header, placement.column.as_str()));
-    let parts = [
-        (&converters.key, router.key_column.as_str()),
-        (&converters.value, router.payload_column.as_str()),
-        (&converters.header, router.id_column.as_str()),
-    ];
-    let loses_content = |(converter, name): &(&Converter, &str)| {
-        let mut relation_columns = relation.columns.iter();
-        let column = relation_columns.find(|column| column.name == *name);
-        **converter == Converter::String
-            && converters.modes.binary == BinaryMode::Bytes
-            && column.is_some_and(|column| column.type_oid == TypeOid::BYTEA)
-    };
-    let lossy_columns = parts.into_iter().chain(headers).filter(loses_content);
-    lossy_columns.map(|(_, name)| {
-        Finding::warning(
-            format!(
-                "Column '{name}' of table {} has type bytea, so StringConverter will send a Java object name instead of the column's content, as in Debezium.",
-                relation.table
-            ),
-            advice("use ByteArrayConverter, or set binary.handling.mode=base64"),
-        )
-    })
-    .collect()
 }
 
 /// Lists the columns that every event is built from, each with the option that specifies it.
@@ -383,7 +350,7 @@ fn check_primary_key(outbox: &OutboxFacts, config: &Config) -> Option<Finding> {
 mod tests {
     use super::super::samples;
     use super::*;
-    use crate::model::{Severity, TableName};
+    use crate::model::{Severity, TableName, TypeOid};
 
     fn findings_with(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {
         let mut facts = samples::facts();

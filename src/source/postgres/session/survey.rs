@@ -7,7 +7,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio_postgres::SimpleQueryRow;
 use tokio_postgres::error::SqlState;
 
-use crate::model::{ColumnType, Relation};
+use crate::model::{ColumnType, Relation, TableName};
 use crate::source::DatabaseError;
 use crate::source::postgres::database::format_sql_target;
 use crate::source::postgres::{Database, SourceError, quoted};
@@ -80,6 +80,7 @@ impl Surveyor for Database {
             Some(SurveyColumn {
                 name,
                 kind,
+                column_type: facts.column_type.clone(),
                 is_nullable: !facts.not_null,
                 is_auto_increment: has_sequence || row.get(3),
                 is_computed: row.get(4),
@@ -122,7 +123,7 @@ impl Surveyor for Database {
         let sql = sample_sql(table, columns, "");
         let mut rows = self.query_text_rows(SAMPLING, &sql).await?;
         if rows.len() == SAMPLE_ROWS {
-            for clause in self.last_pages(table).await? {
+            for clause in self.last_pages(&table.table).await? {
                 let sql = sample_sql(table, columns, &clause);
                 rows.extend(self.query_text_rows(SAMPLING, &sql).await?);
             }
@@ -154,13 +155,25 @@ impl Surveyor for Database {
         let rows = self.search(&sql).await?;
         Ok(rows.and_then(|rows| rows.first()?.get(0)?.parse().ok()))
     }
+
+    async fn holds_large_objects(
+        &self,
+        table: &TableSurvey,
+        column: &str,
+    ) -> Result<Option<bool>, DatabaseError> {
+        if !self.has_large_objects().await? {
+            return Ok(Some(false));
+        }
+        let search = self.refers_to_large_objects(&table.table, table.is_partitioned, column);
+        Ok(search.await?)
+    }
 }
 
 impl Database {
     /// Returns clauses that select the last rows of the table, or of its three newest partitions
     /// that have any.
-    async fn last_pages(&self, table: &TableSurvey) -> Result<Vec<String>, SourceError> {
-        let name = escape_literal(&quoted(&table.table));
+    pub(super) async fn last_pages(&self, table: &TableName) -> Result<Vec<String>, SourceError> {
+        let name = escape_literal(&quoted(table));
         let sql = format!(
             "SELECT oid, pg_catalog.pg_relation_size(oid) / pg_catalog.current_setting('block_size')::bigint
              FROM (SELECT relid::oid FROM pg_catalog.pg_partition_tree({name}) UNION SELECT {name}::regclass::oid) AS parts (oid)
@@ -178,7 +191,10 @@ impl Database {
     }
 
     /// Runs a query that may scan the table. Returns `None` if it times out.
-    async fn search(&self, query: &str) -> Result<Option<Vec<SimpleQueryRow>>, SourceError> {
+    pub(super) async fn search(
+        &self,
+        query: &str,
+    ) -> Result<Option<Vec<SimpleQueryRow>>, SourceError> {
         // Parallel workers would multiply the load, and polling evaluates predicates in UTC.
         let sql = format!(
             "SET TRANSACTION READ ONLY; SET LOCAL statement_timeout = {}; SET LOCAL max_parallel_workers_per_gather = 0;

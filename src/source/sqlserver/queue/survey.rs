@@ -10,7 +10,7 @@ use super::columns::{CatalogColumn, all_columns, table_columns};
 use super::conditions::{READ_HINTS, bracketed, quoted};
 use super::indexes::unique_keys;
 use super::restrictions::{Restrictions, TableUse};
-use crate::model::{Column, Relation, RelationId};
+use crate::model::{Column, ColumnType, Relation, RelationId};
 use crate::source::DatabaseError;
 use crate::source::sqlserver::{Session, SqlServerError, row_to_text};
 use crate::source::table::survey::{
@@ -51,6 +51,10 @@ impl Surveyor for Database {
                 let default = column.default.as_deref().unwrap_or_default();
                 SurveyColumn {
                     kind: column_kind(&column),
+                    column_type: ColumnType::from_oid(
+                        column.column.type_oid,
+                        column.column.type_modifier,
+                    ),
                     is_nullable: column.is_nullable,
                     is_auto_increment: column.is_identity
                         || default.to_uppercase().contains("NEXT VALUE FOR"),

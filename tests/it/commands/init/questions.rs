@@ -6,7 +6,7 @@ use crate::support::eventually;
 use crate::support::outboxd::CommandOutput;
 use crate::support::services::Services;
 
-async fn database_with(sql: &str) -> TestDatabase {
+pub(super) async fn database_with(sql: &str) -> TestDatabase {
     let database = TestDatabase::empty(Services::shared()).await;
     database.execute(sql).await;
     database
@@ -24,7 +24,7 @@ fn assert_lines(user: &NewUser<'_>, lines: &[&str]) {
 }
 
 /// Runs outboxd until the query returns true, and returns the records.
-async fn run_until(user: &NewUser<'_>, query: &str) -> String {
+pub(super) async fn run_until(user: &NewUser<'_>, query: &str) -> String {
     let mut outboxd = user.printing_setup().spawn();
     let query = format!("SELECT ({query})::text");
     eventually(&query, async || {

@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use crate::cli::init::infer::table::units_per_second;
 use crate::cli::init::infer::words::{TIME, WordList, Words};
 use crate::cli::init::syntax::Syntax;
-use crate::model::{PropertyPath, TableName};
+use crate::model::{ColumnType, PropertyPath, TableName, TypeOid};
 use crate::source::cosmos::{SYSTEM_PROPERTIES, insertion_number, normalise_timestamp};
 use crate::source::table::survey::{
     ColumnKind, SAMPLE_VALUE_LENGTH, ServerClock, SurveyColumn, TableSurvey,
@@ -109,6 +109,7 @@ pub(super) fn survey(documents: &[Value], paths: &[PropertyPath], name: &TableNa
     let new_column = |name: &str, kind| SurveyColumn {
         name: name.to_owned(),
         kind,
+        column_type: ColumnType::from_oid(TypeOid::TEXT, -1),
         is_nullable: false,
         is_auto_increment: false,
         is_computed: false,

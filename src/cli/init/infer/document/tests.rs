@@ -128,6 +128,22 @@ fn unknown_codes_are_questions() {
 }
 
 #[test]
+fn expired_claims_are_pending_and_two_marks_are_questions() {
+    assert_inferred(
+        json!([{"status": "SENT", "updatedAt": T1}, {"status": "NEW", "updatedAt": T1}, {"status": "SENDING", "updatedAt": T2}]),
+        &[("pending", "c.status IN ('NEW', 'SENDING')")],
+    );
+    assert_inferred(
+        json!([{"status": "SENT"}, {"status": "NEW", "lockedUntil": T1}]),
+        &[("on.delivered", "c.status = 'SENT'")],
+    );
+    assert_inferred(
+        json!([{"sentAt": T1, "kafkaSentAt": T1}, {"sentAt": null, "kafkaSentAt": null}]),
+        &[("pending", "?"), ("on.delivered", "?")],
+    );
+}
+
+#[test]
 fn times_keep_their_form() {
     assert_inferred(
         json!([{"status": "SENT", "processedAt": T2, "createdAt": T1, "nextAttemptAt": null},

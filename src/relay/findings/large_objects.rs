@@ -1,0 +1,49 @@
+//! Searches the rows of PostgreSQL outboxes for payloads that are the numbers of large objects.
+
+use std::fmt::Display;
+
+use crate::config::Config;
+use crate::model::{Finding, advice};
+use crate::relay::error::RelayError;
+use crate::relay::event::translation::translator;
+use crate::source::postgres::{Backend, Database};
+
+/// Returns a warning for each outbox with such rows. A column of type `oid` needs no search, and is
+/// reported with the table's other columns.
+pub(crate) async fn check_large_objects(config: &Config) -> Vec<Finding> {
+    let result = search_outboxes(config).await;
+    result.unwrap_or_else(|error| vec![unknown("the outbox tables", &error)])
+}
+
+async fn search_outboxes(config: &Config) -> Result<Vec<Finding>, RelayError> {
+    let database = Database::connect_with(&config.source, Backend::Any).await?;
+    let mut findings = Vec::new();
+    if !database.has_large_objects().await? {
+        return Ok(findings);
+    }
+    let translator = translator(config, "")?;
+    for outbox in database.polled_tables(&config.source, None).await?.tables {
+        let column = translator.large_object_column(&outbox.relation(), &outbox.facts);
+        let Some(column) = column.filter(|column| !column.is_certain()) else {
+            continue;
+        };
+        let (name, is_partitioned) = (&outbox.table.name, outbox.table.partitioned);
+        let subject = format!("table {name}");
+        let search = database.refers_to_large_objects(name, is_partitioned, &column.name);
+        findings.extend(match search.await {
+            Ok(Some(is_found)) => is_found.then(|| column.finding()),
+            Ok(None) => Some(unknown(&subject, &"the search timed out")),
+            Err(error) => Some(unknown(&subject, &error)),
+        });
+    }
+    Ok(findings)
+}
+
+fn unknown(subject: &str, cause: &dyn Display) -> Finding {
+    Finding::warning(
+        format!(
+            "It is unknown whether payloads in {subject} are the numbers of large objects: {cause}."
+        ),
+        advice("fix the cause, and run outboxd check again"),
+    )
+}

@@ -1,0 +1,93 @@
+//! Tests for the warnings about placeholders.
+
+use super::*;
+
+/// Returns the warnings for a table whose column `raw` has this type.
+fn warnings(config: TranslatorConfig<'_>, type_oid: TypeOid) -> String {
+    let mut relation = relation();
+    relation.columns[3].type_oid = type_oid;
+    let translator = EventTranslator::new(config).unwrap();
+    let findings = translator.check_placeholders(&relation, &TableFacts::default());
+    findings.iter().map(ToString::to_string).collect()
+}
+
+fn with_strings([key, value, placement]: [&str; 3]) -> TranslatorConfig<'static> {
+    let mut config = config(["t", key, value, ""]);
+    config.router.placements = parse_placements(placement).unwrap();
+    let converters = &mut config.converters;
+    (converters.key, converters.value, converters.header) =
+        (Converter::String, Converter::String, Converter::String);
+    config
+}
+
+#[test]
+fn each_part_with_a_placeholder_gets_its_own_fix() {
+    let (key, value) = (
+        ["raw", "content", "kind:header"],
+        ["id", "raw", "kind:header"],
+    );
+    for (parts, type_oid, fix) in [
+        (
+            key,
+            TypeOid::BYTEA,
+            "key.converter=org.apache.kafka.connect.converters.ByteArray",
+        ),
+        (key, TypeOid::NUMERIC, "decimal.handling.mode=string"),
+        (
+            value,
+            TypeOid::VARBIT,
+            "value.converter=org.apache.kafka.connect.converters.ByteArray",
+        ),
+        (value, TypeOid::POINT, "JsonConverter"),
+        (value, TypeOid::OID, "USING lo_get"),
+        (
+            ["id", "content", "raw:header"],
+            TypeOid::BYTEA,
+            "SimpleHeaderConverter",
+        ),
+        (
+            ["id", "content", "kind:envelope"],
+            TypeOid::TEXT,
+            "JsonConverter",
+        ),
+    ] {
+        let warnings = warnings(with_strings(parts), type_oid);
+        assert!(warnings.contains(fix), "{parts:?}: {warnings}");
+    }
+    let mut expanding = with_strings(["id", "content", "kind:header"]);
+    expanding.expansion = Some(Expansion::default());
+    assert!(warnings(expanding, TypeOid::TEXT).contains("Struct{...}"));
+}
+
+#[test]
+fn unused_columns_and_raw_bytes_are_not_reported() {
+    let unused = with_strings(["none", "content", "kind:header"]);
+    assert_eq!(warnings(unused, TypeOid::BYTEA), "");
+    assert_eq!(
+        warnings(config(["t", "raw", "raw", ""]), TypeOid::BYTEA),
+        ""
+    );
+}
+
+#[test]
+fn only_a_first_number_in_the_range_of_large_objects_is_reported() {
+    for (payloads, expected) in [
+        (["{}", "17689", "17690"], [false, true, false]),
+        (["1", "17689", "17690"], [false; 3]),
+        (["4294967296", "17689.5", "a"], [false; 3]),
+    ] {
+        let mut translator = EventTranslator::new(config(["t", "id", "content", ""])).unwrap();
+        translator.expect_large_objects();
+        translator
+            .register_relation(&relation(), &TableFacts::default())
+            .unwrap();
+        let Some(StreamTable::Outbox(table)) = translator.tables.get_mut(&RelationId(1)) else {
+            panic!("the table is not an outbox");
+        };
+        let reported = payloads.map(|payload| {
+            let row = Row::new([Value::Null, Value::Null, Value::Text(payload.as_bytes())]);
+            table.watch_payload(&row).is_some()
+        });
+        assert_eq!(reported, expected, "{payloads:?}");
+    }
+}

@@ -1,0 +1,113 @@
+//! `init` writes no file that sends a placeholder, and `check` and `run` warn about other files.
+
+use super::NewUser;
+use super::questions::{database_with, run_until};
+use crate::support::eventually;
+use crate::support::outboxd::{Outboxd, Setup};
+
+const IS_DELIVERED: &str = "SELECT bool_and(sent_at IS NOT NULL) FROM outbox";
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+
+async fn wait_for_record(outboxd: &Outboxd, text: &str) {
+    eventually(text, async || outboxd.stdout().contains(text).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binary_and_numeric_keys_are_sent_as_their_content() {
+    for (key_type, key) in [
+        ("bytea", "order-1"),
+        ("raw_key", "order-1"),
+        ("numeric", "12"),
+    ] {
+        let database = database_with(&format!(
+            "CREATE DOMAIN raw_key AS bytea;
+             CREATE TABLE outbox (id numeric PRIMARY KEY, key {key_type}, payload bytea, sent_at timestamptz);
+             INSERT INTO outbox VALUES (7, '{key}', 'body')"
+        ))
+        .await;
+        let user = NewUser::new(&database);
+        let init = user.init_with("");
+        assert!(
+            init.code == 0 && !init.stdout.contains("java.nio"),
+            "{init}"
+        );
+        let record = run_until(&user, IS_DELIVERED).await;
+        let parts = [&format!("key={key} "), "id:7", "value=body"];
+        assert!(parts.iter().all(|part| record.contains(part)), "{record}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_objects_are_refused_until_they_are_converted() {
+    // The text column has such a number only in its last row, which the first sample does not reach.
+    for (payload_type, history) in [("oid", "NULL"), ("text", "'{}'")] {
+        let database = database_with(&format!(
+            "CREATE TABLE outbox (id serial PRIMARY KEY, payload {payload_type}, sent_at timestamptz);
+             INSERT INTO outbox (payload, sent_at) SELECT {history}, now() FROM generate_series(1, 1100);
+             INSERT INTO outbox (payload) VALUES (lo_from_bytea(0, 'content'))"
+        ))
+        .await;
+        let user = NewUser::new(&database);
+        let init = user.init_with("");
+        assert!(init.code == 2 && !user.file().exists(), "{init}");
+        let (_, sql) = init.stderr.split_once("rows with: ").expect("a fix");
+        database.execute(sql).await;
+        user.init_with("").assert_exit(0, &[]);
+        let record = run_until(&user, IS_DELIVERED).await;
+        assert!(record.ends_with("value=content\n"), "{record}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_files_keep_their_bytes_with_a_warning() {
+    for (mode, payload_type) in [
+        ("log", "text"),
+        ("poll", "text"),
+        ("log", "oid"),
+        ("poll", "oid"),
+    ] {
+        let database = database_with(&format!(
+            "CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text DEFAULT 'a', type text,
+                 aggregate_id bytea DEFAULT 'order-1', payload {payload_type}, sent_at timestamptz)"
+        ))
+        .await;
+        let mut setup = Setup::new(&database);
+        setup.set("key.converter", STRING_CONVERTER);
+        setup.set("outboxd.sink.type", "stdout");
+        if mode == "poll" {
+            setup.use_polling();
+            setup.set("outboxd.poll.interval.ms", "50");
+        }
+        let mut outboxd = setup.spawn();
+        outboxd.wait_for_ready_status(200).await;
+        database
+            .execute("INSERT INTO outbox (payload) VALUES (lo_from_bytea(17689, 'content'))")
+            .await;
+        wait_for_record(&outboxd, "value=17689").await;
+        assert_eq!(outboxd.stop().await, 0);
+        let key = "key=java.nio.HeapByteBuffer[pos=0 lim=7 cap=7]";
+        assert!(outboxd.stdout().contains(key), "{}", outboxd.stdout());
+        let causes = ["ByteArrayConverter", "large object"];
+        let warnings = outboxd.warnings_and_errors().concat();
+        assert!(
+            causes.iter().all(|it| warnings.contains(it)),
+            "{mode}: {warnings}"
+        );
+        setup.run_command("check", &[]).assert_exit(0, &causes);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numbers_that_name_no_large_object_are_payloads() {
+    let database = database_with(
+        "CREATE TABLE outbox (id serial PRIMARY KEY, payload text, sent_at timestamptz);
+         SELECT lo_create(17690);
+         INSERT INTO outbox (payload) VALUES ('17689'), ('9999999999'), (''), (NULL), ('a')",
+    )
+    .await;
+    let init = NewUser::new(&database).init_with("");
+    assert!(
+        init.code == 0 && !init.stdout.contains("large object"),
+        "{init}"
+    );
+}
