@@ -118,7 +118,7 @@ impl Runbook {
 
     /// Selects the runbook for a connector that is connected but not delivering.
     pub fn select_for_reason(reason: &str) -> &'static str {
-        if reason.contains(Self::TABLE_LOCKED) {
+        if reason.contains(Self::TABLE_LOCKED) || reason.contains("outboxd.poll.pending") {
             return "polling-behind";
         }
         if reason.contains(RegistryOptions::NOUN) {

@@ -5,6 +5,7 @@
 //! - `table` holds the state of one table.
 //! - `unmarked` tracks the rows in flight.
 //! - `blocked` tracks blocked rows and keys.
+//! - `doubts` tracks the rows that a mapping detected by name cannot deliver.
 //! - `backoff` schedules the polls of an idle table, and `upkeep` the checks between them.
 //! - `backlog` judges the undelivered rows for `check` and `status`.
 //! - `retention` deletes old rows.
@@ -14,6 +15,7 @@ mod backlog;
 mod backoff;
 mod blocked;
 mod check;
+mod doubts;
 mod held_topics;
 mod outboxes;
 mod peek;

@@ -30,9 +30,10 @@ pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
 pub(in crate::source) use held::{NullOrder, sorts_up_to};
 pub use interface::{EventPlanner, Inspection, PollSession, PollSource, RequestCharge};
+pub(crate) use mapping::DoubtfulRow;
 pub(in crate::source) use mapping::{
-    ColumnProperties, ColumnZone, ProcessedColumn, ProcessedKind, RowStates, TimeColumn,
-    Transition, ZoneBasis, state_columns,
+    ColumnProperties, ColumnZone, GuardSyntax, ProcessedColumn, ProcessedKind, RowStates,
+    TimeColumn, Transition, ZoneBasis, state_columns,
 };
 pub use mapping::{EventColumns, TableMapping};
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};

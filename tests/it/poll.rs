@@ -23,6 +23,7 @@ mod position_headers;
 mod refused_backlog;
 mod rejections;
 mod same_records;
+mod state_columns;
 mod switch_to_wal;
 mod takeover;
 mod time_zones;

@@ -44,12 +44,13 @@ pub(crate) async fn peek_pending_rows(
                 blocked_keys: blocked_keys.iter().map(String::as_str).collect(),
                 ..ReadRequest::new(fetch_size.rows().min(PAGE_SIZE), &visited_rows)
             };
-            let Batch::Rows { rows, has_more } =
+            let Batch::Rows { mut rows, has_more } =
                 session.read(table, &share, &mut cursor, request).await?
             else {
                 break;
             };
             fetch_size.learn(rows.iter().map(|row| &row.values));
+            let doubtful_row = table.cut_at_doubt(&mut rows);
             for row in &rows {
                 visited_rows.insert(row.id());
                 let event = event_from_row(id, &row.values)?;
@@ -64,7 +65,12 @@ pub(crate) async fn peek_pending_rows(
                     return Ok(());
                 }
             }
-            if !has_more {
+            if let Some(row) = &doubtful_row
+                && visit(Err(row.finding.to_string())).is_break()
+            {
+                return Ok(());
+            }
+            if !has_more || doubtful_row.is_some() {
                 break;
             }
         }

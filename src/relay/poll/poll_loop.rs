@@ -237,6 +237,7 @@ impl PollLoop<'_, '_> {
         for table in self.tables.iter_mut() {
             let measure = async {
                 table.measure_backlog(self.session).await?;
+                table.check_default_mark(self.session).await?;
                 table.check_other_instances(self.session).await
             };
             self.health

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
+use super::doubts::{DefaultMark, StoppedRow};
 use super::retention::Retention;
 use super::retry_scan::SLICE_ROWS;
-use crate::config::PollConfig;
+use crate::config::{Instances, PollConfig};
 use crate::convert;
 use crate::model::{KeySource, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
@@ -45,6 +46,8 @@ pub(super) struct PolledTable {
     last_release: Instant,
     /// The description of another instance that holds rows but has stopped working.
     frozen_instance: Option<String>,
+    stopped_row: StoppedRow,
+    default_mark: DefaultMark,
     retention: Retention,
 }
 
@@ -72,6 +75,11 @@ impl PolledTable {
             has_reached_end: false,
             last_release: now,
             frozen_instance: None,
+            stopped_row: StoppedRow::default(),
+            default_mark: match polling.instances {
+                Instances::Single => DefaultMark::Unexamined,
+                Instances::Keys | Instances::Any => DefaultMark::Trusted,
+            },
             retention: Retention::new(config.common, now),
         }
     }
@@ -85,6 +93,12 @@ impl PolledTable {
         let has_same_rows = self.mapping.has_same_row_ids(&previous.mapping);
         if has_same_rows {
             (self.blocked, self.last_release) = (previous.blocked, previous.last_release);
+            self.stopped_row = previous.stopped_row;
+            // Without the claim, another instance may have marked rows.
+            let is_current = is_same_session || previous.default_mark == DefaultMark::InEffect;
+            if is_current && previous.mapping.has_default_mark() {
+                self.default_mark = previous.default_mark;
+            }
         }
         has_same_rows
     }
@@ -143,7 +157,10 @@ impl PolledTable {
 
     /// Returns why rows are delayed, if an operator must act.
     pub(super) fn problem(&self) -> Option<String> {
-        let problem = self.frozen_instance.clone();
+        let doubt = self.stopped_row.problem();
+        let doubt = doubt.or_else(|| self.default_mark.problem(&self.mapping));
+        let doubt = doubt.filter(|_| !self.share.is_empty());
+        let problem = self.frozen_instance.clone().or(doubt);
         problem.or_else(|| self.blocked.problem(self.mapping.name()))
     }
 
@@ -185,6 +202,8 @@ impl PolledTable {
         }
         let request = ReadRequest {
             limit: match self.blocked.is_retrying() {
+                // The rows after it would be discarded.
+                _ if self.stopped_row.is_reported() => 1,
                 true => limit.min(SLICE_ROWS),
                 false => limit,
             },
@@ -204,15 +223,26 @@ impl PolledTable {
 
     /// Schedules the next read, and returns the rows to send.
     fn on_read(&mut self, batch: Batch) -> Vec<PolledRow> {
-        let Batch::Rows { rows, has_more } = batch else {
+        let Batch::Rows { mut rows, has_more } = batch else {
             self.is_stale = true;
             return Vec::new();
         };
-        self.has_reached_end = !has_more && !self.blocked.is_retrying();
-        self.blocked.on_read(!rows.is_empty(), has_more);
+        let (had_rows, now) = (!rows.is_empty(), Instant::now());
+        if had_rows {
+            self.default_mark = DefaultMark::Trusted;
+        }
         self.fetch_size.learn(rows.iter().map(|row| &row.values));
+        let doubtful_row = self.mapping.cut_at_doubt(&mut rows);
+        let is_stopped = doubtful_row.is_some();
+        if is_stopped {
+            self.on_rows_held();
+        }
+        self.stopped_row.on_read(doubtful_row, now);
+        self.has_reached_end = !has_more && !is_stopped && !self.blocked.is_retrying();
+        self.blocked.on_read(had_rows, has_more || is_stopped);
+        let is_active = had_rows && !self.stopped_row.is_reported();
         self.backoff
-            .on_polled(!rows.is_empty(), has_more, Instant::now());
+            .on_polled(is_active, has_more && !is_stopped, now);
         rows
     }
 
@@ -272,6 +302,17 @@ impl PolledTable {
     ) -> Result<(), RelayError> {
         self.frozen_instance = session.find_frozen_instance(&self.mapping).await?;
         Ok(())
+    }
+
+    /// Checks whether the mark's default keeps new rows from being sent.
+    pub(super) async fn check_default_mark(
+        &mut self,
+        session: &dyn PollSession,
+    ) -> Result<(), RelayError> {
+        match self.share.is_empty() {
+            true => Ok(()),
+            false => self.default_mark.examine(session, &self.mapping).await,
+        }
     }
 
     /// Deletes some expired rows if cleanup is due.

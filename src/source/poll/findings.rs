@@ -5,7 +5,9 @@
 mod mapping;
 mod time_zones;
 
-pub(in crate::source) use mapping::{ineffective_mark, mapping_findings};
+pub(crate) use mapping::default_mark_in_effect;
+pub(super) use mapping::state_advice;
+pub(in crate::source) use mapping::{default_mark_in_doubt, ineffective_mark, mapping_findings};
 pub(in crate::source) use time_zones::{
     ZoneEvidence, check_zone_setting, check_zones, invalid_zone,
 };
@@ -222,18 +224,21 @@ pub(in crate::source) fn latency(
     ))
 }
 
-/// Reports the size of the next rows, for comparison with the broker's limit. A missing privilege
-/// is reported separately.
-pub(in crate::source) async fn row_sizes(
+/// Reports the first of the next rows that stops delivery, or else their size, for comparison with
+/// the broker's limit. A missing privilege is reported separately.
+pub(in crate::source) async fn check_next_rows(
     session: &dyn PollSession,
     table: &TableMapping,
 ) -> Option<Finding> {
     let (share, in_flight) = (Share::unclaimed(table.relation().id), RowSet::default());
     let (mut cursor, request) = (Cursor::forward_only(), ReadRequest::new(50, &in_flight));
-    let Ok(Batch::Rows { rows, .. }) = session.read(table, &share, &mut cursor, request).await
+    let Ok(Batch::Rows { mut rows, .. }) = session.read(table, &share, &mut cursor, request).await
     else {
         return None;
     };
+    if let Some(row) = table.cut_at_doubt(&mut rows) {
+        return Some(row.finding);
+    }
     let largest = rows.iter().map(|row| row.values.size()).max()?;
     Some(Finding::ok(format!(
         "The next pending rows in table {} are up to {} KB each.",

@@ -102,7 +102,8 @@ pub trait PollSession: Send + Sync {
 
     /// Returns the oldest pending rows of the share that are not dead, blocked, held or in flight.
     /// Very recent rows may be left for a later read. If the share locks rows, they stay locked
-    /// until [`unlock_rows`](Self::unlock_rows).
+    /// until [`unlock_rows`](Self::unlock_rows). The caller must pass the rows through
+    /// `TableMapping::cut_at_doubt`.
     async fn read(
         &self,
         table: &TableMapping,
@@ -126,6 +127,12 @@ pub trait PollSession: Send + Sync {
 
     /// Returns the keys of dead rows. A source whose reads already exclude such keys returns none.
     async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>>;
+
+    /// Returns the highest number of a marked row among the newest rows, for a table whose mark has
+    /// a default.
+    async fn newest_marked_row(&self, _table: &TableMapping) -> Result<Option<i64>> {
+        Ok(None)
+    }
 
     /// Deletes or counts the expired rows in the next page of delivered rows.
     async fn purge(

@@ -1,6 +1,7 @@
 //! The mapping of a polled table: its identity, order, row states and event columns.
 
 mod detect;
+mod guards;
 mod keys;
 mod state_columns;
 mod states;
@@ -8,6 +9,8 @@ mod states;
 pub(super) mod tests;
 mod zones;
 
+pub(crate) use guards::DoubtfulRow;
+pub(in crate::source) use guards::GuardSyntax;
 pub(in crate::source) use state_columns::state_columns;
 pub(in crate::source) use states::{RowStates, Transition};
 pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
@@ -15,6 +18,7 @@ pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
 use super::Keep;
 use crate::model::{Column, KeySource, MappingOptions, Predicate, Relation, TableName, TypeOid};
 use crate::source::table::Table;
+use guards::StateGuards;
 use keys::RowKeys;
 use zones::TimeZones;
 
@@ -35,6 +39,9 @@ pub struct TableMapping {
     pub(in crate::source) states: Option<RowStates>,
     pub(in crate::source) due: Option<Predicate>,
     pub(in crate::source) processed: Option<ProcessedColumn>,
+    /// See [`TableMapping::has_default_mark`].
+    pub(in crate::source) has_default_mark: bool,
+    pub(in crate::source) guards: StateGuards,
     pub(in crate::source) created: Option<TimeColumn>,
     /// The column with the time until which a third-party worker has leased the row.
     pub(in crate::source) lease_column: Option<TimeColumn>,
@@ -168,6 +175,8 @@ impl TableMapping {
             states: None,
             due: None,
             processed: None,
+            has_default_mark: false,
+            guards: StateGuards::default(),
             created: None,
             lease_column: None,
             zones: TimeZones::default(),
@@ -189,6 +198,13 @@ impl TableMapping {
     pub(in crate::source) fn set_event_columns(&mut self, events: EventColumns) {
         self.read_only(|column| events.used.contains(&column));
         self.events = events;
+        self.guard_state_columns();
+    }
+
+    /// Returns whether the mark was detected by name and has a default that makes rows look
+    /// delivered. Only an application that overrides the default has pending rows.
+    pub(crate) const fn has_default_mark(&self) -> bool {
+        self.has_default_mark
     }
 
     pub(crate) const fn event_columns(&self) -> &EventColumns {
@@ -336,7 +352,7 @@ impl TableMapping {
 
     /// Returns whether a row can be abandoned or not yet due.
     pub(in crate::source) const fn has_unsendable_rows(&self) -> bool {
-        self.states.is_some() || self.due.is_some()
+        self.states.is_some() || self.due.is_some() || self.has_guards()
     }
 
     /// Returns whether the row states are configured as SQL.

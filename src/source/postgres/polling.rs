@@ -21,7 +21,7 @@ use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::{ErrorClass, Finding, Severity, TableName, advice};
 use crate::source::poll::findings::{
-    check_zone_setting, row_sizes, unmappable_table, unmatched_entries,
+    check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
@@ -274,6 +274,10 @@ impl PollSession for Session {
         Ok(table.dead_keys(&self.database, limit).await?)
     }
 
+    async fn newest_marked_row(&self, table: &TableMapping) -> Result<Option<i64>> {
+        Ok(table.newest_marks(&self.database).await?.last_number)
+    }
+
     async fn purge(
         &self,
         table: &TableMapping,
@@ -394,7 +398,7 @@ impl PollSession for Session {
     }
 
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
-        Ok(Vec::from_iter(row_sizes(self, table).await))
+        Ok(Vec::from_iter(check_next_rows(self, table).await))
     }
 
     async fn sample_routes(&self, table: &TableMapping) -> Result<Vec<String>> {

@@ -10,6 +10,7 @@
 //! - `targets` selects the row versions that were sent.
 //! - `row_status` marks or deletes delivered rows and records rejections.
 //! - `sequence_guard` detects reused row numbers, and `catalog_version` migrations.
+//! - `default_mark` examines a mark whose default makes rows look delivered.
 //! - `cleanup` deletes expired rows.
 //!
 //! Modules used by commands:
@@ -29,6 +30,7 @@ mod cleanup;
 mod columns;
 mod conditions;
 mod dead_rows;
+mod default_mark;
 mod indexes;
 mod inspect;
 mod instances;

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::model::{ErrorClass, Finding, Severity, TableSelection};
 use crate::source::poll::findings::{
-    check_zone_setting, row_sizes, unmappable_table, unmatched_entries,
+    check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
@@ -262,7 +262,7 @@ impl PollSession for Session {
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
         let locking = self.database.locking(table.name()).await?;
         let mut results = vec![findings::report_locking(table.name(), locking)];
-        results.extend(row_sizes(self, table).await);
+        results.extend(check_next_rows(self, table).await);
         Ok(results)
     }
 

@@ -11,4 +11,5 @@ mod mapping;
 mod mapping_checks;
 mod restrictions;
 mod setup;
+mod state_columns;
 mod statements;

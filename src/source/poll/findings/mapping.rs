@@ -1,12 +1,12 @@
 //! Findings about a mapping that need no query.
 
-use crate::model::{Finding, MappingOptions, Severity, TypeOid, advice};
+use crate::model::{Finding, Fix, MappingOptions, Severity, TypeOid, advice};
 use crate::source::poll::{Keep, OnRefusal, Polling, RowStates, TableMapping};
 
 /// Checks what the mapping says about order and row states.
 pub(in crate::source) fn mapping_findings(table: &TableMapping, polling: &Polling) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_order(table));
-    findings.extend(check_unmapped_states(table, polling));
+    findings.extend(check_unmapped_states(table));
     if let Some(states) = &table.states {
         findings.extend(check_mark(table, states));
         findings.extend(check_dead_rows(table, states, polling));
@@ -68,32 +68,71 @@ fn check_order(table: &TableMapping) -> Option<Finding> {
     })
 }
 
-/// Reports state columns that the mapping ignores. A mapping that rests on names alone is refused.
-fn check_unmapped_states(table: &TableMapping, polling: &Polling) -> Option<Finding> {
+/// Reports state columns that the mapping ignores.
+fn check_unmapped_states(table: &TableMapping) -> Option<Finding> {
     let columns = table.unmapped_state_columns();
     if columns.is_empty() {
         return None;
     }
+    let (risk, fix) = match table.has_guards() {
+        true => (
+            "Delivery stops at a row that may be delivered, abandoned or not yet due according to them",
+            state_advice(table),
+        ),
+        false => (
+            "Rows may be sent although they are delivered, abandoned or not yet due",
+            advice(super::DESCRIBE_STATES),
+        ),
+    };
     let message = format!(
-        "Table {} has state columns that outboxd does not use: {}. Rows may be sent although they are delivered, \
-         abandoned or not yet due, and other workers may not recognise outboxd's mark.",
+        "Table {} has state columns that outboxd does not use: {}. {risk}, and other workers may not recognise \
+         outboxd's mark.",
         table.name(),
         columns.join(", ")
     );
-    let is_stated = table.states.is_some() || polling.queue.columns.processed.is_some();
-    let to_ignore = match (is_stated, table.processed_column()) {
-        (true, _) => String::new(),
-        (false, Some(column)) => {
-            format!("; to ignore them, set outboxd.poll.column.processed={column}")
-        }
-        (false, None) => format!("; to send every row, set {}=1 = 1", MappingOptions::PENDING),
+    Some(Finding::warning(message, fix))
+}
+
+/// Returns the advice for a table with guarded state columns.
+pub(in crate::source::poll) fn state_advice(table: &TableMapping) -> Fix {
+    let setting = match table.processed_column() {
+        Some(column) => format!("outboxd.poll.column.processed={column}"),
+        None => format!("{}=1 = 1", MappingOptions::PENDING),
     };
-    let fix = advice(format!("{}{to_ignore}", super::DESCRIBE_STATES));
-    let severity = match is_stated {
-        true => Severity::Warning,
-        false => Severity::Error,
-    };
-    Some(Finding::with_fix(severity, message, fix))
+    advice(format!(
+        "{}; to ignore the other state columns, set {setting}",
+        super::DESCRIBE_STATES
+    ))
+}
+
+/// Reports a mark whose default makes rows look delivered, unless the application overrides it.
+pub(in crate::source) fn default_mark_in_doubt(table: &TableMapping) -> Finding {
+    let message = format!(
+        "Column {} of table {} is used as the mark, but its default makes new rows look delivered. Only rows that \
+         override the default are sent, and no marked row is deleted.",
+        table.processed_column().unwrap_or_default(),
+        table.name()
+    );
+    Finding::warning(message, default_mark_advice(table))
+}
+
+/// Reports a mark that new rows already have.
+pub(crate) fn default_mark_in_effect(table: &TableMapping) -> Finding {
+    let message = format!(
+        "Column {} of table {} cannot be the mark: its default makes new rows look delivered, so they are not sent.",
+        table.processed_column().unwrap_or_default(),
+        table.name()
+    );
+    Finding::error(message, default_mark_advice(table))
+}
+
+fn default_mark_advice(table: &TableMapping) -> Fix {
+    advice(format!(
+        "if the application overrides the default, set outboxd.poll.column.processed={}; otherwise name another \
+         column there, or {}",
+        table.processed_column().unwrap_or_default(),
+        super::DESCRIBE_STATES
+    ))
 }
 
 fn check_mark(table: &TableMapping, states: &RowStates) -> Option<Finding> {

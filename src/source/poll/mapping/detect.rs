@@ -105,18 +105,19 @@ impl<'t> ColumnFinder<'t> {
         &mut self,
         properties: &ColumnProperties,
         options: &QueueOptions,
+        is_numbered: bool,
     ) -> Option<&'t Column> {
         let (table, configured) = (self.table, &options.columns.processed);
         // If new rows already had a value, nothing would be sent and everything deleted. An
-        // application can override a default, so such a column counts if it is configured.
+        // application can override a default, so such a column counts if it is configured, or if
+        // row numbers let outboxd notice that the default applies.
+        let allows_default = configured.is_some() || is_numbered;
         let has_default = |column: &Column| properties.with_default.contains(&column.name);
         let processed = self.find(
             (PROCESSED_OPTION, configured),
             PROCESSED_NAMES,
             "a boolean, or a timestamp that can be NULL",
-            |column| {
-                can_be_pending(table, column) && (configured.is_some() || !has_default(column))
-            },
+            |column| can_be_pending(table, column) && (allows_default || !has_default(column)),
         );
         // Without a mark every row is pending, which must not be assumed if the mark is in doubt.
         let is_in_doubt = find_common_name(&table.relation.columns, PROCESSED_NAMES)
@@ -218,8 +219,12 @@ impl TableMapping {
                 .ok(),
             false => None,
         };
+        let is_numbered = keys.as_ref().is_some_and(|keys| keys.is_numbered);
         let (processed, states) = match &mapping.states {
-            None => (finder.find_processed(properties, options), None),
+            None => (
+                finder.find_processed(properties, options, is_numbered),
+                None,
+            ),
             Some(states) => {
                 let option = (PROCESSED_OPTION, &configured.processed);
                 let delivered_at = finder.find(option, &[], "a timestamp", is_timestamp);
@@ -235,6 +240,9 @@ impl TableMapping {
         let attempts = attempts.or_else(|| states.as_ref()?.attempts_column());
         let error = error.or_else(|| states.as_ref()?.error_column());
         let order_index = keys.order.first().copied().unwrap_or_default();
+        let is_detected = states.is_none() && configured.processed.is_none();
+        let has_default_mark =
+            is_detected && processed.is_some_and(|it| properties.with_default.contains(&it.name));
         let mut resolved = Self {
             order: quote_identifier(columns.get(order_index).map_or("", |it| &it.name)),
             order_index,
@@ -254,13 +262,20 @@ impl TableMapping {
                 .map(|column| TimeColumn::new(table, column)),
             attempts: attempts.map(|column| quote_identifier(&column.name)),
             error: error.map(ErrorColumn::new),
-            keep: options.keep,
+            has_default_mark,
+            keep: match options.keep {
+                // A row with the mark may never have been sent.
+                Keep::Days(_) if has_default_mark => Keep::Forever,
+                keep => keep,
+            },
             due: mapping.due.clone(),
             events: EventColumns::default(),
             keys,
             states,
             ..Self::without_sql(table.clone(), key, options.max_attempts)
         };
+        resolved.guards.is_needed = is_detected;
+        resolved.guards.with_default = properties.with_default.clone();
         let default_of = |name: &str| table.facts.defaults.get(name).map(String::as_str);
         resolved.assign_zones(&mapping.time_zone, default_of);
         Ok(resolved)

@@ -1,6 +1,6 @@
 //! Recognises columns that appear to hold part of a row's state.
 //!
-//! This only decides whether outboxd refuses or warns. It never decides which rows are sent.
+//! Such a column can cause a warning or stop delivery. It never makes outboxd send or skip a row.
 
 use super::{TableMapping, is_integer, is_timestamp, quote_identifier};
 use crate::model::{Column, TypeOid};
@@ -22,7 +22,7 @@ const STATUS_QUALIFIERS: &[&str] = &[
     "send",
     "dispatch",
 ];
-const FINAL_WORDS: &[&str] = &[
+const DELIVERED_WORDS: &[&str] = &[
     "processed",
     "published",
     "sent",
@@ -32,11 +32,8 @@ const FINAL_WORDS: &[&str] = &[
     "handled",
     "completed",
     "completion",
-    "abandoned",
-    "failed",
-    "dead",
-    "discarded",
 ];
+const ABANDONED_WORDS: &[&str] = &["abandoned", "failed", "dead", "discarded"];
 const DUE_WORDS: &[&str] = &[
     "available",
     "next",
@@ -48,6 +45,21 @@ const DUE_WORDS: &[&str] = &[
     "until",
     "reserved",
 ];
+/// The words of a time that ends a row's life, such as `delete_after`.
+const EXPIRY_WORDS: &[&str] = &["delete", "purge", "keep", "retain", "expire", "expires"];
+/// The types of a column such as `state` that holds a document.
+const DOCUMENT_TYPES: [TypeOid; 4] = [TypeOid::JSON, TypeOid::JSONB, TypeOid::XML, TypeOid::BYTEA];
+
+/// What a column appears to say about its row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StateKind {
+    Status,
+    /// A mark of rows that have been sent.
+    Delivered,
+    /// A mark of rows that must not be sent.
+    Abandoned,
+    DueTime,
+}
 
 /// Splits a name in snake or camel case into lower-case words.
 fn split_words(name: &str) -> Vec<String> {
@@ -63,7 +75,7 @@ fn split_words(name: &str) -> Vec<String> {
     words.map(str::to_owned).collect()
 }
 
-fn is_state_column(table: &Table, column: &Column) -> bool {
+pub(super) fn state_kind(table: &Table, column: &Column) -> Option<StateKind> {
     let words = split_words(&column.name);
     let is_one_of = |word: &String, list: &[&str]| list.contains(&word.as_str());
     // A name in lower case has no word boundaries, as in `processedat`.
@@ -74,21 +86,29 @@ fn is_state_column(table: &Table, column: &Column) -> bool {
         stems.into_iter().any(|stem| list.contains(&stem))
     };
     let is_status = has_word(STATUS_WORDS)
+        && !DOCUMENT_TYPES.contains(&column.type_oid)
         && words
             .iter()
             .all(|word| is_one_of(word, STATUS_WORDS) || is_one_of(word, STATUS_QUALIFIERS));
     let can_be_mark = column.type_oid == TypeOid::BOOL
         || is_timestamp(column) && table.is_nullable(column)
         || is_integer(column) && words.len() == 1;
-    let is_mark = can_be_mark && has_word(FINAL_WORDS);
-    let is_due_time = is_timestamp(column) && has_word(DUE_WORDS);
-    is_status || (is_mark || is_due_time) && !has_word(&["last"])
+    let is_expiry = has_word(EXPIRY_WORDS) || has_word(&["valid"]) && has_word(&["until"]);
+    let is_due_time = is_timestamp(column) && has_word(DUE_WORDS) && !is_expiry;
+    match () {
+        () if is_status => Some(StateKind::Status),
+        () if has_word(&["last"]) => None,
+        () if is_due_time => Some(StateKind::DueTime),
+        () if can_be_mark && has_word(ABANDONED_WORDS) => Some(StateKind::Abandoned),
+        () if can_be_mark && has_word(DELIVERED_WORDS) => Some(StateKind::Delivered),
+        () => None,
+    }
 }
 
 /// Returns the names of the columns that look like a status, a mark or a due time.
 pub(in crate::source) fn state_columns(table: &Table) -> Vec<&str> {
     let columns = table.relation.columns.iter();
-    let columns = columns.filter(|column| is_state_column(table, column));
+    let columns = columns.filter(|column| state_kind(table, column).is_some());
     columns.map(|column| column.name.as_str()).collect()
 }
 

@@ -21,6 +21,7 @@ fn parse_table(definition: &str) -> (Table, ColumnProperties) {
             "uuid" => TypeOid::UUID,
             "time" => TypeOid::TIMESTAMPTZ,
             "local" => TypeOid::TIMESTAMP,
+            "json" => TypeOid::JSONB,
             "bool" => TypeOid::BOOL,
             _ => TypeOid::TEXT,
         };
@@ -184,7 +185,7 @@ fn unusable_settings_are_refused_with_their_cause() {
 }
 
 #[test]
-fn mark_found_by_name_is_refused_beside_other_state_columns() {
+fn mark_found_by_name_has_a_warning_beside_other_state_columns() {
     let severity = |columns: &str, settings| {
         let definition = format!("id int key, processed_at time null, {columns}");
         severity_of("does not use", &definition, settings)
@@ -195,7 +196,7 @@ fn mark_found_by_name_is_refused_beside_other_state_columns() {
         "available_at time",
         "abandonedat time null",
     ] {
-        assert_eq!(severity(column, &[]), Some(Severity::Error), "{column}");
+        assert_eq!(severity(column, &[]), Some(Severity::Warning), "{column}");
         let named = &["column.processed=processed_at"];
         assert_eq!(severity(column, named), Some(Severity::Warning), "{column}");
     }
@@ -204,6 +205,9 @@ fn mark_found_by_name_is_refused_beside_other_state_columns() {
         "last_failed_at time null",
         "locked_until time null",
         "sent_at time",
+        "delete_after time",
+        "valid_until time",
+        "state json",
     ] {
         assert_eq!(severity(column, &[]), None, "{column}");
     }
@@ -212,7 +216,7 @@ fn mark_found_by_name_is_refused_beside_other_state_columns() {
         None
     );
     let deleting = severity_of("does not use", "id int key, status text", &["keep.days=0"]);
-    assert_eq!(deleting, Some(Severity::Error));
+    assert_eq!(deleting, Some(Severity::Warning));
 }
 
 #[test]

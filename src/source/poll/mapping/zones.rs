@@ -136,7 +136,10 @@ impl TableMapping {
         ];
         let zones = self.zones.columns.iter();
         zones
-            .filter(|zone| names.contains(&Some(&quote_identifier(&zone.column))))
+            .filter(|zone| {
+                names.contains(&Some(&quote_identifier(&zone.column)))
+                    || self.guarded_due_times().any(|name| name == zone.column)
+            })
             .collect()
     }
 

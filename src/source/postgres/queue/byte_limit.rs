@@ -87,7 +87,8 @@ impl TableMapping {
     /// Returns the SQL for a query with its limit. Each row has one more value, which is true if
     /// the limit has an effect: for `EachRow` on that row, and for `Total` on the result.
     pub(super) fn limit_bytes(&self, query: &LimitedQuery) -> String {
-        let count = self.relation().columns.len() + 1 + query.extra_values;
+        let count = self.relation().columns.len() + usize::from(self.has_guards());
+        let count = count + 1 + query.extra_values;
         let names: Vec<String> = (0..count).map(|index| format!("c{index}")).collect();
         let rows = format!("({}) AS pending ({})", query.sql, names.join(", "));
         match &query.limit {

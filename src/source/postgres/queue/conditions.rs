@@ -4,8 +4,22 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::time_zones::now_in;
 use crate::model::{KeySource, TypeOid};
-use crate::source::poll::{Keep, ProcessedColumn, ProcessedKind, TableMapping, Transition};
+use crate::source::poll::{
+    GuardSyntax, Keep, ProcessedColumn, ProcessedKind, TableMapping, Transition,
+};
 use crate::source::table::{DeliveredRows, RowCondition};
+
+pub(super) const GUARD_SYNTAX: GuardSyntax = GuardSyntax {
+    quote: escape_identifier,
+    literal: escape_literal,
+    lower_text: |name| {
+        format!(
+            "pg_catalog.lower({}::text COLLATE \"C\")",
+            escape_identifier(name)
+        )
+    },
+    now_for: TableMapping::now_for,
+};
 
 impl Transition {
     /// Returns the SET list, or `None` if there are no assignments.
@@ -86,8 +100,11 @@ impl TableMapping {
 
     /// Returns the condition for rows that are delivered, dead or ready to be sent.
     pub(in crate::source::postgres) fn sendable(&self) -> RowCondition {
-        let states = [self.delivered_condition(), self.ready_condition()];
-        RowCondition::any_of(states.into_iter().chain(self.dead_condition()))
+        let undelivered = [self.ready_condition()]
+            .into_iter()
+            .chain(self.dead_condition());
+        let undelivered = undelivered.map(|rows| self.without_doubt(rows, &GUARD_SYNTAX, false));
+        RowCondition::any_of([self.delivered_condition()].into_iter().chain(undelivered))
     }
 
     pub(super) fn delivered_condition(&self) -> String {
@@ -97,7 +114,7 @@ impl TableMapping {
                 "({} AND {condition})",
                 states.delivered_condition(escape_identifier)
             ),
-            None => condition,
+            None => self.without_doubt(condition, &GUARD_SYNTAX, true),
         }
     }
 
@@ -165,7 +182,7 @@ impl TableMapping {
         );
         Some(
             match self.processed.as_ref().is_some_and(|it| it.name == name) {
-                true => is_older,
+                true => self.without_doubt(is_older, &GUARD_SYNTAX, true),
                 false => format!("{} AND {is_older}", self.delivered_condition()),
             },
         )

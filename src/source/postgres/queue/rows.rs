@@ -4,7 +4,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio_postgres::SimpleQueryRow;
 
 use super::byte_limit::{ByteLimit, LimitedQuery};
-use super::conditions::array_literal;
+use super::conditions::{GUARD_SYNTAX, array_literal};
 use crate::source::poll::numbered::{QueryResult, RowCollector, RowQuery};
 use crate::source::poll::{
     Batch, Cursor, HeldRows, NullOrder, ReadRequest, Share, TableMapping, sorts_up_to,
@@ -146,7 +146,8 @@ impl TableMapping {
         )
     }
 
-    /// Returns the table's columns, with NULL for unused ones, followed by the row's version.
+    /// Returns the table's columns, with NULL for unused ones, followed by the result of its guards
+    /// if it has any, and the row's version.
     pub(super) fn select_list(&self) -> String {
         let columns = self.relation().columns.iter().enumerate();
         let columns = columns.map(
@@ -156,6 +157,7 @@ impl TableMapping {
             },
         );
         let version = self.version().0.to_owned();
+        let columns = columns.chain(self.doubt_expression(&GUARD_SYNTAX, false));
         columns.chain([version]).collect::<Vec<_>>().join(", ")
     }
 

@@ -144,6 +144,16 @@ pub(super) fn check(table: &TableMapping, report: TableReport, polling: &Polling
     if facts.numbers == NumberSource::Application && table.is_ordered_by_integer() {
         results.push(findings::numbered_by_application(table, "IDENTITY"));
     }
+    if report.has_filtered_key {
+        let column = table.identity_columns().concat();
+        let message = format!(
+            "Only a filtered index makes column {column} of table {name} unique. Rows can be delayed or sent twice if \
+             a reseed or IDENTITY_INSERT repeats a number."
+        );
+        let table = name.clone();
+        let fix = suggest_fix(&QueueProblem::NotUnique { table, column });
+        results.extend(fix.map(|fix| Finding::warning(message, sql(fix))));
+    }
     if report.is_ordered_by_uuid {
         results.push(Finding::ok(format!(
             "SQL Server sorts column {} of table {name} by its last six bytes first, so version 7 UUIDs are not read in \

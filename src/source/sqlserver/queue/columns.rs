@@ -63,6 +63,12 @@ impl CatalogColumn {
         &self.column.name
     }
 
+    /// Returns whether the column has a visible default other than NULL.
+    pub(super) fn has_default(&self) -> bool {
+        let is_null = |sql: &str| sql.trim_matches(['(', ')']).eq_ignore_ascii_case("NULL");
+        self.default.as_deref().is_some_and(|sql| !is_null(sql))
+    }
+
     fn schema_default(&self) -> Option<String> {
         schema_default(&self.type_name, self.scale, self.default.as_deref()?)
     }

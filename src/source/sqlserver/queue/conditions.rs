@@ -3,7 +3,9 @@
 use super::parameters::Parameters;
 use super::time_zones::now_in;
 use crate::model::{KeySource, TableName};
-use crate::source::poll::{Keep, ProcessedColumn, ProcessedKind, TableMapping, Transition};
+use crate::source::poll::{
+    GuardSyntax, Keep, ProcessedColumn, ProcessedKind, TableMapping, Transition,
+};
 use crate::source::sqlserver::select_expression;
 use crate::source::table::{DeliveredRows, RowCondition};
 
@@ -11,6 +13,13 @@ use crate::source::table::{DeliveredRows, RowCondition};
 pub(super) const READ_HINTS: &str = "WITH (READPAST, ROWLOCK, READCOMMITTEDLOCK)";
 /// Table hints that also lock the returned rows until the transaction ends.
 pub(super) const LOCK_HINTS: &str = "WITH (UPDLOCK, READPAST, ROWLOCK, READCOMMITTEDLOCK)";
+
+const GUARD_SYNTAX: GuardSyntax = GuardSyntax {
+    quote: bracketed,
+    literal,
+    lower_text: |name| format!("LOWER(CAST({} AS nvarchar(4000)))", bracketed(name)),
+    now_for: |mapping, name| SqlBuilder(mapping).now_for(name),
+};
 
 /// Quotes a schema-qualified table name.
 pub fn quoted(table: &TableName) -> String {
@@ -35,8 +44,15 @@ pub fn delivered(mapping: &TableMapping) -> RowCondition {
 /// Returns a condition that selects rows that are delivered, dead or ready to be sent.
 pub(in crate::source::sqlserver) fn sendable(mapping: &TableMapping) -> RowCondition {
     let builder = SqlBuilder(mapping);
-    let states = [builder.delivered_condition(), builder.ready_condition()];
-    RowCondition::any_of(states.into_iter().chain(builder.dead_condition()))
+    let undelivered = [builder.ready_condition()]
+        .into_iter()
+        .chain(builder.dead_condition());
+    let undelivered = undelivered.map(|rows| mapping.without_doubt(rows, &GUARD_SYNTAX, false));
+    RowCondition::any_of(
+        [builder.delivered_condition()]
+            .into_iter()
+            .chain(undelivered),
+    )
 }
 
 /// Returns the condition that a predicate is false or unknown.
@@ -91,7 +107,8 @@ impl SqlBuilder<'_> {
         }
     }
 
-    /// Returns the values of a row, with NULL for the columns that no event uses, and its version.
+    /// Returns the values of a row, with NULL for the columns that no event uses, the result of the
+    /// table's guards if it has any, and the row's version.
     pub(super) fn select_list(&self) -> String {
         let columns = self.0.relation().columns.iter().enumerate();
         let columns = columns.map(
@@ -100,6 +117,7 @@ impl SqlBuilder<'_> {
                 false => select_expression(column),
             },
         );
+        let columns = columns.chain(self.0.doubt_expression(&GUARD_SYNTAX, false));
         let columns: Vec<String> = columns.chain([self.version_expression()]).collect();
         columns.join(", ")
     }
@@ -222,7 +240,9 @@ impl SqlBuilder<'_> {
                 states.delivered_condition(bracketed),
                 is_not_true(&undelivered)
             ),
-            None => format!("NOT ({undelivered})"),
+            None => self
+                .0
+                .without_doubt(format!("NOT ({undelivered})"), &GUARD_SYNTAX, true),
         }
     }
 
@@ -272,7 +292,7 @@ impl SqlBuilder<'_> {
             None => vec![self.now_for(name)],
         };
         let is_mark = self.0.processed.as_ref().is_some_and(|it| it.name == name);
-        let is_delivered = (!is_mark).then(|| self.delivered_condition());
+        let is_delivered = (!is_mark || self.0.has_guards()).then(|| self.delivered_condition());
         let is_older = |now| format!("{} < DATEADD(day, -{days}, {now})", requote(name));
         let conditions = is_delivered.into_iter().chain(clocks.iter().map(is_older));
         Some(conditions.collect::<Vec<_>>().join(" AND "))

@@ -58,6 +58,18 @@ pub(super) fn unique_keys(indexes: &[Index]) -> Vec<Vec<String>> {
     indexes.map(|index| index.columns.clone()).collect()
 }
 
+/// Returns the IDENTITY column if it has a filtered unique index. The server numbers the rows
+/// outside the filter too, so the column can serve as the key of a table that has no other.
+pub(super) fn filtered_identity_key(
+    indexes: &[Index],
+    columns: &[CatalogColumn],
+) -> Option<Vec<String>> {
+    let identity = columns.iter().find(|column| column.is_identity)?;
+    let mut indexes = indexes.iter();
+    let index = indexes.find(|index| index.is_unique && index.columns == [identity.name()])?;
+    Some(index.columns.clone())
+}
+
 /// Returns the statement that creates an index on pending rows, or `None` if the table has no
 /// processed column or delivered rows are deleted. A filtered index includes the filter column,
 /// because the optimiser may otherwise ignore the index.

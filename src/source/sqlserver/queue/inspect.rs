@@ -4,7 +4,7 @@ use super::Database;
 use super::catalog::{is_true, query_catalog, text};
 use super::columns::{declared_types, table_columns};
 use super::conditions::{SqlBuilder, bracketed, quoted};
-use super::indexes::{Index, IndexAdvisor, unique_keys};
+use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
 use crate::model::{Finding, MappingOptions};
 use crate::source::poll::{
@@ -27,6 +27,8 @@ pub(in crate::source::sqlserver) struct TableReport {
     pub(in crate::source::sqlserver) dead_index: Option<String>,
     /// Whether the user cannot see the filter of an index, which may be one of those.
     pub(in crate::source::sqlserver) has_hidden_filter: bool,
+    /// Whether only a filtered index makes the identity unique.
+    pub(in crate::source::sqlserver) has_filtered_key: bool,
 }
 
 impl Database {
@@ -34,8 +36,14 @@ impl Database {
         &self,
         outbox: &OutboxFacts,
     ) -> Result<ColumnProperties, SqlServerError> {
+        let indexes = self.indexes(&outbox.table.name).await?;
+        let mut unique_keys = unique_keys(&indexes);
+        if unique_keys.is_empty() {
+            let columns = table_columns(&self.session, &outbox.table.name).await?;
+            unique_keys.extend(filtered_identity_key(&indexes, &columns));
+        }
         Ok(ColumnProperties {
-            unique_keys: unique_keys(&self.indexes(&outbox.table.name).await?),
+            unique_keys,
             // Reading column defaults requires VIEW DEFINITION, which the user may not have.
             with_default: Vec::new(),
         })
@@ -84,6 +92,8 @@ impl Database {
             let column = columns.iter().find(|column| column.name() == name);
             column?.default.as_deref()
         });
+        let with_default = columns.iter().filter(|column| column.has_default());
+        mapping.guards.with_default = with_default.map(|it| it.name().to_owned()).collect();
         mapping.identity_types = declared_types(&columns, &mapping.identity_columns());
         let sql = "SELECT COUNT(*) FROM sys.triggers WHERE parent_id = OBJECT_ID(@P1) AND is_disabled = 0";
         let triggers = query_catalog(&self.session, sql, &quoted(mapping.name())).await?;
@@ -147,6 +157,7 @@ impl Database {
             pending_index,
             dead_index: advisor.for_dead_rows(),
             has_hidden_filter: indexes.iter().any(Index::has_hidden_filter),
+            has_filtered_key: unique_keys(indexes).is_empty(),
         })
     }
 

@@ -81,6 +81,7 @@ impl TableUse {
             let is_read = !mapping.unused_columns.contains(&index)
                 || mapping.keys.identity.contains(&index)
                 || state_columns.contains(&bracketed(name))
+                || mapping.guarded_columns().any(|it| it == name)
                 || mapping.predicates().any(|(_, it)| it.uses_column(name));
             let is_written = assigned_columns.contains(&bracketed(name));
             usage.read.extend(is_read.then(|| name.clone()));

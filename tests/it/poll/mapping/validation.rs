@@ -108,7 +108,7 @@ async fn clock_without_a_zone_is_reported_on_a_server_in_another_zone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mark_found_by_name_beside_a_status_is_refused_until_it_is_confirmed() {
+async fn mark_found_by_name_beside_a_status_is_used_with_a_warning() {
     let mut table = MappedTable::create(
         Shape::Sequence,
         &[("on.failure", "attempts = 0, last_error = NULL")],
@@ -121,16 +121,6 @@ async fn mark_found_by_name_beside_a_status_is_refused_until_it_is_confirmed() {
         ("keep.days", "forever"),
     ]);
     table.insert("a1").await;
-    let (code, log) = table.setup.run_until_exit();
-    assert!(
-        code == 3 && log.contains("does not use: status, available_at"),
-        "{log}"
-    );
-    assert!(
-        log.contains("set outboxd.poll.column.processed=sent_at"),
-        "{log}"
-    );
-    table.set(&[("column.processed", "sent_at")]);
     let mut outboxd = table.setup.spawn();
     outboxd
         .wait_for_log("does not use: status, available_at")

@@ -108,7 +108,7 @@ async fn status_column_is_named_instead_of_adding_a_second_mark() {
         .await;
     setup
         .run_command("check", &[])
-        .assert_exit(3, &["state columns that outboxd does not use: Status"]);
+        .assert_exit(0, &["state columns that outboxd does not use: Status"]);
     setup.set("outboxd.poll.column.processed", "Status");
     setup
         .run_command("check", &[])
