@@ -10,31 +10,37 @@
 //! | A row's payload, possibly expanded or in an envelope | [`PayloadEncoder`] |
 //! | Any other value, such as a heartbeat or a logical message | [`DataEncoder`] |
 //!
-//! If the converter uses a schema from the registry instead of its own, a [`Transcoder`] rewrites
-//! the body for that schema. [`ParsedSchema`] decodes a body for display.
+//! If the converter uses a schema from the registry instead of its own, a [`SelectedSchema`] writes
+//! an [`Input`] in place of these encoders. [`ParsedSchema`] decodes a body.
 
 mod binary;
 mod cache;
 mod compatibility;
 mod decode;
+mod default;
 mod derive;
 mod encoder;
 mod error;
+mod logical;
 mod names;
+mod number;
+mod obstacle;
 mod options;
 mod parsed;
 mod payload;
 mod schema;
+mod selected;
 mod shape;
-mod transcode;
 
+pub(crate) use decode::normalize;
 pub(crate) use encoder::{ColumnEncoder, DataEncoder};
 pub(crate) use error::AvroError;
+pub(crate) use obstacle::Outline;
 pub(crate) use options::{Flavour, Options};
 pub(crate) use parsed::ParsedSchema;
 pub(crate) use payload::{EnvelopeColumn, PayloadEncoder};
 pub(crate) use schema::AvroSchema;
-pub(crate) use transcode::Transcoder;
+pub(crate) use selected::{Deviations, Input, SelectedSchema};
 
 #[cfg(test)]
 mod tests;

@@ -98,25 +98,31 @@ impl RegistryClient {
         self.api.probe().map_err(|it| self.error(None, it))
     }
 
-    /// Checks that a schema has this ID.
+    /// Returns the schema with this ID.
     ///
     /// # Errors
-    /// Fails if none has, or the registry cannot be used.
-    pub(crate) fn require_id(&self, id: i64) -> Result<(), RegistryError> {
-        let result = self.api.fetch(id).map(drop);
-        result.map_err(|it| self.error(None, it))
+    /// Fails if there is none, or the registry cannot be used.
+    pub(crate) fn require_id(&self, id: i64) -> Result<SchemaDefinition, RegistryError> {
+        self.fetch_definition(id).map_err(|it| self.error(None, it))
     }
 
-    /// Checks that a subject has a version.
+    /// Checks that a subject has a version, and returns its schema if the converter selects it.
     ///
     /// # Errors
     /// Fails if it has none, or the registry cannot be used.
-    pub(crate) fn require_subject(&self, subject: &Subject) -> Result<(), RegistryError> {
-        let version = match &self.converter.selection {
+    pub(crate) fn require_subject(
+        &self,
+        subject: &Subject,
+    ) -> Result<Option<SchemaDefinition>, RegistryError> {
+        let selection = &self.converter.selection;
+        let version = match selection {
             SchemaSelection::Version(version) => Some(version.as_str()),
             _ => None,
         };
-        let result = self.find_version(subject, version).map(drop);
+        let result = self.find_version(subject, version).and_then(|id| {
+            let definition = (!selection.uses_own_schema()).then(|| self.fetch_definition(id));
+            definition.transpose()
+        });
         result.map_err(|it| self.error(Some(subject), it))
     }
 

@@ -5,6 +5,7 @@
 //! - `trace` starts its span.
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
+//! - `selected` requests the Avro schemas that a comparison of rows with records needs.
 //! - `preview` shows an event without sending it.
 //! - `scan` reads whole tables.
 
@@ -13,6 +14,7 @@ pub(super) mod ids;
 mod preview;
 mod registry;
 pub(super) mod scan;
+pub(super) mod selected;
 mod sender;
 mod trace;
 pub(super) mod translation;

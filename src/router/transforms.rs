@@ -202,6 +202,11 @@ impl Chain {
         self.router.is_none() && steps.all(|step| matches!(step.action, Action::DecodeMessage))
     }
 
+    /// Returns whether logical decoding messages become events.
+    pub(crate) fn decodes_messages(&self) -> bool {
+        (self.before.iter()).any(|step| matches!(step.action, Action::DecodeMessage))
+    }
+
     /// Returns the topic of logical decoding messages before routing
     /// (`LogicalDecodingMessageMonitor`).
     pub fn message_topic(topic_prefix: &str) -> String {

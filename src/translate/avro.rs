@@ -1,9 +1,11 @@
 //! Serialises keys and values with the Avro converters.
 //!
-//! A body is encoded first, and framed once the record's topic is known. If its schema ID is not
-//! cached, translation fails with [`UnresolvedSchema`]; the caller asks the registry, stores the
-//! result and translates the event again. This module therefore performs no I/O.
+//! A body is encoded first, and framed once the record's topic is known. If the converter selects a
+//! schema in the registry, the encoding also waits for the topic. If the schema's ID is not cached,
+//! translation fails with [`UnresolvedSchema`]; the caller asks the registry, stores the result and
+//! translates the event again. This module therefore performs no I/O.
 
+mod deviations;
 mod frame;
 mod ids;
 
@@ -13,16 +15,20 @@ use super::payload::Payload;
 use super::problem::TranslationFailure;
 use super::selected::KeyEncoder;
 use super::{EventTranslator, StreamTable};
-use crate::convert::avro::{AvroError, AvroSchema, DataEncoder, Options, ParsedSchema, Transcoder};
+use crate::convert::avro::{
+    AvroError, AvroSchema, DataEncoder, Deviations, Input, Options, ParsedSchema, SelectedSchema,
+    normalize,
+};
 use crate::convert::{Data, Kind, Piece, Schema};
 use crate::model::{
-    AvroConverter, AvroConverters, ErrorClass, Header, RegisteredSchema, SchemaRejection,
-    SchemaRequest, SchemaSelection, TopicName,
+    AvroConverter, AvroConverters, ErrorClass, Header, RegisteredSchema, SchemaDefinition,
+    SchemaRejection, SchemaRequest, SchemaSelection, TopicName,
 };
+use deviations::WarningLimits;
 use frame::write_prefix;
 pub(crate) use frame::{readable_text, split_frame, to_readable};
 pub(crate) use ids::SchemaCache;
-use ids::{Resolution, SchemaIds};
+use ids::{Key, Resolution, SchemaIds};
 
 /// A body buffer is freed if a large value has grown it beyond this size.
 const MAX_RETAINED_BYTES: usize = 1024 * 1024;
@@ -32,7 +38,8 @@ const MAX_RETAINED_BYTES: usize = 1024 * 1024;
 pub(crate) enum Form {
     /// The bytes to send, which need a schema ID.
     Wire,
-    /// The value as JSON (see [`to_readable`]), which needs no registry and is never sent.
+    /// The value as JSON (see [`to_readable`]), for a comparison with a decoded record. It needs
+    /// the registry only for a selected schema (see [`AvroSerializers::compare_with`]).
     Readable,
 }
 
@@ -44,6 +51,14 @@ pub(crate) struct UnresolvedSchema {
     schema: Arc<AvroSchema>,
 }
 
+impl UnresolvedSchema {
+    /// Returns whether one response resolves both.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let is_key = |it: &Self| it.request.converter.is_key;
+        self.topic == other.topic && self.schema == other.schema && is_key(self) == is_key(other)
+    }
+}
+
 /// The serialisers of the parts that use Avro.
 #[derive(Debug)]
 pub(crate) struct AvroSerializers {
@@ -52,6 +67,7 @@ pub(crate) struct AvroSerializers {
     /// Whether a preview has given up on the registry.
     pub(crate) is_offline: bool,
     cache: SchemaCache,
+    limits: WarningLimits,
 }
 
 /// The serialiser for keys or for values, with the body of the current record.
@@ -61,12 +77,18 @@ pub(crate) struct AvroSerializer {
     options: Options,
     encoder: DataEncoder,
     body: Vec<u8>,
-    /// The schema of the body, or `None` if there is no body.
+    /// The value in place of a body, if the converter selects its schema.
+    input: Option<Input>,
+    /// The value's own schema, or `None` if there is no value.
     schema: Option<Arc<AvroSchema>>,
     /// The current record's schema ID, if it is sent in a header.
     header_id: Option<[u8; 8]>,
     /// The schema that was last used for the readable form.
     parsed: Option<(Arc<AvroSchema>, ParsedSchema)>,
+    /// The selected schemas for the readable form. They do not expire, so that a row keeps its form.
+    compared: SchemaIds,
+    /// The current record's deviations from its selected schema.
+    deviations: Deviations,
 }
 
 impl EventTranslator {
@@ -101,6 +123,7 @@ impl AvroSerializers {
             value: converters.value.as_ref().map(build),
             is_offline: false,
             cache: SchemaCache::default(),
+            limits: WarningLimits::default(),
         }
     }
 
@@ -109,7 +132,7 @@ impl AvroSerializers {
         !std::mem::replace(&mut self.cache, cache.clone()).is_same(cache)
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.key.is_some() || self.value.is_some()
     }
 
@@ -118,7 +141,8 @@ impl AvroSerializers {
         for part in self.key.iter_mut().chain(&mut self.value) {
             part.body.clear();
             part.body.shrink_to(MAX_RETAINED_BYTES);
-            (part.schema, part.header_id) = (None, None);
+            (part.input, part.schema, part.header_id) = (None, None, None);
+            part.deviations = Deviations::default();
         }
     }
 
@@ -142,9 +166,11 @@ impl AvroSerializers {
                 && let Some(schema) = part.schema.take()
             {
                 let start = arena.len();
-                match form {
-                    Form::Wire => part.write_framed(ids, topic, schema, arena)?,
-                    Form::Readable => part.write_readable(schema, arena)?,
+                let key = (Arc::clone(topic), schema);
+                match (form, part.input.take()) {
+                    (Form::Wire, input) => part.write_framed(ids, key, input.as_ref(), arena)?,
+                    (Form::Readable, Some(input)) => part.write_comparable(key, &input, arena)?,
+                    (Form::Readable, None) => part.write_readable(key.1, arena)?,
                 }
                 *piece = Piece::Arena(start..arena.len());
             }
@@ -176,6 +202,28 @@ impl AvroSerializers {
         }
     }
 
+    /// Stores the selected schema for the readable form, or that the registry has none.
+    pub(crate) fn compare_with(
+        &mut self,
+        unresolved: UnresolvedSchema,
+        definition: Option<&SchemaDefinition>,
+    ) {
+        let part = match unresolved.request.converter.is_key {
+            true => &mut self.key,
+            false => &mut self.value,
+        };
+        let resolution = match definition.and_then(|it| ParsedSchema::of(it).ok()) {
+            // The readable form has no ID.
+            Some(schema) => Resolution::Id(0, Some(Box::new(SelectedSchema::new(schema, None)))),
+            None => Resolution::Readable,
+        };
+        if let Some(part) = part {
+            let key = (unresolved.topic, unresolved.schema);
+            let size = definition.map_or(0, SchemaDefinition::size);
+            part.compared.insert(key, resolution, size, None);
+        }
+    }
+
     /// Gives this schema's values the readable form from now on. Only for previews.
     pub(crate) fn leave_unresolved(&mut self, unresolved: UnresolvedSchema) {
         let [key_ids, value_ids] = &mut *self.cache.lock();
@@ -194,9 +242,12 @@ impl AvroSerializer {
             encoder: DataEncoder::new(&options),
             options,
             body: Vec::new(),
+            input: None,
             schema: None,
             header_id: None,
             parsed: None,
+            compared: SchemaIds::default(),
+            deviations: Deviations::default(),
         }
     }
 
@@ -207,6 +258,27 @@ impl AvroSerializer {
     /// Returns whether values of this schema are written in Avro, and not passed through.
     pub(crate) fn accepts(&self, schema: &Schema) -> bool {
         !self.converter.is_delegate || schema.kind != Kind::Bytes
+    }
+
+    /// Returns whether values are written with a schema from the registry. They must then be
+    /// passed to [`Self::set_input`], and not to [`Self::set_body`].
+    pub(super) fn selects_schema(&self) -> bool {
+        !self.converter.selection.uses_own_schema()
+    }
+
+    /// Returns whether the members of an expanded payload matter before it is written: to the
+    /// strict check, or to the name of an envelope after which the subject is named.
+    pub(super) fn needs_exact_schema(&self, has_envelope: bool) -> bool {
+        self.converter.is_strict || has_envelope && self.converter.subject("", None).is_none()
+    }
+
+    /// Sets the value that is to be written with the selected schema.
+    pub(super) fn set_input(&mut self, input: Input) -> Result<(), AvroError> {
+        if !input.is_null()? {
+            self.schema = Some(self.encoder.derive(input.schema())?);
+            self.input = Some(input);
+        }
+        Ok(())
     }
 
     /// Sets the body to the output of `encode`, which returns its schema or `None` for a null.
@@ -223,6 +295,9 @@ impl AvroSerializer {
     /// # Errors
     /// Fails if Avro cannot represent the value.
     pub(crate) fn set_data(&mut self, schema: &Schema, data: &Data) -> Result<(), AvroError> {
+        if self.selects_schema() {
+            return self.set_input(Input::from_data(schema, data.clone()));
+        }
         self.schema = self.encoder.encode(schema, data, &mut self.body)?;
         Ok(())
     }
@@ -230,36 +305,61 @@ impl AvroSerializer {
     fn write_framed(
         &mut self,
         ids: &mut SchemaIds,
-        topic: &Arc<TopicName>,
-        schema: Arc<AvroSchema>,
+        key: Key,
+        input: Option<&Input>,
         out: &mut Vec<u8>,
     ) -> Result<(), TranslationFailure> {
-        let key = (Arc::clone(topic), schema);
-        match ids.get(&key) {
-            Some(Resolution::Id(id, transcoder)) => {
+        match (ids.get(&key), input) {
+            (Some(Resolution::Id(id, None)), None) => {
                 self.header_id = write_prefix(&self.converter, *id, out);
-                let Some(transcoder) = transcoder else {
-                    out.extend_from_slice(&self.body);
-                    return Ok(());
-                };
-                let result = transcoder.transcode(&self.body, out);
+                out.extend_from_slice(&self.body);
+            }
+            (Some(Resolution::Id(id, Some(selected))), Some(input)) => {
+                self.header_id = write_prefix(&self.converter, *id, out);
+                let result = selected.write(input, &self.options, out);
                 if result.is_err() && matches!(self.converter.selection, SchemaSelection::Latest(_))
                 {
                     ids.expire_soon(&key);
                 }
-                Ok(result?)
+                self.deviations = result?;
             }
-            Some(Resolution::Readable) => Ok(self.write_readable(key.1, out)?),
-            Some(Resolution::Rejected(rejection)) => Err(rejection.clone().into()),
-            None => {
-                let (topic, schema) = key;
-                let request = self.build_request(&topic, &schema, false)?;
-                Err(TranslationFailure::Unresolved(Box::new(UnresolvedSchema {
-                    request,
-                    topic,
-                    schema,
-                })))
+            (Some(Resolution::Id(..)), _) => return Err(AvroError::Malformed.into()),
+            (Some(Resolution::Readable), None) => self.write_readable(key.1, out)?,
+            (Some(Resolution::Readable), Some(input)) => {
+                out.extend(to_readable(&input.to_json(&self.options)));
             }
+            (Some(Resolution::Rejected(rejection)), _) => return Err(rejection.clone().into()),
+            (None, _) => return Err(self.unresolved(key)),
+        }
+        Ok(())
+    }
+
+    /// Writes what the value's record decodes to. A value that the selected schema does not hold in
+    /// full is written as it is, so that only a record with all of it can match.
+    fn write_comparable(
+        &self,
+        key: Key,
+        input: &Input,
+        out: &mut Vec<u8>,
+    ) -> Result<(), TranslationFailure> {
+        let decoded = match self.compared.get(&key) {
+            Some(Resolution::Id(_, Some(selected))) => selected.read_back(input, &self.options),
+            Some(_) => None,
+            None => return Err(self.unresolved(key)),
+        };
+        let value = decoded.unwrap_or_else(|| normalize(input.to_json(&self.options)));
+        out.extend(to_readable(&value));
+        Ok(())
+    }
+
+    fn unresolved(&self, (topic, schema): Key) -> TranslationFailure {
+        match self.build_request(&topic, &schema, false) {
+            Ok(request) => TranslationFailure::Unresolved(Box::new(UnresolvedSchema {
+                request,
+                topic,
+                schema,
+            })),
+            Err(rejection) => rejection.into(),
         }
     }
 
@@ -319,10 +419,9 @@ impl AvroSerializer {
                 return Ok(Resolution::Id(id, None));
             };
             size = definition.size();
-            let target = ParsedSchema::of(&definition)?;
-            let is_strict = self.converter.is_strict;
-            let transcoder = Transcoder::new(&schema, &target, self.options.flavour, is_strict)?;
-            Ok(Resolution::Id(id, Some(Box::new(transcoder))))
+            let own = self.converter.is_strict.then_some(&*schema);
+            let selected = SelectedSchema::new(ParsedSchema::of(&definition)?, own);
+            Ok(Resolution::Id(id, Some(Box::new(selected))))
         });
         let resolution = resolution.unwrap_or_else(Resolution::Rejected);
         let lifetime = self.converter.selection.lifetime();

@@ -4,13 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::problem::EventProblem;
-use crate::convert::avro::EnvelopeColumn;
+use crate::convert::avro::{EnvelopeColumn, Input};
 use crate::convert::{Column, Data, Field, Kind, Schema};
 use crate::model::{Row, Value};
 
 /// Maximum number of cached names. The cache is cleared when it is full, as if after a restart.
 const MAX_CACHED_NAMES: usize = 10_000;
 const PAYLOAD_FIELD: &str = "payload";
+/// The name of an envelope's own schema if neither the subject nor a check depends on it.
+pub(super) const UNUSED_NAME: &str = "Value";
 
 /// A cache of envelope schema names.
 ///
@@ -98,6 +100,29 @@ impl Envelope {
         Ok(build_envelope(name, version, (schema, data), members))
     }
 
+    /// Like [`Self::wrap`], for a converter that selects its schema. `names` is given if the
+    /// converter needs the name that Debezium would use.
+    pub(super) fn wrap_input(
+        &self,
+        row: &Row<'_>,
+        route: Value<'_>,
+        payload: Input,
+        names: Option<&mut EnvelopeNames>,
+    ) -> Result<Input, EventProblem> {
+        let version = self.version(row)?;
+        let name = match names {
+            Some(names) => self.name(version, payload.schema(), route, names),
+            None => UNUSED_NAME.into(),
+        };
+        let mut members = Vec::with_capacity(self.fields.len() + 1);
+        for field in &self.fields {
+            let value = row.get(field.index).unwrap_or(Value::Unchanged);
+            let input = Input::from_column(&field.column, value)?;
+            members.push((Arc::clone(&field.name), input));
+        }
+        Ok(payload.wrap([name, self.name_for(route).into()], version, members))
+    }
+
     /// Returns the schema version that a row specifies.
     pub(super) fn version(&self, row: &Row<'_>) -> Result<Option<i64>, EventProblem> {
         let Some((index, column)) = &self.version else {
@@ -117,13 +142,15 @@ impl Envelope {
         route: Value<'_>,
         names: &mut EnvelopeNames,
     ) -> Arc<str> {
-        names.get_or_insert(version, payload, || {
-            let route = match route {
-                Value::Text(text) => String::from_utf8_lossy(text),
-                _ => "".into(),
-            };
-            format!("{}.{route}.Value", self.source)
-        })
+        names.get_or_insert(version, payload, || self.name_for(route))
+    }
+
+    fn name_for(&self, route: Value<'_>) -> String {
+        let route = match route {
+            Value::Text(text) => String::from_utf8_lossy(text),
+            _ => "".into(),
+        };
+        format!("{}.{route}.Value", self.source)
     }
 
     pub(super) fn avro_columns(&self) -> Vec<EnvelopeColumn> {

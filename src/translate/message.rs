@@ -1,5 +1,7 @@
 //! Translates logical decoding messages into records.
 
+mod selected;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -110,28 +112,41 @@ impl MessageOutbox {
             let selected = &mut state.selected_headers;
             selected.select(source, &headers, &self.converters.header, arena)?;
         }
-        let key_converter = (&self.converters.key, state.avro.key.as_deref_mut());
-        let key = key.map(|key| write_part(key_converter, key, arena));
-        let key = key.transpose()?.unwrap_or(Piece::Null);
-        let topic = router.resolve_topic(&route)?;
-        let payload = self.payload(message, payload, state);
-        let has_envelope = options.has_envelope();
-        let is_tombstone = match &payload {
-            None => true,
-            Some((_, data)) => data.is_null() && !has_envelope,
-        };
-        let converter = (&self.converters.value, state.avro.value.as_deref_mut());
-        let value = match payload {
-            None => Piece::Null,
-            Some(payload) if has_envelope => {
-                let version = self.version(&event)?;
-                let name = state
-                    .names
-                    .get_or_insert(version, &payload.0, || route.into_owned());
-                let (schema, data) = build_envelope(name, version, payload, members);
-                write_part(converter, (&schema, &data), arena)?
+        let key = match (key.zip(parts.key), state.avro.key.as_deref_mut()) {
+            (None, _) => Piece::Null,
+            (Some((key, (field, _))), Some(avro))
+                if avro.selects_schema() && avro.accepts(key.0) =>
+            {
+                let input = self.field_input(message, field, key, avro.needs_exact_schema(false));
+                avro.set_input(input)?;
+                Piece::Null
             }
-            Some((schema, data)) => write_part(converter, (&schema, &data), arena)?,
+            (Some((key, _)), avro) => write_part((&self.converters.key, avro), key, arena)?,
+        };
+        let topic = router.resolve_topic(&route)?;
+        let has_envelope = options.has_envelope();
+        let is_omitted = options.tombstone_on_empty
+            && match payload.1 {
+                Data::Text(text) => is_blank(text.as_bytes()),
+                data => data.is_null(),
+            };
+        let is_tombstone = is_omitted || payload.1.is_null() && !has_envelope;
+        let selects_schema = (state.avro.value.as_deref())
+            .is_some_and(|avro| avro.selects_schema() && (has_envelope || avro.accepts(payload.0)));
+        let value = if is_omitted {
+            Piece::Null
+        } else if selects_schema {
+            self.set_selected_value((message, &event), (&route, payload), state)?;
+            Piece::Null
+        } else {
+            let mut value = self.payload(message, payload, state);
+            if has_envelope {
+                let version = self.version(&event)?;
+                let name = (state.names).get_or_insert(version, &value.0, || route.into_owned());
+                value = build_envelope(name, version, value, members);
+            }
+            let converter = (&self.converters.value, state.avro.value.as_deref_mut());
+            write_part(converter, (&value.0, &value.1), arena)?
         };
         let added_headers = headers.iter().map(|(name, _)| *name);
         let added_headers = added_headers.chain(state.selected_headers.names());
@@ -229,24 +244,20 @@ impl MessageOutbox {
         Ok((headers, partition, members))
     }
 
-    /// Returns the payload, expanded if configured and possible, or `None` for a tombstone.
+    /// Returns the payload, expanded if configured and possible.
     fn payload(
         &self,
         message: &EventMessage<'_>,
         (schema, data): TypedValue<'_>,
         state: &mut TranslationState,
-    ) -> Option<(Schema, Data)> {
+    ) -> (Schema, Data) {
         let text = match data {
             Data::Text(text) => Some(text.as_str()),
             _ => None,
         };
-        let is_empty = data.is_null() || text.is_some_and(|text| is_blank(text.as_bytes()));
-        if self.router.tombstone_on_empty && is_empty {
-            return None;
-        }
         if let (Some(expansion), Some(text)) = (&self.expansion, text) {
             match expansion.expand_named(self.router.part_columns().payload.0, text) {
-                Ok(expanded_payload) => return Some(expanded_payload),
+                Ok(expanded_payload) => return expanded_payload,
                 Err(reason) => warn_expansion_failed(
                     || message.outbox(),
                     &reason,
@@ -254,7 +265,7 @@ impl MessageOutbox {
                 ),
             }
         }
-        Some((schema.clone(), data.clone()))
+        (schema.clone(), data.clone())
     }
 
     fn version(&self, event: &DecodedEvent) -> Result<Option<i64>, MessageProblem> {

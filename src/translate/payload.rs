@@ -8,7 +8,7 @@ use super::avro::{AvroSerializer, AvroSerializers};
 use super::envelope::{Envelope, EnvelopeNames};
 use super::problem::{EventProblem, TranslationFailure};
 use super::selected::SelectedHeaders;
-use crate::convert::avro::{self, AvroError};
+use crate::convert::avro::{self, AvroError, Input};
 use crate::convert::{Column, Converter, Data, Encoder, Expansion, Kind, Piece, Schema};
 use crate::model::RateLimit;
 use crate::model::{Outbox, Row, TableName, Value};
@@ -174,6 +174,19 @@ impl AvroPayload {
             return Ok(true);
         }
         let envelope = processing.envelope.as_ref();
+        if let Some(avro) = (state.avro.value.as_mut()).filter(|avro| avro.selects_schema()) {
+            let is_exact = avro.needs_exact_schema(envelope.is_some());
+            let mut input = Input::from_column(&processing.column, payload)?;
+            if let Some(expansion) = processing.expansion {
+                input = input.expand(expansion, &processing.name, is_exact);
+            }
+            if let Some(envelope) = envelope {
+                input = envelope.wrap_input(row, route, input, is_exact.then_some(names))?;
+            }
+            let is_null = input.is_null()?;
+            avro.set_input(input)?;
+            return Ok(is_null);
+        }
         let version = envelope.map_or(Ok(None), |envelope| envelope.version(row))?;
         let mut name = |schema: &Schema| {
             envelope.map_or("".into(), |it| it.name(version, schema, route, names))

@@ -7,7 +7,7 @@ use super::avro::AvroSerializer;
 use super::payload::write;
 use super::problem::TranslationFailure;
 use super::record::Headers;
-use crate::convert::avro::ColumnEncoder;
+use crate::convert::avro::{ColumnEncoder, Input};
 use crate::convert::{ConvertError, Converter, Data, Encoder, Piece, Schema};
 use crate::model::{Header, Value};
 use crate::router::Selector;
@@ -84,13 +84,19 @@ fn encode_avro_key(
     column: Value<'_>,
     avro: &mut AvroSerializer,
 ) -> Result<(), TranslationFailure> {
-    let Some(selector) = selector else {
-        return Ok(avro.set_body(|body| encoder.encode(column, body))?);
+    let selected = match selector {
+        Some(selector) => Some(selector.key(column_text(column)?)?),
+        None => None,
     };
-    if let Some(key) = selector.key(column_text(column)?)? {
-        avro.set_body(|body| encoder.encode(Value::Text(key.as_bytes()), body))?;
+    let key = match &selected {
+        None => column,
+        Some(Some(key)) => Value::Text(key.as_bytes()),
+        Some(None) => return Ok(()),
+    };
+    match avro.selects_schema() {
+        true => Ok(avro.set_input(Input::from_column(encoder.column(), key)?)?),
+        false => Ok(avro.set_body(|body| encoder.encode(key, body))?),
     }
-    Ok(())
 }
 
 /// The current event's headers from `outboxd.message.headers`. Their values are in the arena.

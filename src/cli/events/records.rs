@@ -49,7 +49,7 @@ impl RecordFormatter {
     fn decode(&self, record: &PeekedRecord) -> [Option<Vec<u8>>; 2] {
         let parts = [record.key.as_deref(), record.value.as_deref()];
         let headers = || (record.headers.iter()).map(|(name, it)| (name.as_str(), it.as_deref()));
-        let parts = self.decoder.borrow_mut().decode(parts, headers);
+        let parts = self.decoder.borrow_mut().decode_for_display(parts, headers);
         parts.map(|part| part.map(|it| readable_text(&it).unwrap_or(&it).to_vec()))
     }
 

@@ -161,7 +161,7 @@ pub(super) fn or_default<'d>(schema: &'d Schema, data: &'d Data) -> &'d Data {
 }
 
 /// Starts the only block of an array or map. An empty one has no block.
-fn push_block_count(out: &mut Vec<u8>, count: usize) {
+pub(super) fn push_block_count(out: &mut Vec<u8>, count: usize) {
     if count > 0 {
         push_length(out, count);
     }

@@ -1,12 +1,18 @@
-//! Decodes an Avro body for display.
+//! Decodes an Avro body for display, or for a comparison with a row.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use num_bigint::BigInt;
 use serde_json::{Map, Value};
+use uuid::Uuid;
 
 use super::binary::Reader;
+use super::default::encode_default;
+use super::logical::Logical;
+use super::number::Number;
 use super::parsed::{Type, TypeId};
 use super::{AvroError, Flavour, ParsedSchema};
+use crate::convert::Decimal;
 
 /// The limit on nesting, which a recursive schema does not bound.
 const MAX_DEPTH: usize = 256;
@@ -14,21 +20,46 @@ const MAX_DEPTH: usize = 256;
 /// records take no space, so the input's size alone does not bound the output's.
 const MAX_VALUES_PER_BYTE: usize = 8;
 const MAX_EXTRA_VALUES: usize = 10_000;
+/// The size up to which a decimal is shown as a number, which takes quadratic time.
+const MAX_DECIMAL_BYTES: usize = 4096;
 
 impl ParsedSchema {
-    /// Decodes the body of a key or value as JSON. A union is shown as its value, and bytes in
-    /// base64.
+    /// Decodes the body of a key or value as JSON. A union is shown as its value, a decimal as a
+    /// number, and other bytes in base64.
     ///
     /// # Errors
     /// Returns an error if `body` is not exactly one value of this schema.
     pub(crate) fn decode(&self, body: &[u8], flavour: Flavour) -> Result<Value, AvroError> {
+        self.decode_as(body, flavour, false)
+    }
+
+    /// Like [`Self::decode`], in a form that is the same for an event in most versions of a schema:
+    /// normalised, and without the fields that have their default, or are null and have none.
+    ///
+    /// # Errors
+    /// Returns an error if `body` is not exactly one value of this schema.
+    pub(crate) fn decode_comparable(
+        &self,
+        body: &[u8],
+        flavour: Flavour,
+    ) -> Result<Value, AvroError> {
+        self.decode_as(body, flavour, true).map(normalize)
+    }
+
+    fn decode_as(
+        &self,
+        body: &[u8],
+        flavour: Flavour,
+        omits_defaults: bool,
+    ) -> Result<Value, AvroError> {
         if self.has_raw_bytes(flavour) {
-            return Ok(BASE64.encode(body).into());
+            return Ok(bytes_to_json(body, self.logical(self.root)));
         }
         let mut decoder = Decoder {
             schema: self,
             reader: Reader { rest: body },
             budget: body.len() * MAX_VALUES_PER_BYTE + MAX_EXTRA_VALUES,
+            omits_defaults,
         };
         let value = decoder.decode(self.root, 0)?;
         match decoder.reader.rest {
@@ -48,6 +79,7 @@ struct Decoder<'d> {
     reader: Reader<'d>,
     /// The number of values that may still be decoded.
     budget: usize,
+    omits_defaults: bool,
 }
 
 impl Decoder<'_> {
@@ -59,10 +91,10 @@ impl Decoder<'_> {
             Type::Null => Value::Null,
             Type::Boolean => (reader.read_array()? != [0]).into(),
             Type::Int | Type::Long => reader.read_long()?.into(),
-            Type::Float => number(f32::from_le_bytes(reader.read_array()?)),
-            Type::Double => number(f64::from_le_bytes(reader.read_array()?)),
-            Type::Bytes => BASE64.encode(reader.read_bytes()?).into(),
-            Type::Fixed(size) => BASE64.encode(reader.read_fixed(*size)?).into(),
+            Type::Float => float_to_json(f32::from_le_bytes(reader.read_array()?)),
+            Type::Double => float_to_json(f64::from_le_bytes(reader.read_array()?)),
+            Type::Bytes => bytes_to_json(reader.read_bytes()?, self.schema.logical(id)),
+            Type::Fixed(size) => bytes_to_json(reader.read_fixed(*size)?, self.schema.logical(id)),
             Type::String => self.read_string()?.into(),
             Type::Enum(symbols) => reader.read_choice(symbols)?.as_str().into(),
             Type::Union(branches) => {
@@ -90,7 +122,16 @@ impl Decoder<'_> {
             Type::Record(record) => {
                 let mut members = Map::new();
                 for field in &record.fields {
-                    members.insert(field.name.clone(), self.decode(field.type_id, depth)?);
+                    let mut start = self.reader;
+                    let value = self.decode(field.type_id, depth)?;
+                    let bytes = start.read_fixed(start.rest.len() - self.reader.rest.len())?;
+                    let is_default = || match encode_default(self.schema, field) {
+                        Some(default) => default == bytes,
+                        None => value.is_null(),
+                    };
+                    if !(self.omits_defaults && is_default()) {
+                        members.insert(field.name.clone(), value);
+                    }
                 }
                 members.into()
             }
@@ -103,8 +144,46 @@ impl Decoder<'_> {
     }
 }
 
+/// Sorts the members of all objects, and gives equal numbers the same notation.
+pub(crate) fn normalize(value: Value) -> Value {
+    match value {
+        Value::Number(number) => match Number::parse(number.as_str()) {
+            Some(parsed) => number_to_json(&parsed.to_string()),
+            None => Value::Number(number),
+        },
+        Value::Array(items) => items.into_iter().map(normalize).collect(),
+        Value::Object(mut members) => {
+            members.sort_keys();
+            for member in members.values_mut() {
+                *member = normalize(member.take());
+            }
+            Value::Object(members)
+        }
+        value => value,
+    }
+}
+
+fn bytes_to_json(bytes: &[u8], logical: Option<Logical>) -> Value {
+    match (logical, Uuid::from_slice(bytes)) {
+        (Some(Logical::Decimal { scale, .. }), _) if bytes.len() <= MAX_DECIMAL_BYTES => {
+            let decimal = Decimal {
+                unscaled: BigInt::from_signed_bytes_be(bytes),
+                scale: scale.into(),
+            };
+            number_to_json(&decimal.to_plain_string())
+        }
+        (Some(Logical::Uuid), Ok(uuid)) => uuid.to_string().into(),
+        _ => BASE64.encode(bytes).into(),
+    }
+}
+
+/// Returns a number with all the digits of `text`.
+pub(super) fn number_to_json(text: &str) -> Value {
+    text.parse().map_or_else(|_| text.into(), Value::Number)
+}
+
 /// Returns a number, or a string for NaN and the infinities.
-fn number<F: Into<Value> + ToString + Copy>(float: F) -> Value {
+pub(super) fn float_to_json<F: Into<Value> + ToString + Copy>(float: F) -> Value {
     match float.into() {
         Value::Null => float.to_string().into(),
         number => number,

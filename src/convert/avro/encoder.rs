@@ -30,6 +30,10 @@ impl ColumnEncoder {
         })
     }
 
+    pub(crate) fn column(&self) -> &Column {
+        &self.column
+    }
+
     /// Appends the body and returns its schema. NULL is encoded as the column's default. Without
     /// one it is a Kafka null, for which nothing is appended and `None` is returned.
     ///
@@ -120,9 +124,17 @@ impl DataEncoder {
         if !push_unless_null(out, schema, layout, data)? {
             return Ok(None);
         }
+        self.derive(schema).map(Some)
+    }
+
+    /// Returns the Avro schema for the values of `schema`.
+    ///
+    /// # Errors
+    /// Returns an error if a name is not valid in Avro.
+    pub(crate) fn derive(&mut self, schema: &Schema) -> Result<Arc<AvroSchema>, AvroError> {
         self.key.clear();
         push_schema_key(&mut self.key, schema);
         let derive = || AvroSchema::derive(schema, &self.options);
-        self.cache.get_or_derive(&self.key, derive).map(Some)
+        self.cache.get_or_derive(&self.key, derive)
     }
 }

@@ -41,7 +41,8 @@ pub(crate) enum AvroError {
     )]
     Incompatible { path: String, reason: String },
     #[error(
-        "the event does not fit the registry's schema at {path}: {reason}; register a version that fits it"
+        "the event does not fit the registry's schema at {path}: {reason}; correct the event, or register \
+         a version that fits it"
     )]
     Mismatch { path: String, reason: String },
     #[error("the bytes are not a valid Avro encoding for their schema")]

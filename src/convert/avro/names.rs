@@ -48,7 +48,7 @@ fn is_name_byte(byte: u8) -> bool {
 
 /// Applies `scrub.invalid.names`, which URL-encodes a name and replaces the remaining invalid
 /// characters with underscores (`AvroData.doScrubName`).
-fn scrub<'n>(name: &'n str, options: &Options) -> Cow<'n, str> {
+pub(super) fn scrub<'n>(name: &'n str, options: &Options) -> Cow<'n, str> {
     if !options.is_scrubbing_names || name.is_empty() || is_valid_ascii(name) {
         return name.into();
     }

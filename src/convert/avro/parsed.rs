@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use serde_json::{Map, Value};
 
 use super::AvroError;
+use super::logical::Logical;
 
 /// The index of a type in its [`ParsedSchema`]. Types can be recursive.
 pub(super) type TypeId = usize;
@@ -13,6 +14,7 @@ pub(super) type TypeId = usize;
 #[derive(Debug)]
 pub(crate) struct ParsedSchema {
     types: Vec<Type>,
+    logical_types: foldhash::HashMap<TypeId, Logical>,
     pub(super) root: TypeId,
 }
 
@@ -65,12 +67,35 @@ impl ParsedSchema {
         }
         Ok(Self {
             types: parser.types,
+            logical_types: parser.logical_types,
             root,
         })
     }
 
     pub(super) fn get(&self, id: TypeId) -> &Type {
         self.types.get(id).unwrap_or(&Type::Null)
+    }
+
+    pub(super) fn logical(&self, id: TypeId) -> Option<Logical> {
+        self.logical_types.get(&id).copied()
+    }
+
+    /// Returns the branches of a union, or any other type itself.
+    pub(super) fn branches(&self, id: TypeId) -> impl Iterator<Item = &Type> {
+        let (branches, own) = match self.get(id) {
+            Type::Union(branches) => (branches.as_slice(), None),
+            own => (&[][..], Some(own)),
+        };
+        branches.iter().map(|branch| self.get(*branch)).chain(own)
+    }
+
+    /// Returns whether a type or one of its branches passes `test`.
+    pub(super) fn allows(&self, id: TypeId, test: impl Fn(&Type) -> bool) -> bool {
+        self.branches(id).any(test)
+    }
+
+    pub(super) fn is_nullable(&self, id: TypeId) -> bool {
+        self.allows(id, |it| matches!(it, Type::Null))
     }
 }
 
@@ -116,14 +141,21 @@ impl Record {
 
     /// Returns the position of the field that has the name or an alias of `field`.
     pub(super) fn position_for(&self, field: &Field) -> Option<usize> {
-        let mut names = std::iter::once(&field.name).chain(&field.aliases);
-        names.find_map(|name| self.fields.iter().position(|own| own.name == *name))
+        (field.names()).find_map(|name| self.fields.iter().position(|own| own.name == *name))
+    }
+}
+
+impl Field {
+    /// Returns the name, and then the aliases.
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.name).chain(&self.aliases)
     }
 }
 
 #[derive(Default)]
 struct Parser {
     types: Vec<Type>,
+    logical_types: foldhash::HashMap<TypeId, Logical>,
     names: HashMap<String, TypeId>,
 }
 
@@ -136,7 +168,15 @@ impl Parser {
                 let branches = branches.collect::<Result<_, _>>()?;
                 Ok(self.add(Type::Union(branches)))
             }
-            Value::Object(object) => self.parse_object(object, namespace),
+            Value::Object(object) => {
+                let first_new = self.types.len();
+                let id = self.parse_object(object, namespace)?;
+                // A reference to a named type does not change that type.
+                let base = self.types.get(id).filter(|_| id >= first_new);
+                let logical = base.and_then(|base| Logical::from_attributes(object, base));
+                self.logical_types.extend(logical.map(|it| (id, it)));
+                Ok(id)
+            }
             _ => Err(invalid("a type must be a string, an array or an object")),
         }
     }

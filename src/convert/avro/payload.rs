@@ -12,7 +12,7 @@ use crate::convert::{Column, Data, Expansion, ExpansionError, Field, Kind, Schem
 use crate::model::{Row, Value};
 
 /// The name of an envelope's first field.
-const PAYLOAD_FIELD: &str = "payload";
+pub(super) const PAYLOAD_FIELD: &str = "payload";
 /// The key buffer is freed if a large payload has grown it beyond this size.
 const MAX_RETAINED_KEY_BYTES: usize = 64 * 1024;
 

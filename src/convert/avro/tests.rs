@@ -1,8 +1,9 @@
 //! Tests of Avro schemas and bodies, and their helpers.
 
+mod decoding;
 mod flavours;
-mod latest;
 mod recordings;
+mod selected;
 mod shapes;
 
 use std::sync::Arc;
@@ -20,6 +21,16 @@ fn options(flavour: Flavour, properties: &[(&str, &str)]) -> Options {
         Some((*value).to_owned())
     };
     Options::from_properties(flavour, &property).unwrap()
+}
+
+fn record(name: &str, fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#)
+}
+
+/// Returns an expanded payload for a selected schema.
+fn payload(json: &str) -> Input {
+    let input = Input::from_data(Column::json().schema(), json.into());
+    input.expand(Expansion::default(), "payload", false)
 }
 
 fn expanding_encoder(expansion: Expansion, options: &Options) -> PayloadEncoder {

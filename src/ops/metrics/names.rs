@@ -65,6 +65,7 @@ handles! {
     throttled_requests = counter("outboxd_throttled_requests_total", Unit::Count, "Requests throttled by Cosmos DB for lack of request units, and then retried");
     schema_requests = counter("outboxd_schema_requests_total", Unit::Count, "Attempts to obtain a schema ID from the schema registry");
     schema_registry_errors = counter("outboxd_schema_registry_errors_total", Unit::Count, "Attempts that failed because the schema registry was unavailable or denied access");
+    avro_dropped_members = counter("outboxd_avro_dropped_members_total", Unit::Count, "Members that were left out of sent events because the selected Avro schema has no field for them");
     snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows that predate the slot and were enqueued by a snapshot");
     exactly_once = gauge("outboxd_exactly_once", Unit::Count, "1 once the connector has started to deliver exactly once");
     kafka_transactions = counter("outboxd_kafka_transactions_total", Unit::Count, "Kafka transactions committed for exactly-once delivery");

@@ -69,7 +69,7 @@ impl Collector {
         *self.counts.entry(partition).or_default() += 1;
         let decoder = &mut RecordDecoder::default();
         if let Some(evidence) = Evidence::of_record(record, &self.connector, decoder) {
-            self.trace.add(record, &evidence);
+            self.trace.add(record, &evidence, decoder);
         }
         if self.trace.records.len() > self.limit.saturating_mul(2) {
             self.keep_newest();

@@ -13,7 +13,7 @@ use crate::model::{Lsn, OutgoingRecord, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, RelayError};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
-use crate::relay::event::{event_from_row, unsent};
+use crate::relay::event::{event_from_row, selected, unsent};
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
 use crate::source::postgres::SourceError;
@@ -156,25 +156,24 @@ fn visit_event<T>(
             output,
         })
     };
-    let result = translator.translate_as(
-        Form::Readable,
-        event,
-        Position::from_table_row(Lsn::ZERO, 0),
-    );
-    let result = result.map(|translated| match translated {
-        Some(translated) => {
-            let record = translated.record();
-            visit(Digest::of_row(id, &record), Output::Record(record))
-        }
-        None => visit(Digest::of_unsendable_row(id), Output::Excluded),
-    });
-    result.or_else(|error| {
-        let reason = describe_rejection(translator, event, error)?;
-        Ok(visit(
-            Digest::of_unsendable_row(id),
-            Output::Unsendable(reason),
-        ))
-    })
+    let error = loop {
+        let position = Position::from_table_row(Lsn::ZERO, 0);
+        let schema = match translator.translate_as(Form::Readable, event, position) {
+            Ok(Some(translated)) => {
+                let record = translated.record();
+                return Ok(visit(Digest::of_row(id, &record), Output::Record(record)));
+            }
+            Ok(None) => return Ok(visit(Digest::of_unsendable_row(id), Output::Excluded)),
+            Err(TranslationFailure::Unresolved(schema)) => schema,
+            Err(error) => break error,
+        };
+        selected::resolve_blocking(translator, *schema)?;
+    };
+    let reason = describe_rejection(translator, event, error)?;
+    Ok(visit(
+        Digest::of_unsendable_row(id),
+        Output::Unsendable(reason),
+    ))
 }
 
 fn text<'e>(event: &Event<'e>, index: usize) -> Option<&'e str> {
@@ -201,14 +200,18 @@ fn describe_rejection(
 /// Returns an event's digest, or `None` if the configuration drops it.
 pub(super) fn digest_of(translator: &mut EventTranslator, event: &Event<'_>) -> Option<Digest> {
     let id = translator.row_id(event).unwrap_or_default();
-    match translator.translate_as(
-        Form::Readable,
-        event,
-        Position::from_table_row(Lsn::ZERO, 0),
-    ) {
-        Ok(translated) => Some(Digest::of_row(id, &translated?.record())),
-        Err(_) => Some(Digest::of_unsendable_row(id)),
+    loop {
+        let position = Position::from_table_row(Lsn::ZERO, 0);
+        let schema = match translator.translate_as(Form::Readable, event, position) {
+            Ok(translated) => return Some(Digest::of_row(id, &translated?.record())),
+            Err(TranslationFailure::Unresolved(schema)) => schema,
+            Err(_) => break,
+        };
+        if selected::resolve_blocking(translator, *schema).is_err() {
+            break;
+        }
     }
+    Some(Digest::of_unsendable_row(id))
 }
 
 /// A summary of all selected rows.

@@ -57,7 +57,7 @@ impl Matcher {
         }
         self.ledger.add_record(evidence.as_ref());
         if let (Some(trace), Some(evidence)) = (&mut self.trace, &evidence) {
-            trace.add(record, evidence);
+            trace.add(record, evidence, &mut self.decoder);
         }
         Continue(())
     }

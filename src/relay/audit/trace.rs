@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::proof::{Digest, Evidence, Origin};
+use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdSet, decode_id};
 use crate::sink::ConsumedRecord;
 use crate::translate::avro::readable_text;
@@ -49,7 +50,12 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    pub(super) fn add(&mut self, record: &ConsumedRecord<'_>, evidence: &Evidence<'_>) {
+    pub(super) fn add(
+        &mut self,
+        record: &ConsumedRecord<'_>,
+        evidence: &Evidence<'_>,
+        decoder: &mut RecordDecoder,
+    ) {
         let [key, _] = &evidence.parts;
         let key = key.as_deref().map(|key| readable_text(key).unwrap_or(key));
         let has_key = |wanted: &String| key.map(decode_id).as_deref() == Some(wanted.as_bytes());
@@ -63,7 +69,9 @@ impl Trace {
                     record.partition(),
                     record.offset(),
                 );
-                let parts = evidence.parts.each_ref();
+                let parts = [record.key(), record.value()];
+                let parts = parts.map(|part| part.filter(|_| !evidence.is_dead_letter));
+                let parts = decoder.decode_for_display(parts, || record.headers());
                 values.insert(location, parts.map(|part| excerpt(part.as_deref()?)));
             }
             self.records.push(TracedRecord {

@@ -9,14 +9,17 @@ use super::proof::{Fingerprint, is_proof, verify_rows};
 use super::survey::CleanupTable;
 use crate::model::{Lsn, RelationId};
 use crate::relay::audit::proof::{Digest, Evidence};
-use crate::relay::event::{RecordDecoder, event_from_row};
+use crate::relay::event::{RecordDecoder, event_from_row, selected};
 use crate::sink::ConsumedRecord;
 use crate::source::postgres::{Database, RowVersion, SourceError, StoredRow};
-use crate::translate::avro::Form;
-use crate::translate::{EventTranslator, Position};
+use crate::translate::avro::{Form, UnresolvedSchema};
+use crate::translate::{EventTranslator, Position, TranslationFailure};
 
 /// The number of rows deleted per transaction.
 const DELETE_BATCH_ROWS: usize = 1000;
+/// The number of times that rows are read again after requesting Avro schemas: for keys, and then
+/// for values.
+const SCHEMA_ROUNDS: usize = 2;
 
 /// A batch of records from any number of topics.
 #[derive(Default)]
@@ -163,6 +166,25 @@ impl<'a> Deleter<'a> {
         &mut self,
         records: &RecordBatch,
     ) -> Result<Vec<Candidate>, SourceError> {
+        for _ in 0..SCHEMA_ROUNDS {
+            let mut unresolved = Vec::new();
+            let candidates = self.read_candidates(records, &mut unresolved).await?;
+            if unresolved.is_empty() {
+                return Ok(candidates);
+            }
+            for schema in unresolved {
+                selected::resolve(self.translator, schema).await?;
+            }
+        }
+        self.read_candidates(records, &mut Vec::new()).await
+    }
+
+    /// Reads the rows that have the records' ids, apart from those that need an `unresolved` schema.
+    async fn read_candidates(
+        &mut self,
+        records: &RecordBatch,
+        unresolved: &mut Vec<UnresolvedSchema>,
+    ) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for table in self.tables.iter() {
             // Rows written after the survey can route to any topic.
@@ -178,7 +200,13 @@ impl<'a> Deleter<'a> {
             }
             let on_row = |version, row: &StoredRow| {
                 let id = table.outbox.table.id;
-                candidates.extend(to_candidate(self.translator, records, (id, version), row));
+                candidates.extend(to_candidate(
+                    self.translator,
+                    records,
+                    (id, version),
+                    row,
+                    unresolved,
+                ));
             };
             self.database
                 .for_each_event(&table.outbox, (&table.id_column, &ids), None, on_row)
@@ -194,16 +222,20 @@ fn to_candidate(
     records: &RecordBatch,
     (table, version): (RelationId, RowVersion),
     row: &StoredRow,
+    unresolved: &mut Vec<UnresolvedSchema>,
 ) -> Option<Candidate> {
     let event = event_from_row(table, row).ok()?;
     let (id, _) = translator.identify(&event)?;
-    let translated = translator
-        .translate_as(
-            Form::Readable,
-            &event,
-            Position::from_table_row(Lsn::ZERO, 0),
-        )
-        .ok()??;
+    let position = Position::from_table_row(Lsn::ZERO, 0);
+    let translated = match translator.translate_as(Form::Readable, &event, position) {
+        Err(TranslationFailure::Unresolved(schema)) => {
+            if !unresolved.iter().any(|known| known.is_same(&schema)) {
+                unresolved.push(*schema);
+            }
+            return None;
+        }
+        result => result.ok()??,
+    };
     let record = translated.record();
     records.ids_by_topic.get(record.topic)?.get(&id)?;
     let headers = record.headers.iter();

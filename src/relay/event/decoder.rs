@@ -25,6 +25,12 @@ pub(crate) struct RecordDecoder {
     value: Option<PartDecoder>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Comparison,
+    Display,
+}
+
 struct PartDecoder {
     converter: Arc<AvroConverter>,
     client: Option<RegistryClient>,
@@ -50,9 +56,33 @@ impl RecordDecoder {
         }
     }
 
-    /// Returns a record's key and value, in the readable form if they are Avro.
+    /// Returns a record's key and value, in the readable form of its row if they are Avro.
     pub(crate) fn decode<'b, 'h, H>(
         &mut self,
+        parts: [Option<&'b [u8]>; 2],
+        headers: impl Fn() -> H,
+    ) -> [Option<Cow<'b, [u8]>>; 2]
+    where
+        H: Iterator<Item = (&'h str, Option<&'h [u8]>)>,
+    {
+        self.decode_for(Purpose::Comparison, parts, headers)
+    }
+
+    /// Like [`Self::decode`], with every field of a selected schema in its place.
+    pub(crate) fn decode_for_display<'b, 'h, H>(
+        &mut self,
+        parts: [Option<&'b [u8]>; 2],
+        headers: impl Fn() -> H,
+    ) -> [Option<Cow<'b, [u8]>>; 2]
+    where
+        H: Iterator<Item = (&'h str, Option<&'h [u8]>)>,
+    {
+        self.decode_for(Purpose::Display, parts, headers)
+    }
+
+    fn decode_for<'b, 'h, H>(
+        &mut self,
+        purpose: Purpose,
         [key, value]: [Option<&'b [u8]>; 2],
         headers: impl Fn() -> H,
     ) -> [Option<Cow<'b, [u8]>>; 2]
@@ -61,7 +91,9 @@ impl RecordDecoder {
     {
         [(&mut self.key, key), (&mut self.value, value)].map(|(decoder, bytes)| {
             let bytes = bytes?;
-            let readable = decoder.as_mut().and_then(|it| it.decode(bytes, headers()));
+            let readable = decoder
+                .as_mut()
+                .and_then(|it| it.decode(purpose, bytes, headers()));
             Some(readable.map_or(Cow::Borrowed(bytes), Cow::Owned))
         })
     }
@@ -85,6 +117,7 @@ impl RecordDecoder {
 impl PartDecoder {
     fn decode<'h>(
         &mut self,
+        purpose: Purpose,
         bytes: &[u8],
         headers: impl Iterator<Item = (&'h str, Option<&'h [u8]>)>,
     ) -> Option<Vec<u8>> {
@@ -93,8 +126,13 @@ impl PartDecoder {
             self.failure = self.fetch(id).err();
         }
         let schema = self.schemas.get(&id)?.as_ref()?;
-        let value = schema.decode(body, Flavour::of(&self.converter)).ok()?;
-        Some(to_readable(&value))
+        let flavour = Flavour::of(&self.converter);
+        let value = match purpose == Purpose::Display || self.converter.selection.uses_own_schema()
+        {
+            true => schema.decode(body, flavour),
+            false => schema.decode_comparable(body, flavour),
+        };
+        Some(to_readable(&value.ok()?))
     }
 
     fn fetch(&mut self, id: i64) -> Result<(), RegistryError> {

@@ -84,11 +84,13 @@ fn look_up(avro: &mut AvroSerializers, schema: UnresolvedSchema) {
         avro.is_offline = true;
         return avro.leave_unresolved(schema);
     };
-    tracing::warn!(
-        "This schema is not yet registered in {}: {}",
-        request.subject,
-        request.standalone_schema
-    );
+    if converter.selection.uses_own_schema() {
+        tracing::warn!(
+            "This schema is not yet registered in {}: {}",
+            request.subject,
+            request.standalone_schema
+        );
+    }
     match converter.selection {
         SchemaSelection::Register => avro.leave_unresolved(schema),
         _ => avro.resolve(schema, Err(rejection)),

@@ -57,7 +57,10 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         }
         // Box the slow paths: they are rare, and their state would enlarge every event's future.
         match result {
-            Ok(true) => Ok(()),
+            Ok(true) => {
+                self.on_sent(event);
+                Ok(())
+            }
             Ok(false) | Err(SendFailure::Unresolved(_)) => {
                 Box::pin(self.wait_and_send(event, position, location)).await
             }
@@ -87,7 +90,10 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 Err(cause) => Err(cause.into()),
             };
             match result {
-                Ok(()) => return Ok(()),
+                Ok(()) => {
+                    self.on_sent(event);
+                    return Ok(());
+                }
                 Err(SendFailure::Unresolved(schema)) => {
                     // Each connection has a new translator, and an earlier one may have asked.
                     if self.translator.avro().use_cache(&self.delivery.schemas) {
@@ -102,6 +108,14 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                     return (self.handle_rejection(event, position, location, failure)).await;
                 }
             }
+        }
+    }
+
+    fn on_sent(&mut self, event: &Event<'_>) {
+        if self.translator.avro().is_enabled()
+            && let count @ 1.. = self.translator.report_avro_deviations(event)
+        {
+            self.status.metrics().avro_dropped_members.increment(count);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Findings about the schema registries. Nothing is registered.
 
+mod fitness;
+
 use std::sync::Arc;
 
 use crate::config::Common;
@@ -7,11 +9,12 @@ use crate::model::{AvroConverter, Finding, SchemaSelection, Severity, TopicName,
 use crate::ops::Runbook;
 use crate::registry::{RegistryClient, RegistryError};
 use crate::router::TransformRecord;
+use fitness::EventForm;
 
 /// The number of topics whose subjects are checked.
 const MAX_TOPICS: usize = 20;
 
-/// Checks that each converter's registry can be used, and has the subjects that it must have.
+/// Checks that each converter's registry can be used, and has the schemas that it must have.
 pub(crate) async fn check_registries(config: &Common, routed_topics: &[TopicName]) -> Vec<Finding> {
     let chain = &config.transforms;
     let destination = |topic: &TopicName| {
@@ -29,7 +32,12 @@ pub(crate) async fn check_registries(config: &Common, routed_topics: &[TopicName
         let converter = Arc::clone(converter);
         let topics = routed_topics.iter().filter_map(destination);
         let topics: Vec<TopicName> = topics.take(MAX_TOPICS).collect();
-        tokio::task::spawn_blocking(move || check_registry(&converter, &topics))
+        let form = EventForm::of(config);
+        tokio::task::spawn_blocking(move || {
+            let mut findings = check_registry(&converter, &form, &topics);
+            findings.extend(form.check_strategy(&converter));
+            findings
+        })
     });
     let mut findings = Vec::new();
     for check in checks.collect::<Vec<_>>() {
@@ -41,7 +49,11 @@ pub(crate) async fn check_registries(config: &Common, routed_topics: &[TopicName
     findings
 }
 
-fn check_registry(converter: &Arc<AvroConverter>, topics: &[TopicName]) -> Vec<Finding> {
+fn check_registry(
+    converter: &Arc<AvroConverter>,
+    form: &EventForm,
+    topics: &[TopicName],
+) -> Vec<Finding> {
     let client = RegistryClient::new(converter);
     if let Err(error) = client.probe() {
         return vec![to_finding(Severity::Wait, converter, &error)];
@@ -49,23 +61,36 @@ fn check_registry(converter: &Arc<AvroConverter>, topics: &[TopicName]) -> Vec<F
     let (part, registry) = (converter.part(), &converter.registry);
     let mut message = format!("The {part} converter can read from {registry}.");
     let mut findings = Vec::new();
+    // Bytes bypass a delegate, which then needs no schema.
+    let severity = match converter.is_delegate {
+        true => Severity::Warning,
+        false => Severity::Wait,
+    };
     match converter.selection {
         SchemaSelection::Register => {
             message.push_str(" Its permission to register schemas was not tested.");
         }
-        SchemaSelection::Id(id) => {
-            let result = client.require_id(id).err();
-            findings.extend(result.map(|error| to_finding(Severity::Wait, converter, &error)));
-        }
+        SchemaSelection::Id(id) => findings.extend(match client.require_id(id) {
+            Ok(schema) => {
+                form.check_schema(converter, (&format!("schema {id}"), &schema), severity)
+            }
+            Err(error) => Some(to_finding(Severity::Wait, converter, &error)),
+        }),
         _ => {
-            // Bytes bypass a delegate, which then needs no subject.
-            let severity = match converter.is_delegate {
-                true => Severity::Warning,
-                false => Severity::Wait,
-            };
             let subjects = (topics.iter()).filter_map(|it| converter.subject(it.as_str(), None));
-            let errors = subjects.filter_map(|subject| client.require_subject(&subject).err());
-            findings.extend(errors.map(|error| to_finding(severity, converter, &error)));
+            let subjects: Vec<_> = subjects.collect();
+            if subjects.is_empty() {
+                message.push_str(" Its subjects are not known yet, and were not tested.");
+            }
+            for subject in subjects {
+                findings.extend(match client.require_subject(&subject) {
+                    Ok(schema) => schema.and_then(|schema| {
+                        let source = format!("the schema of {subject}");
+                        form.check_schema(converter, (&source, &schema), severity)
+                    }),
+                    Err(error) => Some(to_finding(severity, converter, &error)),
+                });
+            }
             findings.dedup();
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::convert::avro::{AvroSchema, Transcoder};
+use crate::convert::avro::{AvroSchema, SelectedSchema};
 use crate::model::{SchemaRejection, TopicName};
 
 /// The approximate limit on the cache's memory.
@@ -14,15 +14,15 @@ const ENTRY_BYTES: usize = 512;
 const REJECTION_LIFETIME: Duration = Duration::from_secs(1);
 
 /// A topic, and the schema that was derived for a record of it.
-type Key = (Arc<TopicName>, Arc<AvroSchema>);
+pub(super) type Key = (Arc<TopicName>, Arc<AvroSchema>);
 
 /// The way to write the bodies of one schema to one topic.
 #[derive(Debug)]
 pub(super) enum Resolution {
-    /// A schema ID, and the conversion to that schema unless it is the body's own.
-    Id(i64, Option<Box<Transcoder>>),
+    /// A schema ID, and that schema unless it is the value's own.
+    Id(i64, Option<Box<SelectedSchema>>),
     Rejected(SchemaRejection),
-    /// A preview shows the values without an ID.
+    /// A preview shows the values without an ID, or a comparison has no schema for them.
     Readable,
 }
 

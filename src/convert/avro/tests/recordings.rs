@@ -71,18 +71,16 @@ fn encoder(recording: &Json) -> PayloadEncoder {
 /// Returns the schema and body of a payload, written with the registry's latest schema if any.
 fn replay(
     encoder: &mut PayloadEncoder,
-    payload: Option<&str>,
+    text: Option<&str>,
     latest: Option<&str>,
 ) -> Result<Option<(String, Vec<u8>)>, AvroError> {
-    let Some((schema, body)) = encode(encoder, payload)? else {
-        return Ok(None);
+    let Some((text, latest)) = text.zip(latest) else {
+        let encoded = encode(encoder, text)?;
+        return Ok(encoded.map(|(schema, body)| (schema.text().to_owned(), body)));
     };
-    let Some(latest) = latest else {
-        return Ok(Some((schema.text().to_owned(), body)));
-    };
-    let target = ParsedSchema::parse(latest, &[])?;
+    let selected = SelectedSchema::new(ParsedSchema::parse(latest, &[])?, None);
     let mut out = Vec::new();
-    Transcoder::new(&schema, &target, Flavour::Apicurio2, false)?.transcode(&body, &mut out)?;
+    selected.write(&payload(text), &options(Flavour::Apicurio2, &[]), &mut out)?;
     Ok(Some((latest.to_owned(), out)))
 }
 

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::convert::avro::ParsedSchema;
-use crate::convert::avro::binary::{END_OF_BLOCKS, push_bytes, push_length, push_long};
-use crate::convert::avro::parsed::{Field, Type, TypeId};
+use super::ParsedSchema;
+use super::binary::{END_OF_BLOCKS, push_bytes, push_length, push_long};
+use super::parsed::{Field, Type, TypeId};
 
 /// The limit on the values in one default. The defaults of a recursive record can be infinite.
 const MAX_VALUES: usize = 1000;
