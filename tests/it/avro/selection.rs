@@ -2,32 +2,19 @@
 
 use serde_json::json;
 
-use super::{claim_records, claim_topic, framed, use_avro};
+use super::{
+    claim_records, claim_topic, dead_letters, framed, use_avro, use_dead_letters,
+    use_latest_version,
+};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::registry::{APICURIO_CONVERTER, CONFLUENT_CONVERTER, SchemaRegistry};
 use crate::support::runbook::RunbookRunner;
 use crate::support::services::Services;
-use crate::support::topic::{self, Record};
+use crate::support::topic;
 use crate::support::{eventually, http};
 
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
-
-fn dead_letters(database: &TestDatabase) -> Vec<(String, String)> {
-    let records = topic::read_all(&database.services.kafka, &format!("{}.dead", database.name));
-    let describe = |it: &Record| {
-        (
-            it.value_text(),
-            it.header("__outboxd.error.reason").unwrap(),
-        )
-    };
-    records.iter().map(describe).collect()
-}
-
-fn use_dead_letters(setup: &mut Setup, database: &TestDatabase) {
-    setup.set("outboxd.poison.policy", "dead-letter");
-    setup.set("outboxd.poison.topic", &format!("{}.dead", database.name));
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn incompatible_schema_follows_the_poison_policy_and_its_runbook() {
@@ -93,12 +80,9 @@ async fn missing_subject_is_waited_for_and_other_schemas_are_poison() {
     let registry = SchemaRegistry::shared();
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
-    use_avro(&mut setup, &registry.confluent_url());
+    use_latest_version(&mut setup, &registry.confluent_url());
     use_dead_letters(&mut setup, &database);
     setup.set("key.converter.auto.register.schemas", "false");
-    setup.set("value.converter.auto.register.schemas", "false");
-    setup.set("value.converter.use.latest.version", "true");
-    setup.set("value.converter.latest.compatibility.strict", "false");
     let mut outboxd = setup.start().await;
     database.insert_event("K", r#"{"n":1}"#).await;
     database.insert_unchecked_event("K", r#"{"n":"x"}"#).await;
@@ -151,10 +135,7 @@ async fn new_latest_version_unblocks_an_event_without_a_restart() {
     };
     registry.register(&subject, &schema("int")).await;
     let mut setup = Setup::new(&database);
-    use_avro(&mut setup, &registry.confluent_url());
-    setup.set("value.converter.auto.register.schemas", "false");
-    setup.set("value.converter.use.latest.version", "true");
-    setup.set("value.converter.latest.compatibility.strict", "false");
+    use_latest_version(&mut setup, &registry.confluent_url());
     let mut outboxd = setup.start().await;
     database.insert_event("K", r#"{"n":5000000000}"#).await;
     outboxd.wait_for_log("does not fit").await;
@@ -163,6 +144,29 @@ async fn new_latest_version_unblocks_an_event_without_a_restart() {
     database.wait_until_confirmed().await;
     let value = claim_records(&database).remove(0).value;
     assert_eq!(value, framed(id, b"\x80\xc8\xaf\xa0\x25"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_reports_a_converter_that_can_send_no_event() {
+    let registry = SchemaRegistry::shared();
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    database.insert_event("K", r#"{"n":1}"#).await;
+    let field = json!({"name": "n", "type": ["null", "long"], "default": null});
+    let schema = json!({"type": "record", "name": "payload", "fields": [field]});
+    let subject = format!("{}-value", claim_topic(&database));
+    registry.register(&subject, &schema.to_string()).await;
+    let mut setup = Setup::new(&database);
+    use_latest_version(&mut setup, &registry.confluent_url());
+    setup.run_command("check", &[]).assert_exit(0, &[]);
+
+    setup.set("value.converter.latest.compatibility.strict", "true");
+    let expected = ["can send no event", &subject, "strict=false"];
+    setup.run_command("check", &[]).assert_exit(1, &expected);
+
+    let strategy = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
+    setup.set("value.converter.value.subject.name.strategy", strategy);
+    let expected = ["can send no event", "default strategy"];
+    setup.run_command("check", &[]).assert_exit(3, &expected);
 }
 
 /// Apicurio's own framing and API, with nested records as references, in a snapshot.
