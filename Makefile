@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test stress unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large gaps fuzz lint bench micro image image-test install-test release
+.PHONY: help build demo test stress unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large gaps fuzz coverage lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -87,6 +87,9 @@ gaps: ## checks gap detection in CASES=300 combinations of tables, topics and in
 	dev/install
 	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) \
 	  dev/with-services cargo test --features failpoints --test it -- log::gap_matrix:: log::routine_events:: --nocapture
+
+coverage: ## prints the share of lines that the unit and functional tests reach; not part of CI
+	@dev/coverage
 
 lint: ## checks formatting, clippy, Python, shell scripts, deployments, workflows and dependencies; fails on any warning
 	@dev/lint

@@ -96,6 +96,12 @@ kafka_classes() {
 
 has_tsql_parsers() { [[ "$(uname -m)" = x86_64 ]]; }
 
+# The major version of the compiler's LLVM. Coverage data can be read only by tools of that version.
+llvm_version() { rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p'; }
+
+# llvm_tool NAME: prints the path of the tool, from rustup's llvm-tools or from Debian.
+llvm_tool() { command -v "$(rustc --print target-libdir)/../bin/$1" || command -v "$1-$(llvm_version)"; }
+
 java_build() { stat -Lc %Y-%s "$(command -v java)"; }
 
 # run_live_tests ENVIRONMENT MODULE: runs a module of tests/live with that Python environment. Builds outboxd
