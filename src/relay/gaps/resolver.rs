@@ -18,6 +18,9 @@ use crate::relay::log::gaps::{AuditResult, Gap, Gaps};
 /// The bounds of the delay between audits of a gap. It doubles, because each audit scans a table.
 const MIN_DELAY: Duration = Duration::from_secs(10);
 const MAX_DELAY: Duration = Duration::from_secs(3600);
+/// The number of audits of a gap that a migration may interrupt. The same error can also be
+/// permanent, and must then become the gap's result.
+const MAX_INTERRUPTIONS: u32 = 5;
 
 #[derive(Clone)]
 struct Resolver {
@@ -32,6 +35,7 @@ struct Schedule {
     due_at: Instant,
     delay: Duration,
     last_message: String,
+    interruptions: u32,
 }
 
 /// Starts the task. Dropping the returned set stops it.
@@ -62,6 +66,7 @@ impl Resolver {
                     due_at: Instant::now(),
                     delay: scale_interval(MIN_DELAY),
                     last_message: String::new(),
+                    interruptions: 0,
                 });
                 if schedule.due_at > Instant::now() {
                     continue;
@@ -138,6 +143,13 @@ impl Resolver {
             // The stream has logged in, so the credentials may be in the middle of a rotation.
             Err(error) if error.class().is_transient() || error.is_auth_failure() => {
                 return Err(error);
+            }
+            Err(RelayError::Source(error))
+                if error.is_undefined_name() && schedule.interruptions < MAX_INTERRUPTIONS =>
+            {
+                schedule.interruptions += 1;
+                schedule.report_wait(gap, &error.to_string());
+                return Ok(());
             }
             Err(error) if gap.is_tentative && gap.backfill.is_none() => {
                 report_unverified(&ErrorChain(&error));

@@ -141,6 +141,13 @@ impl SourceError {
         self.sqlstate() == Some(SqlState::CANNOT_CONNECT_NOW.code())
     }
 
+    /// Returns whether a statement names a table or column that does not exist, as it does if a
+    /// migration has committed since the table was inspected.
+    pub(crate) fn is_undefined_name(&self) -> bool {
+        let states = [SqlState::UNDEFINED_COLUMN, SqlState::UNDEFINED_TABLE];
+        states.iter().any(|it| self.sqlstate() == Some(it.code()))
+    }
+
     /// Returns the SQLSTATE of a server error. With several servers, returns the first one found.
     pub fn sqlstate(&self) -> Option<&str> {
         match self {

@@ -1,7 +1,7 @@
 //! Changes that lose no event log no error and leave no gap open.
 
 use super::fixture::{Fixture, Role, insert, keys, pause};
-use crate::support::database::OUTBOX_DDL;
+use crate::support::database::{OUTBOX_DDL, execute};
 use crate::support::eventually;
 use crate::support::missing_events::{
     delivered_keys, reports_gap, reports_loss, wait_for_open_gap, wait_until_gaps_close,
@@ -93,5 +93,33 @@ async fn audit_waits_for_unavailable_brokers() {
 
     proxy.set_fault(Fault::None);
     outboxd.wait_for_log("closed: no event is missing").await;
+    assert!(!reports_loss(&outboxd.log()), "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_that_a_migration_interrupts_is_repeated() {
+    let fixture = Fixture::new().await;
+    let database = &fixture.database;
+    database.execute("ALTER TABLE outbox ADD extra text").await;
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    pause(&mut outboxd).await;
+    fixture.run_unpublished(&insert("lost", 4)).await;
+    fixture
+        .setup
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(0, &["missing        4\n"]);
+
+    let migration = database.open_session().await;
+    execute(&migration, "BEGIN; ALTER TABLE outbox DROP extra").await;
+    outboxd.send_control("resume").await;
+    let blocked =
+        "SELECT min(pid)::text FROM pg_locks WHERE relation = 'outbox'::regclass AND NOT granted
+        AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+    eventually("the audit waits for the migration", async || {
+        database.query_text(blocked).await
+    })
+    .await;
+    execute(&migration, "COMMIT").await;
+    wait_until_gaps_close(&outboxd).await;
     assert!(!reports_loss(&outboxd.log()), "{}", outboxd.log());
 }
