@@ -596,6 +596,26 @@ tests:
       - expr: ALERTS{alertname="OutboxdDeadRows",alertstate="firing"}
         eval_time: 10m
         exp_samples: []
+  - name: "OutboxdStrandedRows fires"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_stranded_rows{connector="claims",table="public.outbox"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdStrandedRows",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdStrandedRows",alertstate="firing",severity="warn",connector="claims",table="public.outbox"}'
+            value: 1
+  - name: "OutboxdStrandedRows does not fire: no stranded rows"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_stranded_rows{connector="claims",table="public.outbox"}'
+        values: '0x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdStrandedRows",alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
   - name: "OutboxdNoCleanup fires"
     interval: 1m
     input_series:

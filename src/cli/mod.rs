@@ -188,7 +188,8 @@ enum Command {
     /// Show delivery status: pending events, lag and the active reader.
     ///
     /// Exit codes: 0 healthy; 1 the source is missing or unusable, there are open gaps, polled rows
-    /// are dead, rejected or late, or (with --for-upgrade) some events have not been delivered yet.
+    /// are dead, rejected, late or stranded in a waiting state, or (with --for-upgrade) some events
+    /// have not been delivered yet.
     Status(status::StatusArgs),
     /// Permanently skip an undeliverable event in PostgreSQL's WAL or a SQL Server change table.
     ///

@@ -24,6 +24,8 @@ pub(crate) struct DocumentOptions {
     pub(crate) states: Option<DocumentStates>,
     /// The condition under which a pending event can be sent now (`outboxd.poll.due`).
     pub(crate) due: Option<Condition>,
+    /// The events that are not reported as stranded (`outboxd.poll.ignored`).
+    pub(crate) ignored: Option<Condition>,
     /// The property that defines the delivery order (`outboxd.poll.order.by`).
     pub(crate) order_by: Option<PropertyPath>,
     /// The property that holds the payload.

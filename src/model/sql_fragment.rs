@@ -3,11 +3,13 @@
 //! The SQL is trusted, and only the database can validate it. It is parsed far enough to ensure
 //! that it stays within its clause, and to tell which columns it uses.
 
+mod clock;
 mod lexer;
 
 use std::fmt;
 
 use super::DatabaseKind;
+use clock::{FutureCondition, advance_clocks};
 use lexer::{Token, TokenKind, tokenize};
 
 /// A name in SQL text, which may be that of a column.
@@ -53,6 +55,7 @@ pub(crate) struct Predicate {
     text: String,
     identifiers: Vec<Identifier>,
     immutable_terms: Vec<String>,
+    pub(crate) future: FutureCondition,
 }
 
 impl Predicate {
@@ -73,6 +76,7 @@ impl Predicate {
         let identifiers = tokens.iter();
         Ok(Self {
             text,
+            future: advance_clocks(&tokens, database),
             identifiers: identifiers
                 .filter_map(|token| Identifier::from_token(token, database))
                 .collect(),

@@ -8,12 +8,14 @@
 //! - `doubts` tracks the rows that a mapping detected by name cannot deliver.
 //! - `backoff` schedules the polls of an idle table, and `upkeep` the checks between them.
 //! - `backlog` judges the undelivered rows for `check` and `status`.
-//! - `retention` deletes old rows.
+//! - `retention` deletes old rows, and `stranded` searches for rows in no known state.
+//! - `change_log` limits how often dead and stranded rows are logged.
 //! - `outboxes` discovers the tables for `run`, `check` and `peek`.
 
 mod backlog;
 mod backoff;
 mod blocked;
+mod change_log;
 mod check;
 mod doubts;
 mod held_topics;
@@ -23,6 +25,7 @@ mod poll_loop;
 mod publisher;
 mod retention;
 mod retry_scan;
+mod stranded;
 mod table;
 mod tables;
 #[cfg(test)]

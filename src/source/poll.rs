@@ -18,6 +18,7 @@ pub(in crate::source) mod ordered;
 mod problem;
 mod share;
 mod status;
+mod stranded;
 mod transactions;
 
 pub use crate::model::KeySource;
@@ -42,6 +43,7 @@ pub use problem::QueueProblem;
 pub(in crate::source) use share::{Adjustment, OtherClaims};
 pub use share::{Share, Sharing};
 pub use status::{Backlog, DeadRow, DeadSelection, Instance};
+pub(crate) use stranded::{StrandedPage, StrandedRows, StrandedScan};
 pub use transactions::OpenTransaction;
 pub(in crate::source) use transactions::TransactionKind;
 

@@ -394,6 +394,16 @@ groups:
             outboxd.poll.refused=skip is set.
           action: Run outboxd dead list FILE to see the rows and their errors.
 
+      - alert: OutboxdStrandedRows
+        expr: outboxd_stranded_rows > 0
+        for: 10m
+        labels: {severity: warn<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/dead-rows.md
+          summary: "{{ $value }} rows in {{ $labels.table }} are neither pending, delivered nor dead."
+          meaning: These rows are not sent. An earlier worker may have left them claimed.
+          action: Run outboxd status FILE to see their states.
+
       - alert: OutboxdNoCleanup
         expr: time() - outboxd_last_cleanup_timestamp_seconds > <<cleanup>>
         for: 10m

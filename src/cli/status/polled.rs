@@ -1,5 +1,7 @@
 //! Status of polled tables.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::{Summary, UpgradeCheck};
@@ -15,6 +17,8 @@ struct PolledStatus {
     tables: Vec<TableStatus>,
     /// Problems that prevent or delay delivery.
     problems: Vec<String>,
+    /// Possible problems, which do not affect the exit code.
+    warnings: Vec<String>,
     /// The transactions that slow polling. They do not affect the exit code. Null if the
     /// role cannot look for them.
     open_transactions: Option<Vec<OpenTransaction>>,
@@ -31,6 +35,13 @@ struct TableStatus {
     dead_rows: u64,
     /// The pending rows that have been rejected, and are retried.
     rejected_rows: u64,
+    /// The rows that are neither pending, delivered nor dead; null if a partial search found none.
+    stranded_rows: Option<u64>,
+    /// Whether only a part of the table was searched for them.
+    stranded_rows_partial: bool,
+    stranded_rows_by_state: BTreeMap<String, u64>,
+    #[serde(skip)]
+    stranded_text: String,
     /// The instances polling the table, publishers first; null if the database cannot report them.
     instances: Option<Vec<InstanceStatus>>,
 }
@@ -69,6 +80,7 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, RelayError
     let problems = outboxes.findings.iter().filter(is_blocking);
     let mut status = PolledStatus {
         problems: problems.map(Finding::to_string).collect(),
+        warnings: Vec::new(),
         tables: Vec::with_capacity(outboxes.tables.len()),
         open_transactions: outboxes
             .session
@@ -83,6 +95,11 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, RelayError
         let doubt = table.age_doubt().filter(|_| report.has_unknown_age(table));
         let problems = problems.iter().chain(doubt);
         status.problems.extend(problems.map(Finding::to_string));
+        let list = match table.should_send_any(&report.stranded, config.polling.instances) {
+            true => &mut status.problems,
+            false => &mut status.warnings,
+        };
+        list.extend(report.stranded_findings.iter().map(Finding::to_string));
         let table_status = TableStatus::fetch(session, table, &report, config.polling).await?;
         status
             .problems
@@ -99,7 +116,7 @@ impl TableStatus {
         report: &BacklogReport,
         polling: &Polling,
     ) -> Result<Self, RelayError> {
-        let backlog = report.backlog;
+        let (backlog, stranded) = (report.backlog, &report.stranded);
         let instances = session.instances(table).await?;
         Ok(Self {
             table: table.name().to_string(),
@@ -108,6 +125,10 @@ impl TableStatus {
             oldest_pending_seconds: table.has_creation_time().then_some(backlog.oldest),
             dead_rows: backlog.dead,
             rejected_rows: report.rejected,
+            stranded_rows: (stranded.count > 0 || !stranded.is_partial).then_some(stranded.count),
+            stranded_rows_partial: stranded.is_partial,
+            stranded_rows_by_state: stranded.by_state.clone(),
+            stranded_text: stranded.to_string(),
             instances: instances.map(|instances| {
                 let instances = instances.into_iter();
                 let status = |instance| InstanceStatus::new(instance, polling.instances);
@@ -179,6 +200,9 @@ impl PolledStatus {
                     quantity(table.dead_rows, "row", "rows")
                 ),
             ]);
+            if table.stranded_rows != Some(0) {
+                lines.push(format!("stranded        {}", table.stranded_text));
+            }
             let Some(instances) = &table.instances else {
                 continue;
             };
@@ -197,7 +221,8 @@ impl PolledStatus {
                     .map(|instance| format!("standby         {}", instance.to_text())),
             );
         }
-        lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
+        let problems = self.problems.iter().chain(&self.warnings);
+        lines.extend(problems.map(|problem| format!("\n{problem}")));
         if self.open_transactions.is_none() {
             lines.push(
                 "\nIt is unknown whether an open transaction slows polling; run outboxd check FILE"

@@ -72,6 +72,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<(PropertyNames, D
             false => Ok(PropertyPath::new(text)),
         }
     });
+    let ignored = condition(reader, MappingOptions::IGNORED);
     let (states, due) = (states(reader), condition(reader, MappingOptions::DUE));
     let (kind, events, condition) = match events? {
         EventSelection::Pair(name, value) => (name.to_owned(), value.to_owned(), None),
@@ -95,6 +96,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<(PropertyNames, D
         events: condition,
         states,
         due,
+        ignored,
         order_by,
         payload: None,
     };

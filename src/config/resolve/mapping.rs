@@ -33,6 +33,7 @@ pub(super) fn options(
         identity: column_list(reader, MappingOptions::IDENTITY),
         order_by,
         due: predicate(reader, MappingOptions::DUE, database),
+        ignored: predicate(reader, MappingOptions::IGNORED, database),
         states: states(reader, database, polling.queue.keep),
         lease_table: lease_table(reader).filter(|_| polling.instances != Instances::Any),
         time_zone: time_zone(reader, database),

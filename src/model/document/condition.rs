@@ -82,6 +82,12 @@ impl Condition {
         self.evaluate(document) == Some(true)
     }
 
+    /// Returns whether the passing of time alone will make the document match.
+    pub(crate) fn will_match(&self, document: &Value) -> bool {
+        let future = OffsetDateTime::now_utc() + time::Duration::days(365_000);
+        self.evaluate_with(&|path| path.find(document), future) == Some(true)
+    }
+
     fn evaluate_with<'v>(
         &'v self,
         find: &dyn Fn(&PropertyPath) -> Option<&'v Value>,

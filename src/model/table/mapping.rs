@@ -11,6 +11,8 @@ pub(crate) struct MappingOptions {
     pub(crate) order_by: Vec<String>,
     /// The condition under which a pending row can be sent now (`outboxd.poll.due`).
     pub(crate) due: Option<Predicate>,
+    /// The rows that are not reported as stranded (`outboxd.poll.ignored`).
+    pub(crate) ignored: Option<Predicate>,
     /// The row states, if `outboxd.poll.pending` is set.
     pub(crate) states: Option<StateOptions>,
     /// The table through which instances coordinate instead of locks (`outboxd.poll.lease.table`).
@@ -44,6 +46,7 @@ impl MappingOptions {
     pub(crate) const IDENTITY: &str = "outboxd.poll.identity";
     pub(crate) const ORDER_BY: &str = "outboxd.poll.order.by";
     pub(crate) const DUE: &str = "outboxd.poll.due";
+    pub(crate) const IGNORED: &str = "outboxd.poll.ignored";
     pub(crate) const PENDING: &str = "outboxd.poll.pending";
     pub(crate) const DEAD: &str = "outboxd.poll.dead";
     pub(crate) const DELIVERED: &str = "outboxd.poll.delivered";

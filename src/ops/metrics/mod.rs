@@ -7,6 +7,7 @@ mod gaps;
 mod names;
 mod queue;
 mod slot;
+mod stranded;
 mod table;
 
 use std::collections::HashMap;

@@ -125,6 +125,9 @@ metrics! {
     OUTBOX_LAG = gauge("outbox_lag_seconds", Unit::Seconds, "Age of the oldest pending row in a polled table; 0 if no rows are pending");
     PENDING_ROWS = gauge("outboxd_pending_rows", Unit::Count, "Pending rows in a polled table, capped at 100,000");
     DEAD_ROWS = gauge("outboxd_dead_rows", Unit::Count, "Rows in a polled table that were rejected too many times, capped at 100,000");
+    STRANDED_ROWS = gauge("outboxd_stranded_rows", Unit::Count, "Rows in a polled table that are neither pending, delivered nor dead; NaN if unknown");
+    STRANDED_BY_STATE = gauge("outboxd_stranded_rows_by_state", Unit::Count, "Stranded rows by the value of the status column");
+    STRANDED_PARTIAL = gauge("outboxd_stranded_rows_partial", Unit::Count, "1 if the count of stranded rows does not cover the whole table");
     ROWS_READ = histogram("outboxd_table_read_seconds", Unit::Seconds, "Time to read a batch of rows from a polled table");
     ROWS_MARKED = histogram("outboxd_table_mark_seconds", Unit::Seconds, "Time to mark or delete delivered rows in a polled table");
     ROWS_MARKED_ELSEWHERE = counter("outboxd_rows_marked_elsewhere_total", Unit::Count, "Delivered rows that another process changed, marked or deleted while they were in flight");

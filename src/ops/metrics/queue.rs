@@ -1,5 +1,6 @@
 //! Metrics for polled tables.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -11,6 +12,7 @@ use super::names::{
     DEAD_ROWS, DELETED_ROWS, LAST_CLEANUP, OUTBOX_LAG, PENDING_ROWS, ROWS_MARKED,
     ROWS_MARKED_ELSEWHERE, ROWS_READ,
 };
+use super::stranded::StrandedMetrics;
 use super::{Metrics, u64_to_f64, unix_seconds};
 
 /// The backlog of a polled table.
@@ -18,6 +20,10 @@ use super::{Metrics, u64_to_f64, unix_seconds};
 pub(in crate::ops) struct TableBacklog {
     pending_rows: u64,
     dead_rows: u64,
+    /// Null if unknown.
+    stranded_rows: Option<u64>,
+    /// Whether `stranded_rows` is only a lower bound.
+    stranded_rows_partial: bool,
     /// The rows that this instance is retrying.
     rejected_rows: usize,
     oldest_pending_seconds: f64,
@@ -54,6 +60,16 @@ impl TableBacklog {
         } else if age >= QueueMetrics::LATE_AFTER {
             let note = format!("The oldest pending row in {table} is {age:.0} s old.");
             ("late", "polling-behind", note)
+        } else if let Some(rows @ 1..) = self.stranded_rows {
+            let bound = if self.stranded_rows_partial {
+                " or more"
+            } else {
+                ""
+            };
+            let note = format!(
+                "Stranded rows in {table}: {rows}{bound}. They are neither pending, delivered nor dead; run outboxd status FILE."
+            );
+            ("stranded rows", "dead-rows", note)
         } else {
             return None;
         };
@@ -71,6 +87,7 @@ pub struct QueueMetrics {
     lag: Gauge,
     pending_rows: Gauge,
     dead_rows: Gauge,
+    stranded: StrandedMetrics,
     read_duration: Histogram,
     mark_duration: Histogram,
     marked_elsewhere: Counter,
@@ -84,7 +101,7 @@ impl QueueMetrics {
 
     /// Registers the metrics. The backlog is also shared with the HTTP API.
     pub(in crate::ops) fn register(
-        registry: &Metrics,
+        registry: &Arc<Metrics>,
         connector: &str,
         table: &str,
         backlog: Arc<Mutex<TableBacklog>>,
@@ -98,6 +115,7 @@ impl QueueMetrics {
             lag: gauge!(OUTBOX_LAG, &labels),
             pending_rows: gauge!(PENDING_ROWS, &labels),
             dead_rows: gauge!(DEAD_ROWS, &labels),
+            stranded: StrandedMetrics::register(registry, labels.iter().map(Into::into).collect()),
             read_duration: histogram!(ROWS_READ, &labels),
             mark_duration: histogram!(ROWS_MARKED, &labels),
             marked_elsewhere: counter!(ROWS_MARKED_ELSEWHERE, &labels),
@@ -114,13 +132,15 @@ impl QueueMetrics {
         self.pending_rows.set(u64_to_f64(pending));
         self.dead_rows.set(u64_to_f64(dead));
         self.lag.set(oldest);
-        *self.backlog.lock().unwrap_or_else(PoisonError::into_inner) = TableBacklog {
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        *backlog = TableBacklog {
             pending_rows: pending,
             dead_rows: dead,
             rejected_rows: 0,
             oldest_pending_seconds: oldest,
             is_ours: is_owned,
             seen: Some(Instant::now()),
+            ..*backlog
         };
     }
 
@@ -132,8 +152,25 @@ impl QueueMetrics {
             .rejected_rows = rows;
     }
 
+    /// Records the stranded rows. Their number is unknown if a partial search has found none.
+    pub(crate) fn set_stranded_rows(
+        &mut self,
+        total: u64,
+        by_state: &BTreeMap<String, u64>,
+        is_partial: bool,
+    ) {
+        let total = (total > 0 || !is_partial).then_some(total);
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        (backlog.stranded_rows, backlog.stranded_rows_partial) = (total, is_partial);
+        match total {
+            Some(total) => self.stranded.set(total, by_state, is_partial),
+            None => self.stranded.clear(),
+        }
+    }
+
     /// Marks the backlog as unknown, for example while the connector is paused or has failed.
     pub fn clear_backlog(&self) {
+        self.stranded.clear();
         for gauge in [&self.pending_rows, &self.dead_rows, &self.lag] {
             gauge.set(f64::NAN);
         }

@@ -1,16 +1,25 @@
 //! The verdict on a table's undelivered rows, which `check` and `status` share.
 
+use std::time::{Duration, Instant};
+
 use crate::config::{OnRefusal, Polling};
 use crate::model::{Finding, advice, quantity};
 use crate::ops::QueueMetrics;
 use crate::relay::error::RelayError;
-use crate::source::poll::{Backlog, PollSession, TableMapping};
+use crate::source::DatabaseError;
+use crate::source::poll::{Backlog, PollSession, StrandedRows, StrandedScan, TableMapping};
+
+/// The time for which a command searches a table for stranded rows.
+const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 /// The undelivered rows of a table.
 pub(crate) struct BacklogReport {
     pub(crate) backlog: Backlog,
     /// The pending rows that have been rejected and are not dead.
     pub(crate) rejected: u64,
+    pub(crate) stranded: StrandedRows,
+    /// The warnings about stranded rows, or that there may be some.
+    pub(crate) stranded_findings: Vec<Finding>,
 }
 
 impl BacklogReport {
@@ -23,7 +32,23 @@ impl BacklogReport {
             0 => 0,
             _ => session.rejected_rows(table).await?,
         };
-        Ok(Self { backlog, rejected })
+        let (mut scan, started) = (StrandedScan::new(), Instant::now());
+        let failure = loop {
+            match scan.advance(session, table).await {
+                Ok(false) if started.elapsed() < SEARCH_TIME => {}
+                result => break result.err().map(|error| failed_search(table, &error)),
+            }
+        };
+        let found = scan
+            .rows
+            .to_finding(table)
+            .filter(|_| scan.rows.count > 0 || failure.is_none());
+        Ok(Self {
+            backlog,
+            rejected,
+            stranded: scan.rows,
+            stranded_findings: found.into_iter().chain(failure).collect(),
+        })
     }
 
     /// Returns whether rows are pending whose age is unknown or in doubt.
@@ -35,29 +60,8 @@ impl BacklogReport {
     /// starting.
     pub(crate) fn problems(&self, table: &TableMapping, polling: &Polling) -> Vec<Finding> {
         let (name, backlog) = (table.name(), self.backlog);
-        let blocked_note = match polling.on_refusal {
-            OnRefusal::Hold => ", and later rows with the same key are blocked",
-            OnRefusal::Skip => "",
-        };
-        let mut findings = Vec::new();
-        if backlog.dead > 0 {
-            let cause = match table.has_sql_states() {
-                true => "matches outboxd.poll.dead".to_owned(),
-                false => format!(
-                    "was rejected {}",
-                    quantity(polling.queue.max_attempts, "time", "times")
-                ),
-            };
-            findings.push(Finding::warning(
-                format!(
-                    "Dead rows in table {name}: {}. Each {cause} and will not be retried{blocked_note}.",
-                    backlog.dead
-                ),
-                advice(
-                    "inspect them with outboxd dead list FILE, then run outboxd dead retry FILE or outboxd dead discard FILE",
-                ),
-            ));
-        }
+        let blocked_note = blocked_note(polling.on_refusal);
+        let mut findings = Vec::from_iter(dead_rows_finding(table, backlog.dead, polling));
         if self.rejected > 0 {
             findings.push(Finding::warning(
                 format!(
@@ -75,4 +79,39 @@ impl BacklogReport {
         }
         findings
     }
+}
+
+const fn blocked_note(on_refusal: OnRefusal) -> &'static str {
+    match on_refusal {
+        OnRefusal::Hold => ", and later rows with the same key are blocked",
+        OnRefusal::Skip => "",
+    }
+}
+
+pub(super) fn dead_rows_finding(
+    table: &TableMapping,
+    count: u64,
+    polling: &Polling,
+) -> Option<Finding> {
+    let cause = match table.has_sql_states() {
+        true => "matches outboxd.poll.dead".to_owned(),
+        false => format!(
+            "was rejected {} or more, including the attempts of any earlier worker,",
+            quantity(polling.queue.max_attempts, "time", "times")
+        ),
+    };
+    (count > 0).then(|| Finding::warning(
+        format!("Dead rows in table {}: {count}. Each {cause} and will not be retried{}.", table.name(), blocked_note(polling.on_refusal)),
+        advice("inspect them with outboxd dead list FILE, then send them with outboxd dead retry FILE --all, or run outboxd dead discard FILE"),
+    ))
+}
+
+pub(super) fn failed_search(table: &TableMapping, error: &DatabaseError) -> Finding {
+    Finding::warning(
+        format!(
+            "The number of stranded rows in table {} is unknown: {error}.",
+            table.name()
+        ),
+        advice("check that the mapping's conditions are valid and quick to evaluate for every row"),
+    )
 }

@@ -101,5 +101,6 @@ fn describe_backlog(
             false => Finding::ok(format!("Table {name}: {backlog}.")),
         });
     }
+    findings.extend(report.stranded_findings.iter().cloned());
     findings
 }

@@ -211,7 +211,7 @@ impl PollLoop<'_, '_> {
             // An error would abort the transaction that holds the locks.
             if table.is_readable() && !self.holds_locks {
                 self.health
-                    .watch_stall(self.session.stall_timeout(), table.purge(self.session))
+                    .watch_stall(self.session.stall_timeout(), table.maintain(self.session))
                     .await?;
             }
         }
@@ -236,7 +236,7 @@ impl PollLoop<'_, '_> {
     async fn refresh_metrics(&mut self) -> Result<(), RelayError> {
         for table in self.tables.iter_mut() {
             let measure = async {
-                table.measure_backlog(self.session).await?;
+                table.report_rows(self.session, self.polling).await?;
                 table.check_default_mark(self.session).await?;
                 table.check_other_instances(self.session).await
             };

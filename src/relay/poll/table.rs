@@ -4,12 +4,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use super::backlog::dead_rows_finding;
 use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
+use super::change_log::ChangeLog;
 use super::doubts::{DefaultMark, StoppedRow};
 use super::retention::Retention;
 use super::retry_scan::SLICE_ROWS;
-use crate::config::{Instances, PollConfig};
+use super::stranded::{SearchBudget, StrandedWatch};
+use crate::config::{Instances, PollConfig, Polling};
 use crate::convert;
 use crate::model::{KeySource, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
@@ -49,6 +52,8 @@ pub(super) struct PolledTable {
     stopped_row: StoppedRow,
     default_mark: DefaultMark,
     retention: Retention,
+    stranded: StrandedWatch,
+    dead_log: ChangeLog,
 }
 
 impl PolledTable {
@@ -58,6 +63,7 @@ impl PolledTable {
         share: Option<Share>,
         config: PollConfig<'_>,
         metrics: QueueMetrics,
+        search_budget: SearchBudget,
     ) -> Self {
         let (polling, now) = (config.polling, Instant::now());
         Self {
@@ -81,6 +87,8 @@ impl PolledTable {
                 Instances::Keys | Instances::Any => DefaultMark::Trusted,
             },
             retention: Retention::new(config.common, now),
+            stranded: StrandedWatch::new(search_budget, now),
+            dead_log: ChangeLog::default(),
         }
     }
 
@@ -90,10 +98,15 @@ impl PolledTable {
         if is_same_session {
             (self.share, self.logged_role) = (previous.share, previous.logged_role);
         }
+        if self.mapping.name() == previous.mapping.name() {
+            // They include a series for each state that has been seen.
+            self.metrics = previous.metrics;
+        }
         let has_same_rows = self.mapping.has_same_row_ids(&previous.mapping);
         if has_same_rows {
             (self.blocked, self.last_release) = (previous.blocked, previous.last_release);
             self.stopped_row = previous.stopped_row;
+            (self.stranded, self.dead_log) = (previous.stranded, previous.dead_log);
             // Without the claim, another instance may have marked rows.
             let is_current = is_same_session || previous.default_mark == DefaultMark::InEffect;
             if is_current && previous.mapping.has_default_mark() {
@@ -183,6 +196,7 @@ impl PolledTable {
             self.blocked.next_retry(),
             self.is_readable().then(|| self.backoff.next()),
             Some(self.retention.next_run()),
+            Some(self.stranded.next_run()),
         ];
         times.into_iter().flatten()
     }
@@ -279,11 +293,11 @@ impl PolledTable {
             .await?)
     }
 
-    /// Refreshes the backlog metrics.
+    /// Refreshes the backlog metrics, and returns the number of dead rows.
     pub(super) async fn measure_backlog(
         &self,
         session: &dyn PollSession,
-    ) -> Result<(), RelayError> {
+    ) -> Result<u64, RelayError> {
         let Backlog {
             pending,
             dead,
@@ -292,7 +306,29 @@ impl PolledTable {
         self.metrics
             .set_backlog(pending, dead, oldest, !self.share.is_empty());
         self.metrics.set_rejected_rows(self.blocked.count());
+        Ok(dead)
+    }
+
+    /// Refreshes the metrics of all undelivered rows, and logs the dead ones.
+    pub(super) async fn report_rows(
+        &mut self,
+        session: &dyn PollSession,
+        polling: &Polling,
+    ) -> Result<(), RelayError> {
+        let dead = self.measure_backlog(session).await?;
+        let finding = dead_rows_finding(&self.mapping, dead, polling);
+        self.dead_log.report(self.mapping.name(), "dead", finding);
+        if self.share.is_empty() {
+            self.stranded.reset(Instant::now());
+        }
+        self.record_stranded_rows();
         Ok(())
+    }
+
+    fn record_stranded_rows(&mut self) {
+        let rows = self.stranded.rows();
+        self.metrics
+            .set_stranded_rows(rows.count, &rows.by_state, rows.is_partial);
     }
 
     /// Checks whether rows are waiting for another instance that has stopped working.
@@ -315,8 +351,12 @@ impl PolledTable {
         }
     }
 
-    /// Deletes some expired rows if cleanup is due.
-    pub(super) async fn purge(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+    /// Continues the search for stranded rows and the deletion of expired ones, if they are due.
+    pub(super) async fn maintain(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+        if Instant::now() >= self.stranded.next_run() {
+            self.stranded.run(session, &self.mapping).await?;
+            self.record_stranded_rows();
+        }
         self.retention
             .run(session, &self.mapping, &self.metrics)
             .await

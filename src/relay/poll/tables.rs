@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::outboxes::Planner;
+use super::stranded::SearchBudget;
 use super::table::PolledTable;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
@@ -23,6 +24,7 @@ pub(super) struct PolledTables {
     pub(super) unmarked: UnmarkedRows,
     /// The warnings and errors of the last inspection, which are logged only when they appear.
     reported: Vec<Finding>,
+    search_budget: SearchBudget,
 }
 
 /// The outcome of an inspection, and the schedule for noticing that it is out of date.
@@ -110,7 +112,8 @@ impl PolledTables {
                 .iter()
                 .position(|it| it.id() == mapping.relation().id);
             let predecessor = position.map(|position| previous.swap_remove(position));
-            let mut table = PolledTable::new(mapping, share, config, metrics);
+            let mut table =
+                PolledTable::new(mapping, share, config, metrics, self.search_budget.clone());
             if predecessor.is_some_and(|it| table.inherit(it, context.is_same_session)) {
                 valid_rows.push(table.id());
             }
@@ -120,8 +123,8 @@ impl PolledTables {
         self.unmarked.retain_tables(&valid_rows);
         for mut removed in previous {
             let name = removed.mapping.name();
+            removed.metrics.clear_backlog();
             if self.list.iter().all(|table| table.mapping.name() != name) {
-                removed.metrics.clear_backlog();
                 context.status.remove_table(&name.to_string());
             }
             if context.is_same_session {

@@ -18,6 +18,7 @@ use super::spelling::{self, find_similar};
 use super::timestamp::parse_timestamp;
 use super::{CosmosError, Database, EventDocument, NameMismatch, SpellingCheck, insertion_number};
 use crate::model::{Finding, PropertyPath, Severity, scale_interval};
+use crate::source::poll::StrandedRows;
 
 const SAMPLE: (SampleEnd, usize) = (SampleEnd::Newest, 100);
 /// The interval between checks until an event has been seen.
@@ -44,6 +45,7 @@ pub(super) struct ConformityWatch {
 
 struct Verdict {
     findings: Vec<Finding>,
+    stranded: StrandedRows,
     /// The number of checks that have found a new problem.
     version: u64,
     has_seen_event: bool,
@@ -68,7 +70,8 @@ struct Observation {
 
 enum State {
     Pending,
-    Delivered,
+    /// Delivered, ignored, or scheduled for later.
+    Settled,
     /// Neither of the two, as an event that the application has abandoned.
     Other,
     /// The pending condition is undefined. Has each of its properties, with the kind of its value.
@@ -78,6 +81,7 @@ enum State {
 /// The sampled documents, oldest first.
 struct Survey {
     observations: Vec<Observation>,
+    stranded: StrandedRows,
     /// Whether a search was given up.
     is_inconclusive: bool,
     /// Whether the container has no events, but records of NServiceBus.
@@ -159,11 +163,19 @@ impl Database {
         };
         *last = Some(Verdict {
             findings,
+            stranded: survey.stranded,
             version,
             has_seen_event,
             next_check: Instant::now() + scale_interval(interval),
         });
         Ok(version)
+    }
+
+    /// Returns the stranded events that the last check found.
+    pub(super) async fn stranded_events(&self) -> StrandedRows {
+        let last = self.conformity.last.lock().await;
+        last.as_ref()
+            .map_or_else(StrandedRows::unknown, |it| it.stranded.clone())
     }
 
     /// Logs a warning for the first pending event that has its own time to live.
@@ -190,22 +202,37 @@ impl Database {
 
     async fn survey(&self) -> Result<Survey, CosmosError> {
         let mapping = self.outbox().mapping();
-        // Delivered events can outnumber the ignored ones by any factor.
-        let conditions = [mapping.events.sql(), mapping.ignored_sql()];
+        // Delivered events can outnumber the stranded ones by any factor.
+        let conditions = [
+            (mapping.events.sql(), false),
+            (mapping.stranded_sql(), true),
+        ];
+        let status = mapping.status_property();
         let mut survey = Survey {
             observations: Vec::new(),
+            stranded: StrandedRows::by_column(status.map(PropertyPath::as_str)),
             is_inconclusive: false,
             has_nservicebus_records: false,
         };
-        for condition in conditions
-            .into_iter()
-            .chain(spelling::resemblance_sql(mapping))
-        {
-            let sample = self
-                .container()
-                .sample(&condition, SAMPLE, |it| self.observe(&it));
+        for (condition, is_stranded) in conditions.into_iter().chain(
+            spelling::resemblance_sql(mapping)
+                .into_iter()
+                .map(|sql| (sql, false)),
+        ) {
+            let sample = self.container().sample(&condition, SAMPLE, |document| {
+                if is_stranded && !mapping.is_set_aside(&document) {
+                    let state = status
+                        .and_then(|it| it.find(&document))
+                        .filter(|it| !it.is_null());
+                    let state =
+                        state.map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned));
+                    survey.stranded.add(state.as_deref(), 1);
+                }
+                self.observe(&document)
+            });
             let sample = sample.await?;
             survey.observations.extend(sample.items);
+            survey.stranded.is_partial |= is_stranded && sample.has_more;
             survey.is_inconclusive |= sample.is_inconclusive;
         }
         if survey.observations.is_empty() {
@@ -229,7 +256,8 @@ impl Database {
         let pending = &mapping.states.pending;
         let state = match pending.evaluate(document) {
             Some(true) => State::Pending,
-            _ if mapping.states.delivered.matches(document) => State::Delivered,
+            _ if mapping.states.delivered.matches(document) => State::Settled,
+            _ if mapping.is_set_aside(document) => State::Settled,
             Some(false) => State::Other,
             None => {
                 let properties = pending.properties().into_iter();

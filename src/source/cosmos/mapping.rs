@@ -31,6 +31,7 @@ pub(super) struct DocumentMapping {
     /// Whether the states are configured, rather than those of the conventional flag.
     pub(super) has_configured_states: bool,
     due: Option<Condition>,
+    ignored: Option<Condition>,
     pub(super) created: PropertyPath,
     /// The property that orders events, or `None` if they are in the order of insertion.
     pub(super) order: Option<PropertyPath>,
@@ -82,6 +83,7 @@ impl DocumentMapping {
             states: documents.states.clone().unwrap_or_else(conventional),
             has_configured_states: documents.states.is_some(),
             due: documents.due.clone(),
+            ignored: documents.ignored.clone(),
             created: path(&names.created),
             order: Some(order).filter(|order| order.as_str() != MODIFIED_AT),
             payload: documents.payload.clone(),
@@ -105,11 +107,26 @@ impl DocumentMapping {
         }
     }
 
-    /// Returns the query condition for the events that are neither pending nor delivered.
-    pub(super) fn ignored_sql(&self) -> String {
+    /// Returns the query condition for the events that are neither pending, delivered nor ignored.
+    pub(super) fn stranded_sql(&self) -> String {
         let states = [&self.states.pending, &self.states.delivered];
-        let [pending, delivered] = states.map(Condition::complement_sql);
-        format!("{} AND {pending} AND {delivered}", self.events.sql())
+        let states = states.into_iter().chain(&self.ignored);
+        let terms: Vec<_> = states.map(Condition::complement_sql).collect();
+        format!("{} AND {}", self.events.sql(), terms.join(" AND "))
+    }
+
+    /// Returns whether an event that is not pending is ignored, or is scheduled for later.
+    pub(super) fn is_set_aside(&self, event: &Value) -> bool {
+        self.states.pending.will_match(event) || self.ignored.iter().any(|it| it.matches(event))
+    }
+
+    /// Returns the property by which stranded events are counted.
+    pub(super) fn status_property(&self) -> Option<&PropertyPath> {
+        let marks = self.states.on_delivered.iter();
+        let constants = marks.filter(|it| matches!(it.operand, Operand::Constant(_)));
+        constants
+            .map(|it| &it.property)
+            .find(|it| self.states.pending.uses(it))
     }
 
     /// Returns the query condition that leaves out abandoned and postponed events, if there can be

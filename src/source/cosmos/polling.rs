@@ -13,7 +13,7 @@ use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
     PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle,
-    RowId, Share, Sharing, TableMapping,
+    RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
@@ -183,6 +183,17 @@ impl PollSession for Session {
 
     async fn backlog(&self, _: &TableMapping) -> Result<Backlog> {
         Ok(self.database.backlog().await?)
+    }
+
+    /// Returns the result of the last check of the documents, which costs no request units.
+    async fn find_stranded_rows(
+        &self,
+        _: &TableMapping,
+        _: Option<&RowId>,
+        _: u32,
+    ) -> Result<StrandedPage> {
+        let rows = self.database.stranded_events().await;
+        Ok(StrandedPage { rows, next: None })
     }
 
     async fn dead_rows(

@@ -19,7 +19,7 @@ impl CosmosOptions {
             Some(mapping.due_sql()),
             is_not_due.map(|condition| format!("{pending} AND {condition}")),
             Some(format!("{events} AND {}", mapping.states.delivered.sql())),
-            Some(mapping.ignored_sql()),
+            Some(mapping.stranded_sql()),
             Some(mapping.events.complement_sql()),
         ]
     }

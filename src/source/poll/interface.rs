@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventColumns, Instance, OpenTransaction,
     Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
-    TableMapping,
+    StrandedPage, TableMapping,
 };
 use crate::model::{ErrorClass, Finding};
 use crate::source::table::{RowCondition, Table, TableReader};
@@ -215,6 +215,17 @@ pub trait PollSession: Send + Sync {
     /// Counts the pending rows that the table records as rejected, up to [`Backlog::MAX_COUNT`].
     async fn rejected_rows(&self, _table: &TableMapping) -> Result<u64> {
         Ok(0)
+    }
+
+    /// Counts the stranded rows in the page at `position`, or else in the one that is most likely to
+    /// have the newest rows. The cost is proportional to `scale`, whatever the size of the table.
+    async fn find_stranded_rows(
+        &self,
+        _table: &TableMapping,
+        _position: Option<&RowId>,
+        _scale: u32,
+    ) -> Result<StrandedPage> {
+        Ok(StrandedPage::default())
     }
 
     /// Returns the long transactions that slow the polling of these tables.

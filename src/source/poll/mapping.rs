@@ -1,9 +1,11 @@
 //! The mapping of a polled table: its identity, order, row states and event columns.
 
+mod accounting;
 mod detect;
 mod guards;
 mod keys;
 mod state_columns;
+mod state_values;
 mod states;
 #[cfg(test)]
 pub(super) mod tests;
@@ -38,6 +40,7 @@ pub struct TableMapping {
     /// unset, and `attempts` and `error` are only displayed.
     pub(in crate::source) states: Option<RowStates>,
     pub(in crate::source) due: Option<Predicate>,
+    pub(in crate::source) ignored: Option<Predicate>,
     pub(in crate::source) processed: Option<ProcessedColumn>,
     /// See [`TableMapping::has_default_mark`].
     pub(in crate::source) has_default_mark: bool,
@@ -174,6 +177,7 @@ impl TableMapping {
             key: key.to_owned(),
             states: None,
             due: None,
+            ignored: None,
             processed: None,
             has_default_mark: false,
             guards: StateGuards::default(),
@@ -290,6 +294,14 @@ impl TableMapping {
             .iter()
             .flat_map(RowStates::predicates)
             .chain(due)
+    }
+
+    /// Like [`Self::predicates`], but includes the one that has no effect on delivery.
+    pub(in crate::source) fn all_predicates(
+        &self,
+    ) -> impl Iterator<Item = (&'static str, &Predicate)> {
+        let ignored = self.ignored.iter().map(|it| (MappingOptions::IGNORED, it));
+        self.predicates().chain(ignored)
     }
 
     /// Returns whether two events can have the same record key, so that their order matters.

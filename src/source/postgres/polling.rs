@@ -26,7 +26,7 @@ use crate::source::poll::findings::{
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
     OpenTransaction, PollSession, PollSource, Polling, Purge, PurgedPage, QueueProblem,
-    ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
+    ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
@@ -343,6 +343,18 @@ impl PollSession for Session {
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
         Ok(table.rejected_rows(&self.database).await?)
+    }
+
+    async fn find_stranded_rows(
+        &self,
+        table: &TableMapping,
+        position: Option<&RowId>,
+        scale: u32,
+    ) -> Result<StrandedPage> {
+        self.keep_alive().await?;
+        Ok(table
+            .find_stranded_rows(&self.database, position, scale)
+            .await?)
     }
 
     async fn open_transactions(&self, tables: &[TableMapping]) -> Result<Vec<OpenTransaction>> {

@@ -11,7 +11,7 @@
 //! - `row_status` marks or deletes delivered rows and records rejections.
 //! - `sequence_guard` detects reused row numbers, and `catalog_version` migrations.
 //! - `default_mark` examines a mark whose default makes rows look delivered.
-//! - `cleanup` deletes expired rows.
+//! - `cleanup` deletes expired rows, and `stranded` counts those in no known state.
 //!
 //! Modules used by commands:
 //!
@@ -43,6 +43,7 @@ mod rows;
 mod schema_fixes;
 mod schema_plan;
 mod sequence_guard;
+mod stranded;
 mod targets;
 mod time_zones;
 mod validation;

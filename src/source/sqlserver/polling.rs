@@ -18,7 +18,7 @@ use crate::source::poll::findings::{
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
     PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
-    Sharing, TableMapping,
+    Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
@@ -221,6 +221,18 @@ impl PollSession for Session {
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
         Ok(self.database.rejected_rows(table).await?)
+    }
+
+    async fn find_stranded_rows(
+        &self,
+        table: &TableMapping,
+        position: Option<&RowId>,
+        scale: u32,
+    ) -> Result<StrandedPage> {
+        Ok(self
+            .database
+            .find_stranded_rows(table, position, scale)
+            .await?)
     }
 
     async fn dead_rows(

@@ -7,7 +7,7 @@
 //! - `conditions` and `identity` build SQL fragments.
 //! - `rows` and `ordered_rows` read pending rows, by number and in any order.
 //! - `row_status` marks rows as delivered and records rejections.
-//! - `maintenance` counts pending rows and deletes old ones.
+//! - `maintenance` counts pending rows and deletes old ones, and `stranded` counts stranded rows.
 //! - `dead_rows` lists, retries and discards dead rows.
 //! - `assignment` assigns rows to instances, `liveness` finds frozen ones, and both use `locks`.
 //! - `migrations` detects changes to tables, and `held_rows` excludes rows that must wait.
@@ -35,6 +35,7 @@ mod restrictions;
 mod row_reader;
 mod row_status;
 mod rows;
+mod stranded;
 mod survey;
 mod table_uses;
 mod time_bounds;

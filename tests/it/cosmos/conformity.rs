@@ -143,3 +143,21 @@ async fn misspelled_delivery_time_does_not_make_delivered_events_pending() {
         .run_command("check", &[])
         .assert_exit(3, &["use 'PublishedAt'"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stranded_events_are_reported_unless_they_are_ignored() {
+    let cosmos = MockCosmos::start(1, &[]);
+    let states = ["sending", "sent"].into_iter().chain(["void"; 120]);
+    let events = states.map(|state| event_with("Published", Some(("Status", json!(state)))));
+    cosmos.insert_documents(&Vec::from_iter(events)).await;
+    let mut setup = setup(&cosmos);
+    setup.set("outboxd.poll.pending", "c.Status = 'new'");
+    setup.set("outboxd.poll.on.delivered", "c.Status = 'sent'");
+    setup
+        .run_command("check", &[])
+        .assert_exit(0, &["100 rows in a partial search"]);
+    setup.set("outboxd.poll.ignored", "c.Status = 'void'");
+    setup
+        .run_command("status", &[])
+        .assert_exit(1, &["1 row (Status 'sending': 1)"]);
+}

@@ -325,14 +325,21 @@ async fn dead_row_in_polled_table_fires_alerts() {
     let polled = PolledOutbox::with_outbox(Services::shared()).await;
     let mut setup = polled.instance_setup("single");
     setup.set("outboxd.poll.max.attempts", "1");
+    setup.set("outboxd.poll.due", "type <> 'never'");
     let outboxd = setup.spawn();
     let rules = shortened_rules(&["table-lag=1", "cleanup=0"]);
     let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
     // `*` is invalid in a topic name, so the first row blocks the next row with the same key.
     let rows = "INSERT INTO outbox VALUES (gen_random_uuid(), '*', 'CLM-1', 't', '{}'),
+                (gen_random_uuid(), 'claim', 'CLM-2', 'never', '{}'),
                 (gen_random_uuid(), 'claim', 'CLM-1', 't', '{}')";
     polled.database.execute(rows).await;
-    let alerts = ["OutboxdDeadRows", "OutboxdRowsWait", "OutboxdNoCleanup"];
+    let alerts = [
+        "OutboxdDeadRows",
+        "OutboxdStrandedRows",
+        "OutboxdRowsWait",
+        "OutboxdNoCleanup",
+    ];
     wait_for_alerts(&prometheus, &alerts).await;
 }
 

@@ -3,6 +3,7 @@
 mod commands;
 mod delivery;
 mod rejections;
+mod stranded;
 mod validation;
 
 use crate::support::database::TestDatabase;

@@ -54,3 +54,21 @@ async fn rows_of_unknown_age_are_not_shown_as_new() {
         .run_command("status", &[])
         .assert_exit(0, &["1 row, age unknown"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inherited_dead_row_is_logged_and_sent_only_on_request() {
+    let table = ConventionalTable::create(Services::shared(), USUAL_COLUMNS).await;
+    let sql = "INSERT INTO outbox (payload, aggregate_id, attempts) VALUES ('dead', 'a', 60), ('new', 'b', 0)";
+    table.database.execute(sql).await;
+    let mut outboxd = table.setup.spawn();
+    outboxd.wait_for_log("outboxd dead retry FILE --all").await;
+    table
+        .wait_until_none("attempts = 0 AND processed_at IS NULL")
+        .await;
+    assert_eq!(table.payloads("processed_at IS NULL").await, "dead");
+    table
+        .setup
+        .run_subcommand(&["dead", "retry"], &["--all"])
+        .assert_exit(0, &[]);
+    table.wait_until_none("processed_at IS NULL").await;
+}

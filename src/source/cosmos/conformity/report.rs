@@ -40,12 +40,6 @@ impl Survey {
             )));
             findings.extend(self.report_older(database));
         }
-        if matches!(newest.state, State::Other) && newest.misspellings.is_empty() {
-            findings.push(Finding::warning(
-                format!("The newest event in container {name} is neither pending nor delivered, so it is not sent."),
-                advice("if such events must be sent, add their state to outboxd.poll.pending"),
-            ));
-        }
         let order = database.outbox().mapping().order.as_ref();
         if let Some(order) =
             order.filter(|_| self.observations.iter().any(|it| it.has_invalid_order))

@@ -269,6 +269,7 @@ impl TableMapping {
                 keep => keep,
             },
             due: mapping.due.clone(),
+            ignored: mapping.ignored.clone(),
             events: EventColumns::default(),
             keys,
             states,

@@ -4,20 +4,11 @@
 //! doubt: it may be delivered, abandoned or not yet due, so it is neither sent nor deleted.
 
 use super::state_columns::{StateKind, state_kind};
+use super::state_values::{DELIVERED_VALUES, PENDING_VALUES, WITHHELD_VALUES};
 use super::{TableMapping, is_timestamp, quote_identifier};
 use crate::model::{Column, Finding, Severity, TypeOid};
 use crate::source::poll::findings::state_advice;
 use crate::source::poll::{PolledRow, RowId};
-
-/// The statuses of a row that is waiting to be sent.
-const PENDING_VALUES: &str = "new n pending created initial ready queued enqueued waiting open todo \
-    retry retrying unsent unprocessed unpublished notsent notprocessed notpublished not_sent \
-    not_processed not_published";
-/// The statuses of a row that has been sent.
-const DELIVERED_VALUES: &str = "sent processed published dispatched delivered relayed handled \
-    completed complete done success succeeded true";
-/// The initial statuses of a row that the application has yet to release.
-const WITHHELD_VALUES: &str = "draft staged prepared held hold on_hold paused blocked";
 
 /// The guards of a table.
 #[derive(Debug, Clone, Default)]
@@ -210,13 +201,13 @@ impl TableMapping {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::source::poll::mapping::tests::map_table;
     use crate::source::poll::{EventColumns, RowHandle};
     use crate::source::table::StoredRow;
 
-    const SYNTAX: GuardSyntax = GuardSyntax {
+    pub(in crate::source::poll::mapping) const SYNTAX: GuardSyntax = GuardSyntax {
         quote: str::to_owned,
         literal: |text| format!("'{text}'"),
         lower_text: str::to_owned,

@@ -64,6 +64,11 @@ impl Transition {
             .find(|column| predicate.uses_column(&column.name))
     }
 
+    pub(super) fn assignment_of(&self, column: &Column) -> Option<&Assignment> {
+        let mut assignments = self.assignments.iter();
+        assignments.find_map(|(assigned, it)| (assigned == column).then_some(it))
+    }
+
     fn columns_assigned(&self, kind: ValueKind) -> impl Iterator<Item = &Column> {
         let assignments = self.assignments.iter();
         assignments.filter_map(move |(column, it)| (it.kind == kind).then_some(column))

@@ -99,6 +99,7 @@ fn parse_settings(settings: &[&str]) -> (Polling, MappingOptions) {
         identity: names("identity"),
         order_by: names("order.by"),
         due: predicate("due"),
+        ignored: predicate("ignored"),
         states: predicate("pending").map(|pending| StateOptions {
             pending,
             dead: predicate("dead"),

@@ -16,7 +16,7 @@ impl TableMapping {
     pub(crate) async fn validate(&self, database: &Database) -> Result<Vec<Finding>, SourceError> {
         let table = self.table.sql_target();
         let mut statements: Vec<(&str, String)> = self
-            .predicates()
+            .all_predicates()
             .map(|(option, predicate)| (option, format!("SELECT FROM {table} WHERE {predicate}")))
             .collect();
         for transition in self.states.iter().flat_map(RowStates::transitions) {

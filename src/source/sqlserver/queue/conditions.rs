@@ -14,7 +14,7 @@ pub(super) const READ_HINTS: &str = "WITH (READPAST, ROWLOCK, READCOMMITTEDLOCK)
 /// Table hints that also lock the returned rows until the transaction ends.
 pub(super) const LOCK_HINTS: &str = "WITH (UPDLOCK, READPAST, ROWLOCK, READCOMMITTEDLOCK)";
 
-const GUARD_SYNTAX: GuardSyntax = GuardSyntax {
+pub(super) const GUARD_SYNTAX: GuardSyntax = GuardSyntax {
     quote: bracketed,
     literal,
     lower_text: |name| format!("LOWER(CAST({} AS nvarchar(4000)))", bracketed(name)),

@@ -102,11 +102,25 @@ impl Identity {
 
     /// Returns the condition for the rows that sort after this one.
     pub(super) fn is_after(&self, row: &RowId, parameters: &mut Parameters) -> String {
+        self.compare(">", row, parameters)
+    }
+
+    /// Returns the condition that compares a row's identity with this one. `operator` is `<`, `<=`,
+    /// `>` or `>=`.
+    pub(super) fn compare(
+        &self,
+        operator: &str,
+        row: &RowId,
+        parameters: &mut Parameters,
+    ) -> String {
+        let strict = operator.trim_end_matches('=');
         let pairs = self.columns.iter().zip(self.values(row, parameters)).rev();
         pairs.fold(String::new(), |rest, (column, value)| {
             match rest.is_empty() {
-                true => format!("{column} > {value}"),
-                false => format!("{column} >= {value} AND ({column} > {value} OR {rest})"),
+                true => format!("{column} {operator} {value}"),
+                false => {
+                    format!("{column} {strict}= {value} AND ({column} {strict} {value} OR {rest})")
+                }
             }
         })
     }

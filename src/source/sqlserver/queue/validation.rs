@@ -30,7 +30,7 @@ impl Database {
             bracketed(&mapping.name().name)
         );
         let mut predicates: Vec<(&str, String)> = mapping
-            .predicates()
+            .all_predicates()
             .map(|(option, predicate)| (option, predicate.to_string()))
             .collect();
         if let KeySource::Field(_) = mapping.events.key_source {

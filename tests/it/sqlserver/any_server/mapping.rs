@@ -278,3 +278,31 @@ async fn key_can_be_a_json_field_or_absent() {
         events.server.assert_no_unknown_statements();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stranded_rows_are_counted_once_with_any_key() {
+    for key in [UUID_KEY, TEXT_KEY, COMPOSITE_KEY, NUMBER_KEY] {
+        let events = Events::create(key).await;
+        events.insert_many(&["a"], 35).await;
+        events
+            .server
+            .run("UPDATE dbo.Events SET Status = 'SENDING'")
+            .await;
+        events.insert_with("a", "Status = 'SENT'").await;
+        events
+            .insert_with("a", "AvailableAt = DATEADD(day, 9, SYSDATETIMEOFFSET())")
+            .await;
+        let mut setup = events.setup();
+        setup.use_small_limits();
+        setup.set("outboxd.poll.due", "AvailableAt <= SYSDATETIMEOFFSET()");
+        let status = setup.run_command("status", &[]);
+        status.assert_exit(1, &["stranded        35 rows (Status 'SENDING': 35)"]);
+        // Without a status column, there is only a total.
+        setup.set("outboxd.poll.pending", "SentAt IS NULL");
+        setup.set("outboxd.poll.ignored", "Status = 'SENDING'");
+        setup
+            .run_command("status", &[])
+            .assert_exit(0, &["stranded        1 row\n"]);
+        events.server.assert_no_unknown_statements();
+    }
+}

@@ -1,0 +1,69 @@
+//! Counts stranded rows in ranges of blocks, from the end of the table.
+//!
+//! Following an index instead would read one block for each row if the key is random.
+
+use postgres_protocol::escape::escape_identifier;
+
+use super::conditions::GUARD_SYNTAX;
+use crate::source::poll::{RowId, StrandedPage, StrandedRows, TableMapping};
+use crate::source::postgres::{Database, SourceError};
+
+const OPERATION: &str = "counting stranded rows in the outbox table";
+/// The number of blocks in the smallest page, which partitions share.
+const PAGE_BLOCKS: i64 = 128;
+
+/// Returns the blocks of the table or its largest partition, and the number of partitions in use.
+const SIZE_QUERY: &str = "SELECT coalesce(max(size), 0) / pg_catalog.current_setting('block_size')::bigint, count(*)
+    FROM (SELECT $1::oid UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree($1::oid)) AS tree (id),
+         pg_catalog.pg_relation_size(id) AS size
+    WHERE size > 0";
+
+impl TableMapping {
+    /// Examines one page. Its position consists of its end and the number of partitions.
+    pub(in crate::source::postgres) async fn find_stranded_rows(
+        &self,
+        database: &Database,
+        position: Option<&RowId>,
+        scale: u32,
+    ) -> Result<StrandedPage, SourceError> {
+        let (pending, dead) = (self.pending_condition(), self.dead_condition());
+        let Some(is_accounted) = self.accounted_condition(&GUARD_SYNTAX, pending, dead) else {
+            return Ok(StrandedPage::default());
+        };
+        let numbers: Vec<i64> = position.map_or(Vec::new(), |it| {
+            it.values().flat_map(|it| it.parse()).collect()
+        });
+        let (end, partitions) = match numbers[..] {
+            [end, partitions] => (end, partitions),
+            _ => {
+                let row = database
+                    .query_one(OPERATION, SIZE_QUERY, &[&self.relation().id.0])
+                    .await?;
+                (row.get(0), row.get(1))
+            }
+        };
+        let blocks = (PAGE_BLOCKS / partitions.max(1)).max(1) * i64::from(scale);
+        let start = (end - blocks).max(0);
+        let column = self.status_column();
+        let sql = format!(
+            "SELECT pg_catalog.left({}::text, {}), count(*), sum(count(*)) OVER () FROM {}
+             WHERE ctid >= '({start},0)' AND ctid < '({end},0)' AND ({is_accounted}) IS NOT TRUE
+             GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT {}",
+            column.map_or("NULL".to_owned(), escape_identifier),
+            StrandedRows::MAX_STATE_LENGTH + 1,
+            self.table.sql_target(),
+            StrandedRows::MAX_STATES
+        );
+        // With outdated statistics, the planner could read the whole table for each page.
+        let sql = format!("SET LOCAL enable_seqscan = off; SET LOCAL enable_tidscan = on; {sql}");
+        let mut rows = StrandedRows::by_column(column);
+        for row in database.query_text_rows(OPERATION, &sql).await? {
+            let number = |index: usize| row.get(index).and_then(|text| text.parse().ok());
+            rows.add(row.get(0), number(1).unwrap_or(1));
+            rows.count = number(2).unwrap_or(rows.count);
+        }
+        let next = (start > 0)
+            .then(|| RowId::from_values([&*start.to_string(), &*partitions.to_string()]));
+        Ok(StrandedPage { rows, next })
+    }
+}

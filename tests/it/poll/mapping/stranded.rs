@@ -1,0 +1,90 @@
+//! Rows that are neither pending, delivered nor dead.
+
+use serde_json::{Value, json};
+
+use super::{MappedTable, Shape, sent};
+use crate::support::eventually;
+use crate::support::outboxd::Outboxd;
+
+/// Returns the exit code of `status`, and the stranded rows in total and by state.
+fn status(table: &MappedTable) -> Value {
+    let output = table.setup.run_command("status", &["--json"]);
+    let status: Value = serde_json::from_str(&output.stdout).unwrap();
+    let rows = &status["tables"][0];
+    json!([
+        output.code,
+        rows["stranded_rows"],
+        rows["stranded_rows_by_state"]
+    ])
+}
+
+async fn wait_for_state(outboxd: &Outboxd, state: &str, rows: f64) {
+    let series = format!(r#"outboxd_stranded_rows_by_state,table="public.outbox",state="{state}""#);
+    eventually(&series, async || {
+        (outboxd.metric(&series).await == Some(rows)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_in_every_page_are_reported_until_they_are_settled() {
+    for shape in [Shape::Sequence, Shape::Partitioned] {
+        let mut table = MappedTable::create(shape, &[]).await;
+        let sql = "ALTER TABLE outbox ALTER status DROP NOT NULL;
+            INSERT INTO outbox (payload, status) VALUES ('a1', 'sending'), ('b1', NULL);
+            INSERT INTO outbox (payload, status) SELECT repeat('x', 1500), (ARRAY['SENT', 'CANCELLED'])[n % 2 + 1]
+            FROM generate_series(1, 3000) n";
+        table.database.execute(sql).await;
+        assert_eq!(
+            status(&table),
+            json!([1, 1502, {"sending": 1, "NULL": 1, "CANCELLED": 1500}])
+        );
+        let check = table.setup.run_command("check", &[]);
+        check.assert_exit(0, &["warning: Stranded rows", "'sending': 1"]);
+
+        table.set(&[("pending", "status IN ('NEW', 'sending') OR status IS NULL")]);
+        assert_eq!(status(&table), json!([0, 1500, {"CANCELLED": 1500}]));
+        table.set(&[("ignored", "status = 'CANCELLED'")]);
+        assert_eq!(status(&table), json!([0, 0, {}]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_instance_reports_a_state_that_appears_later() {
+    let table = MappedTable::create(Shape::Uuid, &[]).await;
+    let mut outboxd = table.setup.spawn();
+    wait_for_state(&outboxd, "(other)", 0.0).await;
+    let sql = "INSERT INTO outbox (payload, status) VALUES ('a1', 'failed')";
+    table.database.execute(sql).await;
+    wait_for_state(&outboxd, "failed", 1.0).await;
+    outboxd.wait_for_log("'failed': 1").await;
+    outboxd.wait_for_ready_status(200).await;
+    table.update("a1", "status = 'NEW'").await;
+    wait_for_state(&outboxd, "failed", 0.0).await;
+    table.wait_until("a1", "status = 'SENT'").await;
+    assert_eq!((outboxd.stop().await, &*sent(&outboxd)), (0, "a1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduled_row_is_stranded_only_if_it_never_becomes_due() {
+    for option in ["pending", "due"] {
+        let options = [(option, "status = 'NEW' AND available_at <= now()")];
+        let table = MappedTable::create(Shape::Uuid, &options).await;
+        table.insert("a1").await;
+        assert_eq!(status(&table), json!([0, 1, {"NEW": 1}]));
+        table.update("a1", "available_at = '2999-01-01'").await;
+        assert_eq!(status(&table), json!([0, 0, {}]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_search_is_unknown_and_does_not_stop_delivery() {
+    let table = MappedTable::create(Shape::Uuid, &[("ignored", "1 / attempts = 1")]).await;
+    table.insert("a1 a2").await;
+    table.update("a1", "status = 'failed'").await;
+    assert_eq!(status(&table), json!([0, null, {}]));
+    let outboxd = table.setup.spawn();
+    table.wait_until("a2", "status = 'SENT'").await;
+    let rows = outboxd.metric(r#"outboxd_stranded_rows,table="public.outbox""#);
+    assert!(rows.await.unwrap().is_nan());
+}
