@@ -97,6 +97,7 @@ impl Database {
                         findings.extend(restrictions);
                         continue;
                     }
+                    self.sample_statuses(&mut mapping).await?;
                     let zone_findings = self.check_zones(&mut mapping).await?;
                     let report = self.report_table(&mapping).await?;
                     let mut results = findings::check(&mapping, report, polling);

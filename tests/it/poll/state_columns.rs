@@ -113,3 +113,21 @@ async fn mark_with_a_default_works_if_the_application_overrides_it() {
     assert_eq!(sent(&outboxd), "overridden");
     assert_eq!(table.payloads("id = 1").await, "before");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn constant_status_and_business_date_do_not_stop_delivery() {
+    let columns =
+        format!("{USUAL_COLUMNS}, status text, due_date timestamptz DEFAULT '2999-01-01'");
+    let table = ConventionalTable::create(Services::shared(), &columns).await;
+    let sql = "INSERT INTO outbox (payload, status, processed_at)
+        VALUES ('old', 'BOOKED', now()), ('new', 'BOOKED', NULL), ('other', 'VOID', NULL)";
+    table.database.execute(sql).await;
+    table
+        .check()
+        .assert_exit(1, &["does not use: due_date. Rows may be sent"]);
+    let mut outboxd = table.setup.spawn();
+    table
+        .wait_until_none("payload = 'new' AND processed_at IS NULL")
+        .await;
+    assert_eq!((outboxd.stop().await, &*sent(&outboxd)), (0, "new"));
+}

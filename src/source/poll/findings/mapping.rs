@@ -6,7 +6,8 @@ use crate::source::poll::{Keep, OnRefusal, Polling, RowStates, TableMapping};
 /// Checks what the mapping says about order and row states.
 pub(in crate::source) fn mapping_findings(table: &TableMapping, polling: &Polling) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_order(table));
-    findings.extend(check_unmapped_states(table));
+    findings.extend(check_unmapped_states(table, true));
+    findings.extend(check_unmapped_states(table, false));
     if let Some(states) = &table.states {
         findings.extend(check_mark(table, states));
         findings.extend(check_dead_rows(table, states, polling));
@@ -68,13 +69,14 @@ fn check_order(table: &TableMapping) -> Option<Finding> {
     })
 }
 
-/// Reports state columns that the mapping ignores.
-fn check_unmapped_states(table: &TableMapping) -> Option<Finding> {
-    let columns = table.unmapped_state_columns();
+/// Reports state columns that the mapping ignores: those with a guard, or those without.
+fn check_unmapped_states(table: &TableMapping, is_guarded: bool) -> Option<Finding> {
+    let mut columns = table.unmapped_state_columns();
+    columns.retain(|name| table.guarded_columns().any(|it| it == *name) == is_guarded);
     if columns.is_empty() {
         return None;
     }
-    let (risk, fix) = match table.has_guards() {
+    let (risk, fix) = match is_guarded {
         true => (
             "Delivery stops at a row that may be delivered, abandoned or not yet due according to them",
             state_advice(table),

@@ -3,8 +3,10 @@
 //! Such a column is harmless while it has the value of a new row. Any other value puts the row in
 //! doubt: it may be delivered, abandoned or not yet due, so it is neither sent nor deleted.
 
-use super::state_columns::{StateKind, state_kind};
-use super::state_values::{DELIVERED_VALUES, PENDING_VALUES, WITHHELD_VALUES};
+use super::state_columns::{StateKind, is_business_date, state_kind};
+use super::state_values::{
+    DELIVERED_VALUES, NEUTRAL_VALUES, PENDING_VALUES, WITHHELD_VALUES, forbids_sending,
+};
 use super::{TableMapping, is_timestamp, quote_identifier};
 use crate::model::{Column, Finding, Severity, TypeOid};
 use crate::source::poll::findings::state_advice;
@@ -96,6 +98,7 @@ impl TableMapping {
         let kind = state_kind(&self.table, column)?;
         let values = match is_timestamp(column) {
             false => self.initial_values(column),
+            true if kind == StateKind::DueTime && is_business_date(&column.name) => return None,
             // Every new row has this time, so it is not a mark.
             true if kind != StateKind::DueTime
                 && self.guards.with_default.contains(&column.name) =>
@@ -126,8 +129,41 @@ impl TableMapping {
         };
         if column.type_oid != TypeOid::BOOL && !super::is_integer(column) {
             values.extend(PENDING_VALUES.split(' ').chain([""]));
+            values.extend(NEUTRAL_VALUES.split(' '));
         }
         values.into_iter().map(str::to_owned).collect()
+    }
+
+    /// The number of marked rows that show whether a status is constant.
+    pub(in crate::source) const STATUS_SAMPLE_ROWS: u32 = 1000;
+
+    /// Returns the status columns whose harmless value only the marked rows can show.
+    pub(in crate::source) fn statuses_without_default(&self) -> Vec<String> {
+        let has_history = self.processed.is_some() && !self.has_default_mark;
+        let guards = self
+            .guards
+            .list
+            .iter()
+            .filter(|it| has_history && it.kind == StateKind::Status);
+        let columns = guards.map(|it| it.column.clone());
+        columns
+            .filter(|it| !self.guards.with_default.contains(it))
+            .collect()
+    }
+
+    /// Accepts a status if it is the only one of the marked rows, because such rows have evidently
+    /// been sent before. `values` are their distinct values, in lower case.
+    pub(in crate::source) fn accept_constant_status(
+        &mut self,
+        column: &str,
+        values: &[Option<String>],
+    ) {
+        if let [Some(value)] = values
+            && !forbids_sending(value.trim_end())
+            && let Some(guard) = self.guards.list.iter_mut().find(|it| it.column == column)
+        {
+            guard.values.push(value.clone());
+        }
     }
 
     pub(in crate::source) fn guarded_columns(&self) -> impl Iterator<Item = &str> {
@@ -255,6 +291,38 @@ pub(super) mod tests {
         assert!(!guarded("status text", None, &["column.processed=processed_at"]).has_guards());
         assert!(!guarded("status text", None, &["pending=true", "keep.days=0"]).has_guards());
         assert!(!guarded("sent_at time null", Some("now"), &[]).has_guards());
+    }
+
+    #[test]
+    fn business_date_has_no_guard() {
+        for (name, has_guard) in [
+            ("due_date", false),
+            ("NextBillingDate", false),
+            ("due_at", true),
+            ("next_payment_retry", true),
+        ] {
+            assert_eq!(
+                guarded(&format!("{name} time"), None, &[]).has_guards(),
+                has_guard,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_constant_harmless_status_is_accepted() {
+        for (values, is_accepted) in [
+            (&["booked"][..], true),
+            (&["booked", "void"], false),
+            (&["failed"], false),
+            (&["sent"], false),
+        ] {
+            let mut table = guarded("status text", None, &[]);
+            let sample = Vec::from_iter(values.iter().map(|it| Some(it.to_string())));
+            table.accept_constant_status("status", &sample);
+            let sql = table.doubt_expression(&SYNTAX, false).unwrap();
+            assert_eq!(sql.contains(&format!("'{}'", values[0])), is_accepted);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! Such a column can cause a warning or stop delivery. It never makes outboxd send or skip a row.
 
+use super::state_values::is_listed;
 use super::{TableMapping, is_integer, is_timestamp, quote_identifier};
 use crate::model::{Column, TypeOid};
 use crate::source::table::Table;
@@ -47,6 +48,9 @@ const DUE_WORDS: &[&str] = &[
 ];
 /// The words of a time that ends a row's life, such as `delete_after`.
 const EXPIRY_WORDS: &[&str] = &["delete", "purge", "keep", "retain", "expire", "expires"];
+/// The words of a time that concerns the subject of an event, such as `payment_due_at`.
+const BUSINESS_WORDS: &str = "payment invoice bill billing renewal subscription contract loan \
+    appointment booking shipment shipping review";
 /// The types of a column such as `state` that holds a document.
 const DOCUMENT_TYPES: [TypeOid; 4] = [TypeOid::JSON, TypeOid::JSONB, TypeOid::XML, TypeOid::BYTEA];
 
@@ -103,6 +107,14 @@ pub(super) fn state_kind(table: &Table, column: &Column) -> Option<StateKind> {
         () if can_be_mark && has_word(DELIVERED_WORDS) => Some(StateKind::Delivered),
         () => None,
     }
+}
+
+/// Returns whether the name of an apparent due time is that of a business date.
+pub(super) fn is_business_date(name: &str) -> bool {
+    let words = split_words(name);
+    let has_word = |list| words.iter().any(|word| is_listed(word, list));
+    is_listed(&words.concat(), "duedate duedateutc datedue")
+        || has_word(BUSINESS_WORDS) && !has_word("attempt retry send publish")
 }
 
 /// Returns the names of the columns that look like a status, a mark or a due time.

@@ -24,6 +24,7 @@ pub(super) async fn check(
     // Without this privilege, the server cannot even resolve the table's name.
     if outbox.may_use_schema {
         results.extend(table.validate(database).await?);
+        table.sample_statuses(database).await?;
         results.extend(table.check_default_mark(database).await?);
     }
     if results.iter().all(|it| it.severity < Severity::Error) {

@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
+use super::conditions::GUARD_SYNTAX;
 use crate::model::{ErrorClass, Finding, KeySource, MappingOptions, advice};
 use crate::source::poll::findings::{ineffective_mark, invalid_sql};
 use crate::source::poll::{Keep, RowStates, TableMapping};
@@ -45,6 +46,33 @@ impl TableMapping {
             findings.extend(self.evaluate_mark(database, states).await?);
         }
         Ok(findings)
+    }
+
+    /// Tests the guards on status columns against the rows that are already marked.
+    pub(in crate::source::postgres) async fn sample_statuses(
+        &mut self,
+        database: &Database,
+    ) -> Result<(), SourceError> {
+        for column in self.statuses_without_default() {
+            let sql = format!(
+                "SELECT DISTINCT status FROM (SELECT {} AS status FROM {} WHERE NOT ({}) LIMIT {}) AS marked LIMIT 2",
+                (GUARD_SYNTAX.lower_text)(&column),
+                self.table.sql_target(),
+                self.pending_condition(),
+                Self::STATUS_SAMPLE_ROWS
+            );
+            let rows = match database.query_text_rows(OPERATION, &sql).await {
+                // The other checks report why the table cannot be read.
+                Err(error) if error.class() == ErrorClass::Fatal => continue,
+                rows => rows?,
+            };
+            let values: Vec<_> = rows
+                .iter()
+                .map(|row| row.get(0).map(str::to_owned))
+                .collect();
+            self.accept_constant_status(&column, &values);
+        }
+        Ok(())
     }
 
     /// Computes the values that the mark would give some pending rows, and tests the predicates on

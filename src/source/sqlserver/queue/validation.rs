@@ -2,7 +2,7 @@
 
 use super::Database;
 use super::columns::CatalogColumn;
-use super::conditions::{READ_HINTS, SqlBuilder, bracketed, is_not_true, literal};
+use super::conditions::{GUARD_SYNTAX, READ_HINTS, SqlBuilder, bracketed, is_not_true, literal};
 use crate::model::{ErrorClass, Finding, KeySource, MappingOptions, ValueKind, advice};
 use crate::source::poll::findings::{ineffective_mark, invalid_sql};
 use crate::source::poll::{Keep, RowStates, TableMapping, Transition};
@@ -64,6 +64,27 @@ impl Database {
             findings.extend(self.evaluate_mark(mapping, states, columns).await?);
         }
         Ok(findings)
+    }
+
+    /// Tests the guards on status columns against the rows that are already marked.
+    pub(in crate::source::sqlserver) async fn sample_statuses(
+        &self,
+        mapping: &mut TableMapping,
+    ) -> Result<(), SqlServerError> {
+        for column in mapping.statuses_without_default() {
+            let builder = SqlBuilder(mapping);
+            let sql = format!(
+                "SELECT DISTINCT TOP (2) outboxd_status FROM (SELECT TOP ({}) {} AS outboxd_status FROM {} {READ_HINTS} WHERE NOT ({})) AS marked",
+                TableMapping::STATUS_SAMPLE_ROWS,
+                (GUARD_SYNTAX.lower_text)(&column),
+                builder.table(),
+                builder.pending_condition()
+            );
+            // The other checks report why the table cannot be read.
+            let rows = self.try_query(&sql).await?.unwrap_or_default();
+            mapping.accept_constant_status(&column, &rows.concat());
+        }
+        Ok(())
     }
 
     pub(super) async fn try_query(&self, sql: &str) -> Result<Outcome, SqlServerError> {

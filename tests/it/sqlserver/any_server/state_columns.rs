@@ -80,3 +80,20 @@ async fn identity_column_with_a_filtered_unique_index_is_the_key() {
     assert!(!output.stdout.contains("filtered index"), "{output}");
     events.server.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn constant_status_does_not_stop_delivery() {
+    let columns = format!("{NUMBER_KEY}, ProcessedAt datetime2 NULL, Status int NULL");
+    let events = Events::with_columns(&columns).await;
+    let old = events
+        .insert_with("a", "Status = 7, ProcessedAt = SYSUTCDATETIME()")
+        .await;
+    let new = events.insert_with("a", "Status = 7").await;
+    let setup = printing_setup(&events);
+    setup
+        .run_command("check", &[])
+        .assert_exit(0, &["does not use: Status"]);
+    let _outboxd = setup.spawn();
+    events.wait_for(MARKED, &[old, new]).await;
+    events.server.assert_no_unknown_statements();
+}
