@@ -68,14 +68,12 @@ impl StrandedWatch {
         self.next_page.min(self.next_newest)
     }
 
-    /// Returns the result of the last pass, unless a partial search has since found more.
-    pub(super) fn rows(&self) -> &StrandedRows {
-        let partial = std::cmp::max_by_key(&self.newest, &self.scan.rows, |it| it.count);
-        let last_pass = self
-            .last_pass
-            .as_ref()
-            .filter(|it| it.count >= partial.count);
-        last_pass.unwrap_or(partial)
+    /// Returns the result of the last pass, with any further rows that partial searches have found.
+    pub(super) fn rows(&self) -> StrandedRows {
+        let mut rows = self.last_pass.clone().unwrap_or_else(StrandedRows::unknown);
+        rows.raise_to(&self.scan.rows);
+        rows.raise_to(&self.newest);
+        rows
     }
 
     /// Examines one page. Fails only if the session may be unusable.
@@ -93,7 +91,7 @@ impl StrandedWatch {
             };
             let known = StrandedRows {
                 is_partial: true,
-                ..self.rows().clone()
+                ..self.rows()
             };
             self.reset(Instant::now() + scale_interval(delay));
             self.last_pass = Some(known);
@@ -175,12 +173,20 @@ mod tests {
     fn newest_rows_are_reported_between_costly_passes() {
         let now = Instant::now();
         let mut watch = StrandedWatch::new(SearchBudget::default(), now);
-        assert_eq!(*watch.rows(), StrandedRows::unknown());
+        assert_eq!(watch.rows(), StrandedRows::unknown());
         watch.scan.rows.is_partial = false;
         watch.on_page(true, PAGE, now);
-        assert_eq!(*watch.rows(), StrandedRows::default());
+        assert_eq!(watch.rows(), StrandedRows::default());
         assert!(watch.next_page > now + PAGE * PASS_PAUSE && watch.next_run() < watch.next_page);
-        watch.newest.count = 2;
-        assert_eq!((watch.rows().count, watch.rows().is_partial), (2, true));
+        let with = |state: &str, count| StrandedRows {
+            count,
+            column: Some("status".into()),
+            by_state: [(state.into(), count)].into(),
+            is_partial: false,
+        };
+        (watch.last_pass, watch.newest) = (Some(with("sending", 50)), with("sending", 2));
+        assert_eq!(watch.rows(), with("sending", 50));
+        watch.newest = with("failed", 2);
+        assert_eq!((watch.rows().count, watch.rows().is_partial), (52, true));
     }
 }

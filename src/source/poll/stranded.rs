@@ -69,6 +69,19 @@ impl StrandedRows {
         }
     }
 
+    /// Raises each count to that of another search, which may have seen some of the same rows.
+    pub(crate) fn raise_to(&mut self, other: &Self) {
+        self.column = self.column.take().or_else(|| other.column.clone());
+        for (state, count) in &other.by_state {
+            let known = self.by_state.get(state).copied().unwrap_or_default();
+            self.add_state(state, count.saturating_sub(known));
+        }
+        let count = other.count.max(self.by_state.values().sum());
+        if count > self.count {
+            (self.count, self.is_partial) = (count, true);
+        }
+    }
+
     /// Returns a warning, unless the table is known to have no stranded rows.
     pub(crate) fn to_finding(&self, table: &TableMapping) -> Option<Finding> {
         let name = table.name();
