@@ -69,6 +69,7 @@ impl SetupArgs {
                 Exit::Clean
             }
             Source::SqlServerPoll(config, polling) => {
+                sqlserver::warn_of_misspelt_tables(&config.source);
                 sqlserver::print_polling_script(&config.source, &polling.queue);
                 sqlserver::print_deletions(PollConfig::new(config, polling, &config.source));
                 Exit::Clean

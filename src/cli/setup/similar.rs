@@ -11,8 +11,8 @@ use crate::model::TableName;
 const SHORT_NAME_LENGTH: usize = 8;
 /// The length of a word that only labels one of a series, such as `eu` or `b`.
 const MAX_LABEL_LENGTH: usize = 2;
-/// The schema that a file names if its author did not think of one.
-const DEFAULT_SCHEMA: &str = "public";
+/// The schemas that a file names if its author did not think of one.
+const DEFAULT_SCHEMAS: [&str; 2] = ["public", "dbo"];
 /// The number of similar tables that a message names.
 const MAX_LISTED: usize = 5;
 
@@ -47,7 +47,8 @@ pub(super) fn check_new_table(
 fn is_similar(new: &TableName, table: &TableName) -> bool {
     let is_system = table.schema.starts_with("pg_") || table.schema == "information_schema";
     // Tenants and services have tables with the same name in schemas of their own.
-    let may_be_meant = new.schema == DEFAULT_SCHEMA || is_near(&new.schema, &table.schema);
+    let may_be_meant =
+        DEFAULT_SCHEMAS.contains(&&*new.schema) || is_near(&new.schema, &table.schema);
     !is_system && may_be_meant && is_near(&new.name, &table.name)
 }
 

@@ -1,12 +1,15 @@
 //! Idempotent setup scripts for SQL Server outboxes.
 
+use super::similar::check_new_table;
 use super::sql_comment;
-use crate::cli::{block_on, print_line};
+use crate::cli::{Exit, block_on, print_error, print_line};
 use crate::config::{PollConfig, SqlServerConfig};
 use crate::model::{StateOptions, TableName, quantity};
 use crate::relay::preview_retention;
 use crate::source::poll::{Keep, QueueOptions};
-use crate::source::sqlserver::{SqlServerLogin, SqlServerOptions, bracketed, literal, quoted};
+use crate::source::sqlserver::{
+    Database, SqlServerLogin, SqlServerOptions, bracketed, literal, quoted,
+};
 
 const MESSAGES_SQL: &str = include_str!("../../../sql/sqlserver/outbox-messages.sql");
 const CDC_SQL: &str = include_str!("../../../sql/sqlserver/cdc.sql");
@@ -14,6 +17,40 @@ const CDC_SQL: &str = include_str!("../../../sql/sqlserver/cdc.sql");
 const TEMPLATE_TABLE: &str = "dbo.OutboxMessages";
 const TEMPLATE_TABLE_ARGS: &str = "@source_schema = N'dbo', @source_name = N'OutboxMessages'";
 const TEMPLATE_POSITION_TABLE: &str = "dbo.outboxd_position";
+
+/// Returns whether the polling script creates missing tables. A mapping describes a table that
+/// exists, and the template's index may not fit it.
+fn creates_tables(options: &SqlServerOptions) -> bool {
+    let mapping = options.tables.mapping();
+    mapping.states.is_none()
+        && mapping.due.is_none()
+        && mapping.identity.is_empty()
+        && mapping.order_by.is_empty()
+}
+
+/// Warns if the polling script would create a table next to one with nearly the same name.
+pub(super) fn warn_of_misspelt_tables(options: &SqlServerOptions) {
+    if !creates_tables(options) {
+        return;
+    }
+    let list = async { Database::connect(options).await?.user_tables().await };
+    // The user may not exist yet, and sees only the tables on which it has a privilege.
+    let tables = block_on(Box::pin(list)).into_iter().flatten().flatten();
+    let existing: Vec<TableName> = tables.map(|(_, name)| name).collect();
+    if existing.is_empty() {
+        print_line(
+            &"-- No table is visible to outboxd yet. Check the names below: a missing table is created empty.",
+        );
+    }
+    for table in resolve_tables(options) {
+        let is_same = |other: &TableName| quoted(other).eq_ignore_ascii_case(&quoted(&table));
+        if !existing.iter().any(is_same)
+            && let Some(problem) = check_new_table(&table, "table.include.list", &existing)
+        {
+            print_error(&format_args!("warning: {problem}"), Exit::Clean);
+        }
+    }
+}
 
 /// Prints the setup script for polled tables.
 pub(in crate::cli) fn print_polling_script(options: &SqlServerOptions, queue: &QueueOptions) {
@@ -24,12 +61,7 @@ pub(in crate::cli) fn print_polling_script(options: &SqlServerOptions, queue: &Q
     )));
     let tables = resolve_tables(options);
     let mapping = options.tables.mapping();
-    // A mapping describes a table that exists, and the template's index may not fit it.
-    let is_mapped = mapping.states.is_some()
-        || mapping.due.is_some()
-        || !mapping.identity.is_empty()
-        || !mapping.order_by.is_empty();
-    for table in tables.iter().filter(|_| !is_mapped) {
+    for table in tables.iter().filter(|_| creates_tables(options)) {
         let names = [(TEMPLATE_TABLE, quoted(table))];
         print_line(&format_args!("\n{}", substitute(MESSAGES_SQL, &names)));
     }

@@ -140,7 +140,7 @@ impl Database {
     }
 
     /// Returns the IDs and names of the user tables that are visible to the user.
-    pub(super) async fn user_tables(&self) -> Result<Vec<(RelationId, TableName)>, SqlServerError> {
+    pub(crate) async fn user_tables(&self) -> Result<Vec<(RelationId, TableName)>, SqlServerError> {
         let sql = "SELECT t.object_id, s.name, t.name FROM sys.tables AS t JOIN sys.schemas AS s ON s.schema_id = t.schema_id WHERE t.is_ms_shipped = 0 ORDER BY s.name, t.name";
         let rows = self.query_catalog(sql, "").await?;
         let tables = rows.iter().map(|row| {

@@ -105,3 +105,24 @@ async fn column_of_an_alias_type_needs_no_privilege_on_the_type() {
     setup.run_command("peek", &[]).assert_exit(0, &["claimId"]);
     server.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn misspelt_table_gets_a_warning() {
+    let events = Events::create(NUMBER_KEY).await;
+    let mut setup = events.plain_setup();
+    // The first command other than `setup` grants the privileges.
+    setup.run_command("status", &[]).assert_exit(0, &[]);
+    for (name, is_misspelt) in [
+        ("dbo.Events", false),
+        ("dbo.events", false),
+        ("dbo.Event", true),
+    ] {
+        setup.set("table.include.list", name);
+        let output = setup.run_command("setup", &[]);
+        assert_eq!(
+            output.stderr.contains("nearly that of dbo.Events"),
+            is_misspelt,
+            "{output}"
+        );
+    }
+}
