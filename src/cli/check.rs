@@ -11,8 +11,8 @@ use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode, Source};
 use crate::model::TopicName;
 use crate::relay::findings::{self, Finding, Fix, Severity, SlotUse};
 use crate::relay::{
-    GapList, check_change_tables, check_cleanup, check_polled_tables, check_standby_lag,
-    inspect_server,
+    GapList, check_change_tables, check_cleanup, check_polled_tables, check_slot_owner,
+    check_standby_lag, inspect_server,
 };
 use crate::sink::{self, ServiceBusOptions, SinkOptions};
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
@@ -192,13 +192,19 @@ async fn check_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
     let inspection = async {
         let database = Database::connect(source).await?;
         let facts = inspect_server(source, &database, print_notice).await?;
-        Ok((database, facts))
+        let owner = database.slot_owner(source).await?;
+        Ok((database, facts, owner))
     };
-    let (database, facts) = match inspection.await {
+    let (database, facts, owner) = match inspection.await {
         Ok(result) => result,
         Err(error) => return (vec![findings::diagnose_login(&error, source)], Vec::new()),
     };
-    let mut findings = findings::check_database(&facts, config, SlotUse::Unknown);
+    let mut findings = Vec::from_iter(check_slot_owner(&owner, config));
+    if findings.iter().any(|it| it.severity == Severity::Error) {
+        // The fixes of other findings would alter the other connector's publication.
+        return (findings, Vec::new());
+    }
+    findings.extend(findings::check_database(&facts, config, SlotUse::Unknown));
     if let Ok(history) = database.slot_history(source, &facts.stream).await {
         findings.extend(findings::check_slot_history(history, &facts.stream, config));
     }

@@ -1,5 +1,6 @@
 //! `outboxd setup`: prints or runs the SQL that prepares the database.
 
+mod peers;
 mod polled;
 mod similar;
 mod slot;
@@ -17,7 +18,7 @@ use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, SetupStep, plan_steps};
 use super::config_args::ConfigArgs;
 use super::{Exit, block_on, print_error, print_line};
 use crate::config::{Config, PollConfig, Source};
-use crate::relay::{RelayError, findings, with_blocker_reports};
+use crate::relay::{RelayError, check_slot_owner, findings, with_blocker_reports};
 use crate::source::postgres::{
     Backend, Database, Facts, Password, SourceError, SourceOptions, password_verifier,
 };
@@ -70,8 +71,12 @@ impl SetupArgs {
             }
             Source::SqlServerPoll(config, polling) => {
                 sqlserver::warn_of_misspelt_tables(&config.source);
+                let polled = PollConfig::new(config, polling, &config.source);
+                if let Ok(Err(reason)) = block_on(Box::pin(peers::admit_polling(polled))) {
+                    return print_error(&reason, Exit::Preflight);
+                }
                 sqlserver::print_polling_script(&config.source, &polling.queue);
-                sqlserver::print_deletions(PollConfig::new(config, polling, &config.source));
+                sqlserver::print_deletions(polled);
                 Exit::Clean
             }
             Source::Cosmos(_) => {
@@ -260,7 +265,14 @@ impl SetupArgs {
                 None => {
                     let facts = database.facts_for_role(&config.source).await?;
                     let rows = inspect_rows(&database, &facts, config).await?;
-                    plan_steps(Some(&facts), &rows, config)
+                    let owner = database.slot_owner(&config.source).await?;
+                    peers::admit(check_slot_owner(&owner, config)).and_then(|()| {
+                        let mut steps = plan_steps(Some(&facts), &rows, config)?;
+                        if !rows.is_snapshot_due {
+                            steps.extend(peers::plan_owner_step(&owner, &facts, config));
+                        }
+                        Ok(steps)
+                    })
                 }
                 Some(polling) => {
                     let facts = PollSetupState::inspect(&database, config, polling).await?;

@@ -15,6 +15,7 @@ mod check;
 mod environment;
 mod explain;
 mod forms;
+mod identity;
 mod inputs;
 mod limits;
 mod load_all;

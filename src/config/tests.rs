@@ -10,6 +10,7 @@ mod exactly_once;
 mod explanations;
 mod findings;
 mod forms;
+mod identity;
 mod layers;
 mod limits;
 mod mapping;

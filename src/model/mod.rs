@@ -11,6 +11,7 @@ mod document;
 mod error_chain;
 mod finding;
 mod gap;
+mod identity;
 mod java_pattern;
 pub(crate) mod java_properties;
 mod json_path;
@@ -56,6 +57,7 @@ pub(crate) use error_chain::ErrorChain;
 pub use finding::{Finding, Fix, Severity};
 pub(crate) use finding::{advice, sql};
 pub(crate) use gap::{GapState, GapView};
+pub(crate) use identity::{ConnectorIdentity, short_digest};
 pub use java_pattern::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError,
 };

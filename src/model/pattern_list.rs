@@ -1,6 +1,6 @@
 //! Include and exclude lists of Java regular expressions.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::{Case, JavaPattern, MatchError, PatternError};
 
@@ -121,6 +121,12 @@ impl PatternList {
         Ok(remaining.into_iter().map(Item::as_str).collect())
     }
 
+    /// Returns a text that ignores the order and case of the patterns, and escaped dots.
+    pub(crate) fn signature(&self) -> String {
+        let texts = self.texts().map(|it| it.replace(r"\.", ".").to_lowercase());
+        Vec::from_iter(BTreeSet::from_iter(texts)).join(",")
+    }
+
     /// Returns the source text of the patterns.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
         self.patterns.iter().map(Item::as_str)
@@ -141,6 +147,15 @@ pub enum NameFilter {
 }
 
 impl NameFilter {
+    /// See [`PatternList::signature`].
+    pub(crate) fn signature(&self) -> String {
+        match self {
+            Self::All => "*".to_owned(),
+            Self::Include(patterns) => format!("+{}", patterns.signature()),
+            Self::Exclude(patterns) => format!("-{}", patterns.signature()),
+        }
+    }
+
     /// Returns whether the filter includes the name.
     ///
     /// # Errors

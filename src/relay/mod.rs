@@ -23,6 +23,7 @@ pub mod findings;
 mod gaps;
 mod log;
 mod offsets;
+mod peers;
 mod planned;
 mod poll;
 pub(crate) mod recovery_command;
@@ -53,12 +54,12 @@ pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapAudit, GapList, Progress, close_gap, dismiss_gap, find_gap};
 pub(crate) use log::gaps::Gap;
 pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag, peek, skip};
-pub(crate) use log::{Handover, Rollback};
+pub(crate) use log::{Handover, Rollback, check_slot_owner};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
-    BacklogReport, Planner, PolledOutboxes, check_polled_tables, diagnose_polled_tables,
-    expired_rows_finding, peek_pending_rows, preview_retention,
+    BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables,
+    diagnose_polled_tables, expired_rows_finding, peek_pending_rows, preview_retention,
 };
 pub use replay::{Replay, Selection};
 // `run_together` is the name used in the first release.

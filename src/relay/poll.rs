@@ -2,7 +2,7 @@
 //!
 //! - `publisher` manages the lifecycle of one instance.
 //! - `poll_loop` reads, sends and marks rows during one session.
-//! - `table` holds the state of one table.
+//! - `table` holds the state of one table, and `table_guard` excludes those of other connectors.
 //! - `unmarked` tracks the rows in flight.
 //! - `blocked` tracks blocked rows and keys.
 //! - `doubts` tracks the rows that a mapping detected by name cannot deliver.
@@ -27,6 +27,7 @@ mod retention;
 mod retry_scan;
 mod stranded;
 mod table;
+mod table_guard;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -39,3 +40,4 @@ pub(crate) use outboxes::{Planner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;
 pub(super) use publisher::Publisher;
 pub(crate) use retention::{expired_rows_finding, preview_retention};
+pub(crate) use table_guard::TableGuard;

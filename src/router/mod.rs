@@ -12,6 +12,7 @@ mod options;
 mod placement;
 mod plan;
 mod selector;
+mod signature;
 mod template;
 mod topic;
 mod topic_map;

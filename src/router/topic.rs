@@ -19,7 +19,7 @@ const MAX_DISPLAY_CHARS: usize = 80;
 /// `org.apache.kafka.connect.transforms.RegexRouter`, which Debezium's event router uses.
 #[derive(Debug, Clone)]
 pub struct TopicRoute {
-    regex: JavaPattern,
+    pub(super) regex: JavaPattern,
     replacement: JavaReplacement,
     /// The replacement as configured, for display.
     replacement_text: String,

@@ -36,6 +36,15 @@ impl TopicMap {
         }
     }
 
+    /// Returns the entries in a fixed order.
+    pub(super) fn signature(&self) -> String {
+        let entries = self.exact.iter().map(|(from, to)| format!("{from}={to}"));
+        let mut entries: Vec<String> = entries.collect();
+        entries.sort();
+        entries.extend(self.fallback.as_deref().map(str::to_owned));
+        entries.join(",")
+    }
+
     /// Returns the topic that receives all events, if there is one.
     pub(super) fn only_topic(&self) -> Option<&str> {
         self.fallback.as_deref().filter(|_| self.exact.is_empty())

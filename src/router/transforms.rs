@@ -159,6 +159,12 @@ impl Chain {
         chain
     }
 
+    /// Returns a text that differs between chains which move or drop different records.
+    pub(crate) fn signature(&self) -> String {
+        let steps = self.before.iter().chain(&self.after);
+        Vec::from_iter(steps.filter_map(Step::signature)).join("\n")
+    }
+
     /// Describes the topics that records reach if the router sends them to `route`.
     pub(crate) fn describe_topics(&self, route: &TopicRoute) -> String {
         let mut actions = self.after.iter().rev().map(|step| &step.action);

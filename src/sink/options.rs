@@ -1,5 +1,6 @@
 //! Sink configuration.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,6 +97,22 @@ impl KafkaOptions {
 }
 
 impl SinkOptions {
+    /// Returns a text that identifies the brokers. Its digest is stored, so it must not change.
+    pub(crate) fn signature(&self) -> String {
+        let text = match self {
+            Self::Kafka(kafka) => {
+                let servers = kafka.bootstrap_servers.split(',').map(str::trim);
+                Vec::from_iter(BTreeSet::from_iter(servers)).join(",")
+            }
+            Self::ServiceBus(bus) => {
+                format!("{}/{}", bus.host, bus.entity.as_deref().unwrap_or_default())
+            }
+            Self::Stdout => "stdout".to_owned(),
+            Self::Null => "null".to_owned(),
+        };
+        text.to_lowercase()
+    }
+
     /// Returns a function that tells whether the sink treats two header names as the same header.
     pub(crate) fn header_equivalence(&self) -> fn(&str, &str) -> bool {
         match self {

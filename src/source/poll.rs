@@ -15,6 +15,7 @@ mod mapping;
 pub(crate) mod numbered;
 mod options;
 pub(in crate::source) mod ordered;
+mod peer;
 mod problem;
 mod share;
 mod status;
@@ -38,6 +39,7 @@ pub(in crate::source) use mapping::{
 };
 pub use mapping::{EventColumns, TableMapping};
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
+pub(crate) use peer::Peer;
 pub(crate) use problem::MappingProblem;
 pub use problem::QueueProblem;
 pub(in crate::source) use share::{Adjustment, OtherClaims};

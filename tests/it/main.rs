@@ -25,6 +25,7 @@ mod fixtures;
 mod guides;
 mod log;
 mod operations;
+mod peers;
 mod poll;
 mod postgres;
 mod proxy;

@@ -58,7 +58,7 @@ fn setup(mock: &MockSqlServer) -> Setup {
 }
 
 /// Returns the setup of an instance that polls the table and sends to Service Bus.
-fn instance_setup(mock: &MockSqlServer, instances: &str, bus: &MockServiceBus) -> Setup {
+pub fn instance_setup(mock: &MockSqlServer, instances: &str, bus: &MockServiceBus) -> Setup {
     configure_polling(setup(mock), instances, bus)
 }
 
@@ -83,7 +83,7 @@ fn expected_ids(mock: &MockSqlServer) -> Sequences {
     sequences
 }
 
-async fn wait_until_all_marked(mock: &MockSqlServer) {
+pub async fn wait_until_all_marked(mock: &MockSqlServer) {
     eventually("every row is marked", async || {
         let messages = mock.messages();
         messages

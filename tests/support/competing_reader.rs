@@ -11,6 +11,11 @@ pub struct CompetingReader(Child);
 impl CompetingReader {
     /// Starts the process and waits until it has acquired the slot.
     pub async fn start(database: &TestDatabase) -> Self {
+        Self::start_as(database, "pg_recvlogical").await
+    }
+
+    /// Like [`Self::start`], with this `application_name`.
+    pub async fn start_as(database: &TestDatabase, application: &str) -> Self {
         let name = &database.name;
         let port = database.services.pg_port.to_string();
         let reader = Command::new("pg_recvlogical")
@@ -19,6 +24,7 @@ impl CompetingReader {
             .args(["-o", "proto_version=1", "-o"])
             .arg(format!("publication_names={name}"))
             .env("PGPASSWORD", "postgres")
+            .env("PGAPPNAME", application)
             .stdout(Stdio::null())
             .spawn()
             .expect("start pg_recvlogical");

@@ -8,10 +8,10 @@ use super::statements::{
     PASSWORD_PLACEHOLDER, ROLE_SQL, SetupStep, create_outbox_table_sql, extract_statement, notice,
     step, table_step,
 };
-use crate::config::{Config, Instances, Polling};
+use crate::config::{Config, Instances, PollConfig, Polling};
 use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::findings::Finding;
-use crate::relay::{PlannedTable, RelayError, expired_rows_finding};
+use crate::relay::{PlannedTable, RelayError, TableGuard, expired_rows_finding};
 use crate::router::AutoDetect;
 use crate::source::postgres::{
     Database, Keep, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
@@ -56,6 +56,19 @@ impl PollSetupState {
             if let Some(conflict) = lease_table.conflict(name) {
                 return Ok(Err(conflict));
             }
+        }
+        let peers = match database
+            .polling_peers(lease_name.filter(|_| lease_table.exists))
+            .await
+        {
+            // The connector's own role may still lack the privileges that a later step grants.
+            Err(error) if error.sqlstate() == Some("42501") => database.polling_peers(None).await?,
+            peers => peers?,
+        };
+        let guard = TableGuard::new(PollConfig::new(config, polling, &config.source));
+        let mappings: Vec<_> = tables.iter().map(|it| &it.planned.queue).collect();
+        if let Err(reason) = super::peers::admit(guard.judge(peers, &mappings)) {
+            return Ok(Err(reason));
         }
         let mut notices = Vec::from_iter(check_pooler(database, lease_name, polling.instances));
         let mut indexes = Vec::new();

@@ -8,7 +8,7 @@ use super::{Summary, UpgradeCheck};
 use crate::config::{Instances, PollConfig, Polling};
 use crate::model::quantity;
 use crate::relay::findings::{Finding, Severity};
-use crate::relay::{BacklogReport, PolledOutboxes, RelayError, diagnose_polled_tables};
+use crate::relay::{BacklogReport, PolledOutboxes, RelayError, TableGuard, diagnose_polled_tables};
 use crate::source::poll::{Backlog, Instance, OpenTransaction, PollSession, TableMapping};
 
 /// Status of all polled tables. Scripts depend on the JSON form: keys are never renamed.
@@ -77,7 +77,9 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, String>
 async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, RelayError> {
     let outboxes = PolledOutboxes::open(config).await?;
     let is_blocking = |finding: &&Finding| finding.severity >= Severity::Wait;
-    let problems = outboxes.findings.iter().filter(is_blocking);
+    let guard = TableGuard::new(config);
+    let peers = guard.check(&*outboxes.session, &outboxes.tables).await;
+    let problems = outboxes.findings.iter().chain(&peers).filter(is_blocking);
     let mut status = PolledStatus {
         problems: problems.map(Finding::to_string).collect(),
         warnings: Vec::new(),

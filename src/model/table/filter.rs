@@ -123,6 +123,11 @@ impl TableFilter {
         Ok(unmatched)
     }
 
+    /// See [`PatternList::signature`].
+    pub(super) fn signature(&self) -> String {
+        format!("{}\n{}", self.schemas.signature(), self.list.signature())
+    }
+
     /// Returns whether the filter is based on an include list.
     pub fn has_include_list(&self) -> bool {
         matches!(self.list, NameFilter::Include(_))

@@ -128,6 +128,11 @@ impl TableSelection {
         }
     }
 
+    /// Returns a text that differs between selections with different lists.
+    pub(crate) fn signature(&self) -> String {
+        format!("{}\n{}", self.lists.signature(), self.ignored.signature())
+    }
+
     pub(crate) const fn source_topics(&self) -> &SourceTopics {
         &self.source_topics
     }

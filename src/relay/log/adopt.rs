@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::findings;
 use super::findings::SlotUse;
 use super::peek::peek;
+use super::slot_guard::check_slot_owner;
 use crate::config::Config;
 use crate::model::{Finding, Lsn, Severity};
 use crate::relay::error::RelayError;
@@ -81,6 +82,8 @@ impl Handover {
         let database = Database::connect(&config.source).await?;
         let facts = database.facts(&config.source).await?;
         let mut obstacles = findings::check_database(&facts, config, SlotUse::Unknown);
+        let owner = database.slot_owner(&config.source).await?;
+        obstacles.extend(check_slot_owner(&owner, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);
         let mut handover = Self {
             adoption: Adoption {

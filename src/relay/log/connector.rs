@@ -15,6 +15,7 @@ use super::prepare::WAL_SENDER_TIMEOUT;
 use super::publication_start::PublicationStartCache;
 use super::resumption::Resumption;
 use super::skip_state::SkipState;
+use super::slot_guard::SlotGuard;
 use crate::config::Config;
 use crate::model::{ErrorChain, ErrorClass, Lsn, quantity};
 use crate::ops;
@@ -35,6 +36,7 @@ pub(in crate::relay) struct WalConnector<'c> {
     monitor: ServerMonitor,
     /// The warnings logged by the last preflight.
     warning_log: WarningLog,
+    slot_guard: SlotGuard,
     /// The guard that defers schema errors until earlier events are delivered.
     schema_guard: SchemaGuard,
     /// The detector for events that were written but never streamed.
@@ -84,6 +86,7 @@ impl<'c> WalConnector<'c> {
             status,
             monitor: ServerMonitor::start(config, status, schema_guard.clone(), gaps.clone()),
             warning_log: WarningLog::default(),
+            slot_guard: SlotGuard::default(),
             schema_guard,
             gaps,
             outboxes: KnownOutboxes::default(),

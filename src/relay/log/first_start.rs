@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::config::Config;
 use crate::model::{Lsn, MAX_LISTED_NAMES, quantity};
 use crate::ops;
 use crate::relay::error::RelayError;
@@ -35,15 +36,17 @@ pub(crate) struct PendingSnapshot {
 /// # Errors
 /// Fails if the server rejects a statement.
 pub(crate) async fn run_first_start(
-    source: &SourceOptions,
+    config: &Config,
     session: Database,
     stream: &StreamFacts,
     status: &ops::ConnectorStatus,
 ) -> Result<Option<PendingSnapshot>, RelayError> {
+    let (source, identity) = (&config.source, config.identity());
     let backend = session.backend().await?;
     let setup = async {
         let existing_rows = count_existing_rows(&session, source, &stream.tables).await?;
         prepare_publication(&session, source, stream).await?;
+        session.record_slot_owner(source, &identity, true).await?;
         if source.snapshot != SnapshotMode::NoData && !stream.tables.is_empty() {
             // Take the snapshot even if there are no rows: slot creation waits for open
             // transactions, and only the snapshot sees rows that are committed in the meantime.

@@ -9,6 +9,7 @@ use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{PendingSnapshot, run_first_start};
 use super::gaps::{Gaps, Occasion};
+use super::slot_guard::{SlotGuard, record_owner};
 use crate::config::Config;
 use crate::model::{Finding, Lsn};
 use crate::ops;
@@ -59,6 +60,7 @@ pub(crate) async fn prepare(
     config: &Config,
     (slot_use, last_backend_pid): (SlotUse, Option<i32>),
     warning_log: &mut WarningLog,
+    slot_guard: &mut SlotGuard,
     schema_guard: &SchemaGuard,
     gaps: &Gaps,
     status: &ops::ConnectorStatus,
@@ -70,7 +72,7 @@ pub(crate) async fn prepare(
         tracing::warn!("{reason}");
     };
     let (mut has_waited_for_slot, mut is_takeover) = (false, false);
-    let (facts, all_findings) = loop {
+    let (facts, all_findings, owner) = loop {
         let mut facts = inspect_server(options, &database, report_wait).await?;
         if facts.stream.slot.is_none() {
             database.claim_slot(&options.slot).await?;
@@ -78,7 +80,12 @@ pub(crate) async fn prepare(
             facts = database.facts(options).await?;
         }
         let stream = &facts.stream;
+        // This comes first, because the fixes of other findings would alter the owner's publication.
+        let owner = database.slot_owner(options).await?;
+        let difference = slot_guard.admit(&owner, config, slot_use == SlotUse::InThisProcess)?;
         let mut all_findings = findings::check_database(&facts, config, slot_use);
+        all_findings
+            .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
         findings::isolate(&mut all_findings, stream, config);
         gaps.set_facts(stream, findings::exclusions(stream, config));
         gaps.check(&database, Occasion::Check).await?;
@@ -94,7 +101,7 @@ pub(crate) async fn prepare(
             return Err(error.into());
         }
         let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref()) else {
-            break (facts, all_findings);
+            break (facts, all_findings, owner);
         };
         stand_by(&database, config, holder, last_backend_pid, status).await?;
         (has_waited_for_slot, is_takeover) = (true, holder.is_relay());
@@ -104,7 +111,7 @@ pub(crate) async fn prepare(
     let start = Occasion::Start { is_takeover };
     let pending_snapshot = match &stream.slot {
         None => {
-            let pending_snapshot = run_first_start(options, database, stream, status).await?;
+            let pending_snapshot = run_first_start(config, database, stream, status).await?;
             if pending_snapshot.is_none() {
                 gaps.on_slot_created();
                 let database = Database::connect_to(options, &server).await?;
@@ -114,6 +121,9 @@ pub(crate) async fn prepare(
         }
         Some(_) => {
             remember_external_slot(&database, options, stream).await?;
+            if stream.publication.as_ref().is_some_and(|it| it.may_alter) {
+                record_owner(&database, &owner, config).await?;
+            }
             gaps.check(&database, start).await?;
             None
         }

@@ -3,6 +3,7 @@
 use super::backlog::BacklogReport;
 use super::outboxes::Planner;
 use super::retention;
+use super::table_guard::TableGuard;
 use crate::config::{PollConfig, Polling};
 use crate::model::{Finding, Severity, advice};
 use crate::relay::error::RelayError;
@@ -51,6 +52,10 @@ async fn check_session(
     let inspection = session.inspect(config.polling, &mut planner).await?;
     findings.extend(inspection.findings);
     let has_errors = findings.iter().any(|it| it.severity == Severity::Error);
+    if !has_errors {
+        let guard = TableGuard::new(config);
+        findings.extend(guard.check(session, &inspection.tables).await);
+    }
     let mut routes = Vec::new();
     for table in &inspection.tables {
         match BacklogReport::fetch(session, table).await {

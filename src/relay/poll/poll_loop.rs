@@ -10,6 +10,7 @@ use tokio::time::sleep_until;
 
 use super::held_topics::HeldTopics;
 use super::table::PolledTable;
+use super::table_guard::TableGuard;
 use super::tables::CatalogWatch;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
@@ -41,6 +42,7 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) session: &'t dyn PollSession,
     pub(super) tables: &'t mut Vec<PolledTable>,
     pub(super) unmarked: &'t mut UnmarkedRows,
+    pub(super) guard: &'t mut TableGuard,
     pub(super) delivery: &'t mut Delivery,
     pub(super) translator: &'t mut EventTranslator,
     pub(super) poison: &'t PoisonPolicy,
@@ -102,6 +104,7 @@ impl PollLoop<'_, '_> {
             }
             let now = Instant::now();
             if now >= self.next_metrics_refresh {
+                self.check_peers().await?;
                 self.refresh_metrics().await?;
             }
             let next = self.next_table(now);

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, PollLoop};
+use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
 use crate::config::{Instances, PollConfig};
 use crate::model::ErrorClass;
@@ -31,6 +32,7 @@ pub(in crate::relay) struct Publisher<'c> {
     /// The producer, used only for rows that the session's locks assign to this instance.
     producer: Producer,
     tables: PolledTables,
+    guard: TableGuard,
     held_topics: HeldTopics,
     /// Whether any rows have been marked since the supervisor last checked.
     has_progressed: bool,
@@ -46,6 +48,7 @@ impl<'c> Publisher<'c> {
             producer: Producer::new(&config.common.sink)
                 .with_guarantee(Guarantee::requested(config.common, PositionKind::Rows)),
             tables: PolledTables::default(),
+            guard: TableGuard::new(config),
             held_topics: HeldTopics::default(),
             has_progressed: false,
             has_started: false,
@@ -65,6 +68,7 @@ impl<'c> Publisher<'c> {
             config: self.config,
             status,
             run_id: &run_id,
+            guard: &mut self.guard,
             is_same_session,
             has_started: self.has_started,
         }));
@@ -93,6 +97,7 @@ impl<'c> Publisher<'c> {
                 session,
                 tables: &mut self.tables.list,
                 unmarked: &mut self.tables.unmarked,
+                guard: &mut self.guard,
                 delivery: self.producer.open(&config.delivery, status).await?,
                 translator: &mut translator,
                 poison: &config.poison,
@@ -285,10 +290,9 @@ impl<'c> Relay<'c> for Publisher<'c> {
     async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
         let connect = Box::pin(async {
             let session = self.config.source.connect().await?;
-            session
-                .prepare_for_delivery(self.run_id)
-                .await
-                .map(|()| session)
+            session.prepare_for_delivery(self.run_id).await?;
+            session.identify(&self.guard.identity).await?;
+            Ok::<_, RelayError>(session)
         });
         let session = tokio::select! {
             result = self.context.status.alive_during(connect) => result?,

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use super::outboxes::Planner;
 use super::stranded::SearchBudget;
 use super::table::PolledTable;
+use super::table_guard::TableGuard;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
 use crate::config::PollConfig;
 use crate::model::{Finding, Severity, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{PreflightError, RelayError};
-use crate::source::poll::PollSession;
+use crate::source::poll::{Inspection, PollSession};
 use crate::translate::EventTranslator;
 
 /// The interval between inspections while a table is unusable. Its cause may be outside the table.
@@ -63,6 +64,7 @@ pub(super) struct InspectionContext<'i> {
     pub(super) config: PollConfig<'i>,
     pub(super) status: &'i ConnectorStatus,
     pub(super) run_id: &'i str,
+    pub(super) guard: &'i mut TableGuard,
     /// Whether the current tables were claimed through this session.
     pub(super) is_same_session: bool,
     /// Whether the connector has started. Unusable tables then do not stop the others.
@@ -82,27 +84,23 @@ impl PolledTables {
         let version = session.catalog_version().await?;
         let mut planner = Planner::new(config, context.run_id)?;
         let mut inspection = session.inspect(config.polling, &mut planner).await?;
-        let problem = match PreflightError::from_findings(&inspection.findings) {
-            None => None,
-            Some(error) => {
-                inspection.tables.retain(|table| table.is_known_usable());
-                if !context.has_started || inspection.tables.is_empty() {
-                    return Err(error.into());
-                }
-                Some(error.to_string())
-            }
-        };
-        self.log_new_findings(inspection.findings);
+        let is_registered =
+            |id| context.is_same_session && self.list.iter().any(|it| it.id() == id);
+        if find_problem(&inspection, context.has_started)?.is_some() {
+            inspection.tables.retain(|table| table.is_known_usable());
+        }
+        let admission = (context.guard).admit(session, &mut inspection.tables, is_registered);
+        inspection.findings.extend(admission.await?);
+        let problem = find_problem(&inspection, context.has_started)?;
         let mut tables = Vec::with_capacity(inspection.tables.len());
         let mut shares = Vec::with_capacity(inspection.tables.len());
         for mapping in &inspection.tables {
-            let id = mapping.relation().id;
-            let is_claimed = context.is_same_session && self.list.iter().any(|it| it.id() == id);
-            shares.push(match is_claimed {
+            shares.push(match is_registered(mapping.relation().id) {
                 true => None,
                 false => Some(session.register(mapping, config.polling.sharing()).await?),
             });
         }
+        self.log_new_findings(inspection.findings);
         // Nothing can fail or be cancelled until the new list is complete.
         let mut previous = std::mem::take(&mut self.list);
         let mut valid_rows = Vec::new();
@@ -152,5 +150,16 @@ impl PolledTables {
             }
         }
         self.reported = findings;
+    }
+}
+
+/// Returns why some tables cannot be polled.
+///
+/// # Errors
+/// Fails instead if no table is left, or the connector has yet to start.
+fn find_problem(inspection: &Inspection, has_started: bool) -> Result<Option<String>, RelayError> {
+    match PreflightError::from_findings(&inspection.findings) {
+        Some(error) if !has_started || inspection.tables.is_empty() => Err(error.into()),
+        error => Ok(error.map(|error| error.to_string())),
     }
 }

@@ -11,6 +11,7 @@ use tokio::task::AbortHandle;
 use super::key::KeyPaths;
 use super::lease_document::LeaseDocument;
 use super::{ClientOptions, Container, CosmosError};
+use crate::model::ConnectorIdentity;
 
 /// An exclusive lease on a container's events, stored as a document.
 ///
@@ -23,8 +24,10 @@ pub struct Lease {
     /// The lease at its default location, if this one is stored elsewhere. It takes precedence,
     /// because the instances that use it do not know about this one.
     default_document: Option<LeaseDocument>,
-    /// The identity of this instance.
+    /// The ID of this instance, followed by its connector if it delivers.
     holder: String,
+    /// The instance that held the lease at the last attempt to acquire it.
+    other_holder: Option<String>,
     state: Option<LeaseState>,
     /// The error to report if the lease was lost and another instance may have acquired it.
     loss_error: Option<CosmosError>,
@@ -50,6 +53,7 @@ impl Lease {
             document: LeaseDocument::new(&container, key, events),
             default_document: None,
             holder: holder.to_owned(),
+            other_holder: None,
             state: None,
             loss_error: None,
             last_attempt: None,
@@ -90,13 +94,12 @@ impl Lease {
     }
 
     /// Becomes the holder unless another instance is, and returns the new ETag.
-    async fn claim(&self, is_first_attempt: bool) -> Result<Option<String>, CosmosError> {
-        let (document, holder) = (&self.document, &self.holder);
-        if let Some(default_document) = &self.default_document
-            && default_document.is_held().await?
-        {
+    async fn claim(&mut self, is_first_attempt: bool) -> Result<Option<String>, CosmosError> {
+        self.other_holder = self.default_holder().await?;
+        if self.other_holder.is_some() {
             return Ok(None);
         }
+        let (document, holder) = (&self.document, &self.holder);
         // Some emulators fail to read a document that does not exist.
         if is_first_attempt {
             match document.create(holder).await {
@@ -109,7 +112,18 @@ impl Lease {
             Some(lease) if lease.holder.as_ref().is_none_or(|it| it == holder) => {
                 document.set_holder(&lease.etag, holder).await
             }
-            Some(_) => Ok(None),
+            Some(lease) => {
+                self.other_holder = lease.holder;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Returns the holder of the lease at the default location, if this one is stored elsewhere.
+    async fn default_holder(&self) -> Result<Option<String>, CosmosError> {
+        match &self.default_document {
+            Some(document) => document.holder().await,
+            None => Ok(None),
         }
     }
 
@@ -196,13 +210,33 @@ impl AutoRenewedLease {
         &self.document
     }
 
+    pub(super) async fn identify(&self, connector: &ConnectorIdentity) {
+        let mut lease = self.lease.lock().await;
+        lease.holder = format!("{} {connector}", lease.holder);
+    }
+
+    /// Returns the other instance that holds the lease. An instance that delivers reads the lease
+    /// anyway, so only a command spends a request on this.
+    pub(super) async fn other_holder(&self) -> Result<Option<String>, CosmosError> {
+        let lease = self.lease.lock().await;
+        if let (_, Some(_)) = ConnectorIdentity::split_off(&lease.holder) {
+            return Ok(lease.other_holder.clone());
+        }
+        match lease.default_holder().await? {
+            None => self.document.holder().await,
+            holder => Ok(holder),
+        }
+    }
+
     /// Fails if the lease is relocated and another instance holds the one at the default location.
     pub(super) async fn check_not_superseded(&self) -> Result<(), CosmosError> {
         match &self.default_document {
-            Some(document) if document.is_held().await? => Err(CosmosError::TakenOver(format!(
-                "an instance without {} is publishing",
-                ClientOptions::LEASE_CONTAINER
-            ))),
+            Some(document) if document.holder().await?.is_some() => {
+                Err(CosmosError::TakenOver(format!(
+                    "an instance without {} is publishing",
+                    ClientOptions::LEASE_CONTAINER
+                )))
+            }
             _ => Ok(()),
         }
     }

@@ -69,9 +69,9 @@ impl LeaseDocument {
         Ok(document.map(|document| self.parse(&document)))
     }
 
-    /// Returns whether any instance holds the lease.
-    pub(super) async fn is_held(&self) -> Result<bool, CosmosError> {
-        Ok(self.read().await?.is_some_and(|it| it.holder.is_some()))
+    /// Returns the instance that holds the lease, if any.
+    pub(super) async fn holder(&self) -> Result<Option<String>, CosmosError> {
+        Ok(self.read().await?.and_then(|lease| lease.holder))
     }
 
     /// Expiry uses the server's clock: `_ts` records the holder's last write.

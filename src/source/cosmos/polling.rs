@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 
 use super::{CosmosCredentials, CosmosOptions, Database, RowReader};
-use crate::model::{ErrorClass, Finding};
+use crate::model::{ConnectorIdentity, ErrorClass, Finding, RelationId};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Peer, PollSession,
     PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle,
     RowId, Share, Sharing, StrandedPage, TableMapping,
 };
@@ -166,6 +166,21 @@ impl PollSession for Session {
             units,
             throttled_requests,
         })
+    }
+
+    async fn identify(&self, connector: &ConnectorIdentity) -> Result<()> {
+        self.database.lease().identify(connector).await;
+        Ok(())
+    }
+
+    async fn peers(&self, _: &ConnectorIdentity, tables: &[RelationId]) -> Result<Vec<Peer>> {
+        let holder = self.database.lease().other_holder().await?;
+        Ok(Vec::from_iter(holder.map(|holder| Peer {
+            location: "the holder of the lease".to_owned(),
+            connector: ConnectorIdentity::split_off(&holder).1,
+            tables: tables.to_vec(),
+            has_claim: true,
+        })))
     }
 
     async fn register(&self, table: &TableMapping, _: Sharing) -> Result<Share> {

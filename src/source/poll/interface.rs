@@ -11,11 +11,11 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use uuid::Uuid;
 
 use super::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventColumns, Instance, OpenTransaction,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventColumns, Instance, OpenTransaction, Peer,
     Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
     StrandedPage, TableMapping,
 };
-use crate::model::{ErrorClass, Finding};
+use crate::model::{ConnectorIdentity, ErrorClass, Finding, RelationId};
 use crate::source::table::{RowCondition, Table, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 
@@ -164,6 +164,17 @@ pub trait PollSession: Send + Sync {
     }
 
     // Multiple instances
+
+    /// Shows other instances which connector this session delivers for. It is called before the
+    /// first [`register`](Self::register).
+    async fn identify(&self, _connector: &ConnectorIdentity) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns at least those instances that poll any of these tables and are no replicas of `own`.
+    async fn peers(&self, _own: &ConnectorIdentity, _tables: &[RelationId]) -> Result<Vec<Peer>> {
+        Ok(Vec::new())
+    }
 
     /// Registers as an instance that polls the table, without claiming any of it.
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share>;

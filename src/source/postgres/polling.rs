@@ -19,13 +19,15 @@ use super::lock_wait::lock_waits;
 use super::queue::MatchedTables;
 use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
-use crate::model::{ErrorClass, Finding, Severity, TableName, advice};
+use crate::model::{
+    ConnectorIdentity, ErrorClass, Finding, RelationId, Severity, TableName, advice,
+};
 use crate::source::poll::findings::{
     check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
-    OpenTransaction, PollSession, PollSource, Polling, Purge, PurgedPage, QueueProblem,
+    OpenTransaction, Peer, PollSession, PollSource, Polling, Purge, PurgedPage, QueueProblem,
     ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
@@ -300,6 +302,15 @@ impl PollSession for Session {
             &self.options,
             self.database.server(),
         )))
+    }
+
+    async fn identify(&self, connector: &ConnectorIdentity) -> Result<()> {
+        let mut coordination = self.coordination.lock().await;
+        Ok(coordination.identify(&self.database, connector).await?)
+    }
+
+    async fn peers(&self, _: &ConnectorIdentity, _: &[RelationId]) -> Result<Vec<Peer>> {
+        Ok(self.database.polling_peers(self.lease_table()).await?)
     }
 
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share> {

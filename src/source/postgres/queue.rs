@@ -38,6 +38,7 @@ mod lease;
 mod lease_table;
 mod open_transactions;
 mod ordered_rows;
+mod peers;
 mod row_status;
 mod rows;
 mod schema_fixes;

@@ -22,11 +22,12 @@ use super::connect::frame::{BackendFrame, Inbound};
 use super::connect::login::{self, SessionKind};
 use super::connect::server_list::Server;
 use super::connect::socket::{Duplex, write_all};
+use super::session::identity::announcement_sql;
 use super::settings::{NO_TIMEOUTS, TEXT_FORMAT};
 use super::stream::walmsg::StatusUpdate;
 use super::stream::window::ReceiveWindowLimit;
 use super::{SourceError, SourceOptions};
-use crate::model::{ConfirmedLsn, Lsn, PublicationName, SlotName};
+use crate::model::{ConfirmedLsn, ConnectorIdentity, Lsn, PublicationName, SlotName};
 
 /// An active replication stream, which receives WAL and sends status updates.
 ///
@@ -123,7 +124,20 @@ impl ReplicationStream {
         server: &Server,
         wal_sender_timeout: Option<Duration>,
     ) -> Result<(Self, Inbound, SystemIdentity), SourceError> {
+        Self::start_as(None, options, server, wal_sender_timeout).await
+    }
+
+    /// Like [`Self::start`], and shows other instances which connector reads the slot.
+    pub(crate) async fn start_as(
+        connector: Option<&ConnectorIdentity>,
+        options: &SourceOptions,
+        server: &Server,
+        wal_sender_timeout: Option<Duration>,
+    ) -> Result<(Self, Inbound, SystemIdentity), SourceError> {
         let mut connection = Self::open_session(options, server, wal_sender_timeout).await?;
+        if let Some(sql) = connector.map(announcement_sql) {
+            connection.execute("setting up the session", &sql).await?;
+        }
         let system = identify_system(&mut connection).await?;
         let (stream, inbound) = Self::begin(options, options.slot.as_str(), connection).await?;
         Ok((stream, inbound, system))

@@ -11,12 +11,12 @@ use super::queue::{in_column_zone, sendable};
 use super::{
     Database, RowReader, SqlServerError, SqlServerLogin, SqlServerOptions, TableUse, delivered,
 };
-use crate::model::{ErrorClass, Finding, Severity, TableSelection};
+use crate::model::{ConnectorIdentity, ErrorClass, Finding, RelationId, Severity, TableSelection};
 use crate::source::poll::findings::{
     check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Peer, PollSession,
     PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
     Sharing, StrandedPage, TableMapping,
 };
@@ -188,6 +188,15 @@ impl PollSession for Session {
         purge: Purge,
     ) -> Result<PurgedPage> {
         Ok(self.database.purge(table, after, purge).await?)
+    }
+
+    async fn identify(&self, connector: &ConnectorIdentity) -> Result<()> {
+        self.database.identify(connector).await;
+        Ok(())
+    }
+
+    async fn peers(&self, own: &ConnectorIdentity, tables: &[RelationId]) -> Result<Vec<Peer>> {
+        Ok(self.database.peers(own, tables).await?)
     }
 
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share> {

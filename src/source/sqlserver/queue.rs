@@ -31,6 +31,7 @@ mod maintenance;
 mod migrations;
 mod ordered_rows;
 mod parameters;
+mod peers;
 mod restrictions;
 mod row_reader;
 mod row_status;

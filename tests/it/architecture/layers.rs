@@ -57,7 +57,14 @@ const RELAY_LAYERS: [&[&str]; 9] = [
     &["log", "poll", "changes"],
     &["event", "supervisor"],
     &["delivery"],
-    &["error", "backoff", "stop", "offsets", "recovery_command"],
+    &[
+        "error",
+        "backoff",
+        "stop",
+        "offsets",
+        "peers",
+        "recovery_command",
+    ],
     &["failpoint"],
 ];
 

@@ -286,8 +286,15 @@ async fn scripts_for_shared_publication_preserve_its_comment() {
     let comment = database
         .query_text("SELECT obj_description(oid, 'pg_publication') FROM pg_publication")
         .await;
-    let expected = format!("of the claims team; outboxd slot={name}_a; outboxd slot={name}_b");
-    assert_eq!(comment, Some(expected));
+    let parts = comment.iter().flat_map(|comment| comment.split("; "));
+    let without_digests: Vec<&str> = parts.filter_map(|part| part.split('#').next()).collect();
+    let [a, b] = ["a", "b"].map(|slot| {
+        format!("outboxd slot={name}_{slot}; outboxd connector of {name}_{slot}: test")
+    });
+    assert_eq!(
+        without_digests.join("; "),
+        format!("of the claims team; {a}; {b}")
+    );
 }
 
 /// Models a deployment in which each replica runs `setup` in an init container.

@@ -271,10 +271,14 @@ async fn concurrently_started_connectors_share_publication() {
         outboxd.wait_for_log("Streaming ").await;
     }
     let comment = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
-    // Returns the parts of the comment, apart from positions and gaps.
+    // Returns the parts of the comment, apart from positions, gaps and connectors.
     let read_parts = async || {
         let comment = database.query_text(comment).await?;
-        let is_state = |part: &&str| part.starts_with("outboxd gaps") || part.contains(" xid=");
+        let is_state = |part: &&str| {
+            ["outboxd gaps", "outboxd connector", " xid="]
+                .iter()
+                .any(|text| part.contains(text))
+        };
         let parts = comment.split("; ").filter(|part| !is_state(part));
         Some(parts.map(str::to_owned).collect::<Vec<_>>())
     };

@@ -9,7 +9,7 @@ use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
 
 /// The locks of all instances, as a released version takes them.
-const LOCKS: &str = "pg_locks WHERE locktype = 'advisory'
+const LOCKS: &str = "pg_locks WHERE locktype = 'advisory' AND objsubid = 2
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 
 struct Tenants {

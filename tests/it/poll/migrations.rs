@@ -66,7 +66,7 @@ async fn tenants_come_and_go_without_interrupting_the_others() {
 
     table.database.execute("DROP SCHEMA t1 CASCADE").await;
     let locked_tables = "SELECT count(DISTINCT classid)::text FROM pg_locks
-        WHERE locktype = 'advisory' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+        WHERE locktype = 'advisory' AND objsubid = 2 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
     eventually("the dropped table's locks are released", async || {
         (table.database.query_text(locked_tables).await? == "1").then_some(())
     })

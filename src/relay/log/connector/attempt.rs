@@ -34,6 +34,7 @@ impl WalConnector<'_> {
                 self.config,
                 (slot_use, self.last_backend_pid),
                 &mut self.warning_log,
+                &mut self.slot_guard,
                 &self.schema_guard,
                 &self.gaps,
                 self.status,
@@ -53,7 +54,9 @@ impl WalConnector<'_> {
         let start_stream = async {
             let (server, timeout) = (&prepared.server, prepared.wal_sender_timeout_override);
             Box::pin(self.resumption.prepare(source, server)).await?;
-            Ok::<_, RelayError>(ReplicationStream::start(source, server, timeout).await?)
+            let identity = self.config.identity();
+            let start = ReplicationStream::start_as(Some(&identity), source, server, timeout);
+            Ok::<_, RelayError>(start.await?)
         };
         let (stream, inbound, system) = tokio::select! {
             result = self.status.alive_during(start_stream) => result?,

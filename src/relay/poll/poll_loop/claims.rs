@@ -30,6 +30,13 @@ impl PollLoop<'_, '_> {
         Ok(())
     }
 
+    /// Fails if this instance has to give way to another connector.
+    pub(super) async fn check_peers(&mut self) -> Result<(), RelayError> {
+        let check = Box::pin(self.guard.recheck(self.session, self.tables));
+        let timeout = self.session.stall_timeout();
+        self.health.watch_stall(timeout, check).await
+    }
+
     async fn claim_tables(
         &mut self,
         is_wanted: impl Fn(&PolledTable) -> bool,

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::model::{Finding, MappingOptions, RelationId, TableName, advice, sql};
+use crate::model::{
+    ConnectorIdentity, Finding, MappingOptions, RelationId, TableName, advice, sql,
+};
 use crate::source::poll::{Instances, Share, Sharing};
 use crate::source::postgres::queue::Lease;
+use crate::source::postgres::session::identity::announcement_sql;
 use crate::source::postgres::{Database, SourceError};
 
 /// The time without a sign of life after which another instance takes over. A working instance
@@ -35,6 +38,22 @@ impl Coordination {
 
     pub(super) fn use_leases(&mut self, table: &TableName, instance: Uuid) {
         self.lease = Some(Lease::new(table, instance, TAKEOVER_TIMEOUT));
+    }
+
+    pub(super) async fn identify(
+        &mut self,
+        database: &Database,
+        connector: &ConnectorIdentity,
+    ) -> Result<(), SourceError> {
+        match &mut self.lease {
+            Some(lease) => lease.identify(connector),
+            None if database.has_shared_backend() => {}
+            None => {
+                let sql = announcement_sql(connector);
+                database.execute("setting up the session", &sql).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn register(

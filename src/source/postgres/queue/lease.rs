@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::assignment::OPERATION;
 use super::conditions::array_literal;
-use crate::model::{RelationId, TableName};
+use crate::model::{ConnectorIdentity, RelationId, TableName};
 use crate::source::poll::{Adjustment, OtherClaims, Share};
 use crate::source::postgres::error::LEASE_LOST;
 use crate::source::postgres::{Database, SourceError, quoted};
@@ -26,6 +26,8 @@ pub(in crate::source::postgres) struct Lease {
     table: String,
     /// The ID of the instance. A new session with the same ID replaces the row immediately.
     instance: Uuid,
+    /// The name of the host, followed by the connector. Existing tables have no column for that.
+    host: String,
     duration: Duration,
     /// The claimed parts of each polled table, as bits.
     claims: BTreeMap<RelationId, u64>,
@@ -44,11 +46,16 @@ impl Lease {
         Self {
             table: quoted(table),
             instance,
+            host: host_name(),
             duration,
             claims: BTreeMap::new(),
             is_outdated: false,
             renewed_at: None,
         }
+    }
+
+    pub(in crate::source::postgres) fn identify(&mut self, connector: &ConnectorIdentity) {
+        self.host = format!("{} {connector}", self.host);
     }
 
     /// Records a share that is new or has shrunk. The next [claim](Self::claim) stores it.
@@ -189,7 +196,7 @@ impl Lease {
                  (excluded.expires_at, excluded.version, excluded.shares_keys, excluded.tables, excluded.parts)
              RETURNING true",
             name = escape_literal(table),
-            host = escape_literal(&host_name()),
+            host = escape_literal(&self.host),
         );
         let rows = database.query_text_rows(OPERATION, &sql).await?;
         let is_stored = rows.last().and_then(|row| row.get(0)) == Some("t");

@@ -37,7 +37,7 @@ fn instance_prefix(table: RelationId) -> String {
 }
 
 /// Returns the prefix of the locks that stand for subsets of a table's keys.
-fn part_prefix(table: RelationId) -> String {
+pub(super) fn part_prefix(table: RelationId) -> String {
     format!("outboxd:{}:part:", table.0)
 }
 

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use super::Database;
 use super::catalog::number;
 use super::locks::{LockMode, OPERATION};
-use crate::model::{RelationId, scale_interval};
+use super::peers::identity_locks;
+use crate::model::{ConnectorIdentity, RelationId, scale_interval};
 use crate::source::poll::TableMapping;
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 
@@ -28,6 +29,7 @@ const SESSION_PREFIX: &str = "outboxd:session:";
 
 #[derive(Default)]
 pub(super) struct Liveness {
+    connector: Option<ConnectorIdentity>,
     signal: Option<Signal>,
     /// The IDs of the silent sessions, and the time of that search.
     silent: Option<(Vec<i64>, Instant)>,
@@ -45,7 +47,7 @@ fn activity_prefix(session: i64) -> String {
     format!("outboxd:active:{session}:")
 }
 
-fn holder_prefix(table: RelationId) -> String {
+pub(super) fn holder_prefix(table: RelationId) -> String {
     format!("outboxd:{}:holder:", table.0)
 }
 
@@ -59,6 +61,11 @@ impl Database {
         Ok((number(&row, 0), number::<i64>(&row, 1) / PERIOD_SECS))
     }
 
+    /// Sets the connector that [`Self::announce`] publishes.
+    pub(in crate::source::sqlserver) async fn identify(&self, connector: &ConnectorIdentity) {
+        self.liveness.lock().await.connector = Some(connector.clone());
+    }
+
     /// Publishes that this session holds rows of the table.
     pub(super) async fn announce(&self, table: RelationId) -> Result<(), SqlServerError> {
         let mut liveness = self.liveness.lock().await;
@@ -67,6 +74,9 @@ impl Database {
             Some(signal) => signal,
             None => {
                 let (session, period) = self.session_and_period().await?;
+                if let Some(connector) = &liveness.connector {
+                    locks = identity_locks(session, connector);
+                }
                 locks.extend([
                     format!("{}{period}", activity_prefix(session)),
                     format!("{SESSION_PREFIX}{session}"),
@@ -110,7 +120,7 @@ impl Database {
     }
 
     /// Returns those of the numbers for which another session holds the lock.
-    async fn find_held_locks(
+    pub(super) async fn find_held_locks(
         &self,
         prefix: &str,
         numbers: impl Iterator<Item = i64> + Clone,
@@ -119,19 +129,26 @@ impl Database {
         Ok(numbers.filter(|number| !free.contains(number)).collect())
     }
 
-    async fn find_silent_sessions(&self) -> Result<Vec<i64>, SqlServerError> {
-        let mut silent = Vec::new();
+    /// Returns the IDs of the other sessions that have announced a table.
+    pub(super) async fn find_other_sessions(&self) -> Result<Vec<i64>, SqlServerError> {
+        let mut sessions = Vec::new();
         for group in self.find_held_locks(GROUP_PREFIX, 0..GROUPS).await? {
             let ids = group * GROUP_SIZE..(group + 1) * GROUP_SIZE;
-            for session in self.find_held_locks(SESSION_PREFIX, ids).await? {
-                let (_, now) = self.session_and_period().await?;
-                // The next period can start during the query.
-                let recent = now - MAX_SILENT_PERIODS..now + 2;
-                let active = self
-                    .find_held_locks(&activity_prefix(session), recent)
-                    .await?;
-                silent.extend(active.is_empty().then_some(session));
-            }
+            sessions.extend(self.find_held_locks(SESSION_PREFIX, ids).await?);
+        }
+        Ok(sessions)
+    }
+
+    async fn find_silent_sessions(&self) -> Result<Vec<i64>, SqlServerError> {
+        let mut silent = Vec::new();
+        for session in self.find_other_sessions().await? {
+            let (_, now) = self.session_and_period().await?;
+            // The next period can start during the query.
+            let recent = now - MAX_SILENT_PERIODS..now + 2;
+            let active = self
+                .find_held_locks(&activity_prefix(session), recent)
+                .await?;
+            silent.extend(active.is_empty().then_some(session));
         }
         Ok(silent)
     }

@@ -167,7 +167,10 @@ async fn dropped_slot_is_recreated_only_in_when_needed_mode() {
         .expect("the publication should have a comment");
     let parts: Vec<&str> = comment.split("; ").collect();
     let marker = format!("outboxd slot={}", database.name);
-    assert_eq!(parts[..2], ["of the claims team", &marker]);
+    assert!(
+        parts[0] == "of the claims team" && parts.contains(&&*marker),
+        "{comment}"
+    );
     eventually("the slot is released and dropped", async || {
         let drop_slot = format!("SELECT pg_drop_replication_slot('{}')", database.name);
         database.client.batch_execute(&drop_slot).await.ok()

@@ -1,0 +1,46 @@
+//! Derives a connector's identity from its configuration.
+//!
+//! Settings in which replicas may differ, such as credentials and the database's address, are left out.
+
+use super::{Common, Config, PollConfig};
+use crate::model::{ConnectorIdentity, NameFilter, TableSelection};
+
+impl Common {
+    /// Returns a text that differs between configurations which can send an event to different
+    /// places.
+    pub(crate) fn destination_signature(&self) -> String {
+        let (router, transforms) = (self.router.signature(), self.transforms.signature());
+        format!("{}\n{router}\n{transforms}", self.sink.signature())
+    }
+
+    fn identity_with(&self, tables: &TableSelection, rows: &str) -> ConnectorIdentity {
+        let destination = self.destination_signature();
+        ConnectorIdentity::new(&self.name, &tables.signature(), rows, &destination)
+    }
+}
+
+impl Config {
+    /// Returns the identity of a connector that reads the WAL. Its publication can filter rows.
+    pub(crate) fn identity(&self) -> ConnectorIdentity {
+        let source = &self.source;
+        let messages = source.messages.as_ref().map(NameFilter::signature);
+        let rows = format!("{}\n{}", source.publication, messages.unwrap_or_default());
+        self.identity_with(&source.tables, &rows)
+    }
+}
+
+impl PollConfig<'_> {
+    pub(crate) fn identity(&self) -> ConnectorIdentity {
+        let tables = self.source.origin().tables;
+        let (mapping, documents) = (tables.mapping(), &tables.mapping().documents);
+        let conditions = [
+            self.polling.queue.columns.processed.clone(),
+            mapping.states.as_ref().map(|it| it.pending.to_string()),
+            mapping.due.as_ref().map(ToString::to_string),
+            documents.events.as_ref().map(|it| it.sql()),
+            documents.states.as_ref().map(|it| it.pending.sql()),
+        ];
+        let rows = conditions.map(Option::unwrap_or_default).join("\n");
+        self.common.identity_with(tables, &rows)
+    }
+}

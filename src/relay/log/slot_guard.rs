@@ -1,0 +1,102 @@
+//! Keeps a connector away from another connector's slot (rule R17).
+
+use crate::config::Config;
+use crate::model::{Finding, Severity, sql};
+use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::peers::{Resource, to_wait};
+use crate::source::postgres::{Database, SlotOwner, owner_record_sql};
+
+const SEPARATION: &str = "give this connector its own name, slot.name and publication.name";
+
+/// Compares the connector with the slot's reader or, if that does not identify itself, with the
+/// connector on record.
+pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &Config) -> Option<Finding> {
+    let (source, own) = (&config.source, config.identity());
+    let slot = Resource {
+        name: format!("replication slot {}", source.slot),
+        separation: SEPARATION,
+    };
+    let by_reader = (owner.reader_pid).and_then(|pid| {
+        slot.judge(
+            &own,
+            owner.reader.as_ref(),
+            &format!("server process {pid}"),
+        )
+    });
+    let (None, Some((recorded, publication))) = (&owner.reader, &owner.recorded) else {
+        return by_reader;
+    };
+    let location = format!("according to the comment on publication {publication}");
+    match slot.judge(&own, Some(recorded), &location) {
+        Some(refusal) if refusal.severity == Severity::Error => Some(Finding {
+            mend: Some(sql(format!(
+                "-- {SEPARATION}; or, only if it replaces the other connector:\n{}",
+                owner_record_sql(source, publication, &own, true)
+            ))),
+            ..refusal
+        }),
+        by_record => by_reader.or(by_record),
+    }
+}
+
+/// What a running connector has seen of the slot's other readers. That outweighs the record, which a
+/// role that does not own the publication can neither create nor update.
+#[derive(Debug, Default)]
+pub(super) enum SlotGuard {
+    #[default]
+    Unobserved,
+    /// Another connector was reading the slot, and may only be restarting.
+    Refused(Finding),
+    /// The last reader was a replica.
+    Vouched,
+}
+
+impl SlotGuard {
+    /// Returns the warning about a lesser difference, if there is one.
+    ///
+    /// # Errors
+    /// Fails if the slot belongs to another connector.
+    pub(super) fn admit(
+        &mut self,
+        owner: &SlotOwner,
+        config: &Config,
+        has_streamed: bool,
+    ) -> Result<Option<Finding>, RelayError> {
+        let finding = check_slot_owner(owner, config);
+        let is_refusal = |finding: &Finding| finding.severity == Severity::Error;
+        let mut refusal = finding.clone().filter(is_refusal);
+        match (&owner.reader, &*self) {
+            (Some(_), _) => *self = refusal.clone().map_or(Self::Vouched, Self::Refused),
+            (None, Self::Vouched) => refusal = None,
+            (None, Self::Refused(earlier)) if !has_streamed && owner.recorded.is_none() => {
+                refusal = Some(earlier.clone());
+            }
+            (None, _) => {}
+        }
+        match PreflightError::from_findings(refusal.map(to_wait).as_slice()) {
+            Some(error) => Err(error.into()),
+            None => Ok(finding.filter(|it| !is_refusal(it))),
+        }
+    }
+}
+
+/// Puts the connector on record, if it is not yet.
+///
+/// # Errors
+/// Fails if another connector has created the first record since `owner` was read.
+pub(super) async fn record_owner(
+    database: &Database,
+    owner: &SlotOwner,
+    config: &Config,
+) -> Result<(), RelayError> {
+    let (source, own) = (&config.source, config.identity());
+    match &owner.recorded {
+        Some((recorded, _)) if recorded.is_replica_of(&own) => Ok(()),
+        Some(_) => Ok(database.record_slot_owner(source, &own, true).await?),
+        None => {
+            database.record_slot_owner(source, &own, false).await?;
+            let owner = database.slot_owner(source).await?;
+            SlotGuard::default().admit(&owner, config, false).map(drop)
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! A text that differs between configurations which can route an event differently.
+//!
+//! Its digest is stored and compared across releases, so the text of a configuration must not change.
+
+use super::{Action, Condition, Options, Predicate, Step, TopicRoute};
+
+impl Options {
+    pub(crate) fn signature(&self) -> String {
+        let column = self.part_columns().route.map(|(name, _)| name);
+        format!("{} {}", column.unwrap_or_default(), self.route.signature())
+    }
+}
+
+impl TopicRoute {
+    fn signature(&self) -> String {
+        format!("{} {self}", self.regex.as_str())
+    }
+}
+
+impl Step {
+    /// Returns `None` for a step that neither moves nor drops a record.
+    pub(super) fn signature(&self) -> Option<String> {
+        let action = match &self.action {
+            Action::Reroute(route) => route.signature(),
+            Action::Map(map) => map.signature(),
+            Action::Drop => "drop".to_owned(),
+            Action::DropNull => "drop null".to_owned(),
+            Action::InsertHeader { .. }
+            | Action::DropHeaders(_)
+            | Action::DecodeMessage
+            | Action::Unwrap
+            | Action::Unknown(_) => return None,
+        };
+        let condition = self.condition.as_ref().map(Condition::signature);
+        Some(action + &condition.unwrap_or_default())
+    }
+}
+
+impl Condition {
+    fn signature(&self) -> String {
+        let conjunction = if self.negated { "unless" } else { "if" };
+        let (subject, operand) = match &self.predicate {
+            Predicate::TopicNameMatches(pattern) => ("topic", pattern.as_str()),
+            Predicate::HasHeaderKey(name) => ("header", name.as_str()),
+            Predicate::RecordIsTombstone => ("value", "null"),
+        };
+        format!(" {conjunction} {subject} {operand}")
+    }
+}

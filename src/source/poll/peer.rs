@@ -1,0 +1,16 @@
+//! Another instance that polls some of the same tables.
+
+use crate::model::{ConnectorIdentity, RelationId};
+
+/// Another instance, as the database shows it.
+#[derive(Debug, Clone)]
+pub struct Peer {
+    /// Where it can be found, such as "server process 4711".
+    pub(crate) location: String,
+    /// Its connector, unless it runs an earlier release.
+    pub(crate) connector: Option<ConnectorIdentity>,
+    /// The tables that it polls or stands by for.
+    pub(crate) tables: Vec<RelationId>,
+    /// Whether it holds a lock or lease that excludes other instances from some rows.
+    pub(crate) has_claim: bool,
+}

@@ -1,0 +1,105 @@
+//! The connector that a slot belongs to: the one that reads it, and the one on record.
+//!
+//! The record is the part `outboxd connector of SLOT: IDENTITY` of a publication's comment. It
+//! protects the slot while its connector is not running.
+
+use postgres_protocol::escape::escape_literal;
+
+use super::identity;
+use super::publication::{
+    execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
+};
+use crate::model::{ConnectorIdentity, SlotName};
+use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
+
+/// What the database shows about a slot's connector. It is empty if the slot does not exist.
+#[derive(Debug, Default)]
+pub(crate) struct SlotOwner {
+    /// The server process that streams the slot to an outboxd instance.
+    pub(crate) reader_pid: Option<i32>,
+    /// That instance's connector, unless it runs an earlier release.
+    pub(crate) reader: Option<ConnectorIdentity>,
+    /// The connector on record, and the publication that has the record.
+    pub(crate) recorded: Option<(ConnectorIdentity, String)>,
+}
+
+fn record_prefix(slot: &SlotName) -> String {
+    format!("outboxd connector of {slot}: ")
+}
+
+/// Returns the statement that records a slot's connector in the comment of `publication`.
+pub(crate) fn owner_record_sql(
+    options: &SourceOptions,
+    publication: &str,
+    owner: &ConnectorIdentity,
+    may_replace: bool,
+) -> String {
+    let prefix = record_prefix(&options.slot);
+    wrap_in_do_block(&format!(
+        "DECLARE recording text;
+BEGIN
+  PERFORM {lock};
+  FOR recording IN
+    SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, concat_ws('; ', nullif(ltrim(kept, '; '), ''), '{prefix}{owner}'))
+    FROM pg_catalog.pg_publication, pg_catalog.obj_description(oid, 'pg_publication') AS comment,
+         pg_catalog.regexp_replace(comment, '(; )?{prefix}[^;[:space:]]*', '', 'g') AS kept
+    WHERE pubname = {publication}{condition}
+  LOOP EXECUTE recording; END LOOP;
+END",
+        lock = publication_lock_sql(options),
+        publication = escape_literal(publication),
+        condition = if may_replace {
+            ""
+        } else {
+            " AND kept IS NOT DISTINCT FROM comment"
+        },
+    ))
+}
+
+impl Database {
+    /// Looks up the slot's connector. A copied file can name another publication, so all are
+    /// searched, the configured one first.
+    pub(crate) async fn slot_owner(
+        &self,
+        options: &SourceOptions,
+    ) -> Result<SlotOwner, SourceError> {
+        let sql = format!(
+            "SELECT r.pid, (SELECT {} FROM pg_catalog.pg_locks WHERE pid = r.pid), p.owner, p.pubname::text
+             FROM pg_catalog.pg_replication_slots s
+             LEFT JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid AND r.application_name = '{APPLICATION_NAME}'
+             LEFT JOIN (SELECT pubname, substring(pg_catalog.obj_description(oid, 'pg_publication'), $2::text) AS owner
+                        FROM pg_catalog.pg_publication) p ON p.owner IS NOT NULL
+             WHERE s.slot_name = $1 AND s.database = pg_catalog.current_database()
+             ORDER BY p.pubname <> $3, p.pubname LIMIT 1",
+            identity::keys_sql()
+        );
+        let pattern = format!("{}([^;[:space:]]*)", record_prefix(&options.slot));
+        let (slot, publication) = (options.slot.as_str(), options.publication.as_str());
+        let operation = "looking up the connector of the replication slot";
+        let rows = self
+            .query(operation, &sql, &[&slot, &pattern, &publication])
+            .await?;
+        let owner = rows.first().map(|row| SlotOwner {
+            reader_pid: row.get(0),
+            reader: identity::decode(row.get(1)),
+            recorded: (row.get::<_, Option<&str>>(2))
+                .and_then(ConnectorIdentity::parse)
+                .zip(row.get(3)),
+        });
+        Ok(owner.unwrap_or_default())
+    }
+
+    /// Records the slot's connector, unless the publication is locked or the role does not own it.
+    pub(crate) async fn record_slot_owner(
+        &self,
+        options: &SourceOptions,
+        owner: &ConnectorIdentity,
+        may_replace: bool,
+    ) -> Result<(), SourceError> {
+        let record = owner_record_sql(options, options.publication.as_str(), owner, may_replace);
+        // A synchronous commit could be blocked by a standby, and delivery with it.
+        let sql = format!("SET LOCAL synchronous_commit = local; {record}");
+        let operation = "recording the connector in the publication's comment";
+        ignore_deferrable_error(execute_publication_change(self, options, operation, &sql).await)
+    }
+}
