@@ -38,6 +38,7 @@ mod time_zone;
 mod trace_context;
 mod transaction;
 mod type_oid;
+mod unsent;
 mod uuid_text;
 
 pub(crate) use avro::{
@@ -98,6 +99,7 @@ pub(crate) use trace_context::{
     is_valid_tracestate,
 };
 pub use transaction::{Begin, Timestamp, Xid};
+pub(crate) use unsent::UnsentReason;
 pub(crate) use uuid_text::canonical_uuid;
 
 // Aliases for names from earlier releases.

@@ -23,6 +23,7 @@ use super::traces::Tracer;
 use super::trend::{Trend, TrendSample};
 use crate::model::{
     CaptureView, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView, SlotView,
+    UnsentReason,
 };
 
 /// A handle for reporting a connector's state and reading its desired state.
@@ -336,6 +337,11 @@ impl ConnectorStatus {
         ConnectorMetrics::record_token_expiry(registry, &info.name, purpose, expiry);
     }
 
+    /// Records events that are confirmed, marked or left out without being sent (rule R18).
+    pub(crate) fn record_unsent(&self, reason: UnsentReason, events: u64) {
+        self.shared.metrics.record_unsent(reason, events);
+    }
+
     /// Records a poison event.
     pub fn record_poison_event(&self) {
         self.metrics().poison_events.increment(1);
@@ -344,7 +350,7 @@ impl ConnectorStatus {
 
     /// Records that an event was sent to the dead-letter topic.
     pub fn record_dead_letter(&self) {
-        self.metrics().dead_letters.increment(1);
+        self.record_unsent(UnsentReason::DeadLetter, 1);
         self.shared.counters.record_erroneous_event();
     }
 

@@ -11,6 +11,7 @@ mod large_objects;
 mod message;
 mod message_id;
 mod numeric;
+mod omission;
 mod outbox_table;
 mod payload;
 mod placeholders;
@@ -37,6 +38,7 @@ use crate::router::{self, Chain, Router};
 use avro::{AvroSerializers, Form};
 use message::MessageOutbox;
 use message_id::MessageIds;
+use omission::DiscardLog;
 use payload::TranslationState;
 use position::PositionHeaders;
 use record::{encode, transformed_headers};
@@ -77,6 +79,7 @@ pub(crate) struct EventTranslator {
     /// The encoded header values that transforms insert, keyed by literal.
     literals: HashMap<String, Option<Vec<u8>>>,
     tables: foldhash::HashMap<RelationId, StreamTable>,
+    discard_log: DiscardLog,
     /// The message outbox, if logical decoding messages are enabled.
     messages: Option<MessageOutbox>,
     /// The tables that are or were outboxes.
@@ -167,6 +170,7 @@ impl EventTranslator {
             context_headers,
             literals,
             tables: foldhash::HashMap::default(),
+            discard_log: DiscardLog::default(),
             messages,
             outboxes: HashSet::new(),
             tables_with_nulls: HashSet::new(),
@@ -247,7 +251,7 @@ impl EventTranslator {
             Event::Row(event) => {
                 let table = match self.tables.get_mut(&event.relation) {
                     Some(StreamTable::Outbox(table)) => table,
-                    Some(StreamTable::Foreign) => return Ok(None),
+                    Some(StreamTable::Foreign(_) | StreamTable::Ignored) => return Ok(None),
                     Some(StreamTable::PossiblyRenamed { current, known }) => {
                         return Err(TranslateError::from(renamed_error(current, known)).into());
                     }

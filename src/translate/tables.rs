@@ -1,5 +1,6 @@
 //! Registers and classifies the tables that a stream describes.
 
+use super::omission::ForeignTable;
 use super::outbox_table::{OutboxTable, OutboxTableBuilder};
 use super::problem::{TableError, TableProblem, TranslateError};
 use super::{Event, EventTranslator};
@@ -12,7 +13,9 @@ use crate::router::Plan;
 pub(super) enum StreamTable {
     Outbox(Box<OutboxTable>),
     /// A published table that is not one of this connector's outboxes.
-    Foreign,
+    Foreign(ForeignTable),
+    /// A table whose rows are discarded on purpose.
+    Ignored,
     /// A table that may be a known outbox under a new name that the table lists do not match.
     PossiblyRenamed {
         current: TableName,
@@ -111,7 +114,14 @@ impl EventTranslator {
                     why: TableProblem::Bypassed { topic },
                 })));
             }
-            TableKind::PassedOver(_) | TableKind::Foreign => StreamTable::Foreign,
+            TableKind::Foreign if !self.selection.is_ignored(&relation.table) => {
+                let has_column = |name: &str| relation.columns.iter().any(|it| it.name == name);
+                StreamTable::Foreign(ForeignTable {
+                    name: relation.table.clone(),
+                    resembles_outbox: self.selection.resembles_outbox(has_column),
+                })
+            }
+            TableKind::PassedOver(_) | TableKind::Foreign => StreamTable::Ignored,
         };
         self.tables.insert(relation.id, table);
         Ok(())
@@ -140,7 +150,7 @@ impl EventTranslator {
     pub(crate) fn outbox_name(&self, id: RelationId) -> Result<Option<&TableName>, TranslateError> {
         match self.tables.get(&id) {
             Some(StreamTable::Outbox(table)) => Ok(Some(&table.name)),
-            Some(StreamTable::Foreign | StreamTable::PossiblyRenamed { .. }) => Ok(None),
+            Some(_) => Ok(None),
             None => Err(TranslateError::Undescribed(id)),
         }
     }

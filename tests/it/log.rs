@@ -43,3 +43,4 @@ mod standbys;
 mod takeover;
 mod tenants;
 mod timeouts;
+mod unsent;

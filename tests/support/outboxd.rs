@@ -512,6 +512,12 @@ impl Outboxd {
         )
     }
 
+    /// Returns the number of events that were not sent for this reason.
+    pub async fn unsent_events(&self, reason: &str) -> f64 {
+        let series = format!("outboxd_unsent_events_total,reason=\"{reason}\"");
+        self.metric(&series).await.expect("a known reason")
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
     }

@@ -257,6 +257,11 @@ impl TableSelection {
         Ok(is_covered || self.ignored.matches(&table.to_string())?)
     }
 
+    /// Returns whether the table is known to be a work table, or to be listed as ignored.
+    pub(crate) fn is_ignored(&self, table: &TableName) -> bool {
+        self.work_table(table).is_some() || self.ignored.matches(&table.to_string()) == Ok(true)
+    }
+
     /// Returns the work table with this name, unless `table.include.list` lists it by literal name.
     pub(crate) fn work_table(&self, table: &TableName) -> Option<WorkTable> {
         WorkTable::recognize(table).filter(|_| {

@@ -25,6 +25,7 @@ use client::ClientMetrics;
 use debezium::DebeziumMetrics;
 use names::{
     BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED_SECONDS, INTERRUPTIONS, TOKEN_EXPIRY,
+    UNSENT_EVENTS,
 };
 pub use queue::QueueMetrics;
 pub(super) use queue::{TableBacklog, TableProblem};
@@ -33,7 +34,7 @@ pub use table::TableMetrics;
 
 pub use names::Handles;
 
-use crate::model::{ClientStatistics, DatabaseKind, ErrorClass, SlotView};
+use crate::model::{ClientStatistics, DatabaseKind, ErrorClass, SlotView, UnsentReason};
 
 /// Bucket upper bounds in seconds, from the latency of a nearby broker up to alert thresholds.
 const LATENCY_BUCKETS: [f64; 15] = [
@@ -117,6 +118,7 @@ pub(super) struct ConnectorMetrics {
     /// The metrics whose only label is the connector.
     pub(super) handles: Handles,
     errors: [(ErrorClass, Counter); 4],
+    unsent: [(UnsentReason, Counter); UnsentReason::LABELS.len()],
     /// The count and total seconds of each kind of interruption.
     interruptions: [(InterruptionKind, [Counter; 2]); 3],
     slot: SlotMetrics,
@@ -162,6 +164,10 @@ impl ConnectorMetrics {
                 let counter = counter!(ERRORS, "connector" => name.to_owned(), "class" => label);
                 (class, counter)
             }),
+            unsent: UnsentReason::LABELS.map(|(reason, label)| {
+                let counter = counter!(UNSENT_EVENTS, "connector" => name.to_owned(), "reason" => label);
+                (reason, counter)
+            }),
             interruptions: InterruptionKind::ALL.map(|kind| {
                 let kind_counter = |metric: &'static str| counter!(metric, "connector" => name.to_owned(), "kind" => kind.name());
                 (kind, [kind_counter(INTERRUPTIONS), kind_counter(INTERRUPTED_SECONDS)])
@@ -169,7 +175,7 @@ impl ConnectorMetrics {
             slot: SlotMetrics::register(name),
             client: Mutex::new(ClientMetrics::register(name)),
             debezium: DebeziumMetrics::register(
- database,
+                database,
                 &info.topic_prefix,
                 info.max_events,
                 info.max_bytes,
@@ -218,6 +224,23 @@ impl ConnectorMetrics {
 
     fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicCounter>> {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts the events under their reason, and in the counter that only some reasons have.
+    pub(super) fn record_unsent(&self, reason: UnsentReason, events: u64) {
+        use UnsentReason::*;
+        if let Some((_, counter)) = self.unsent.iter().find(|(entry, _)| *entry == reason) {
+            counter.increment(events);
+        }
+        match reason {
+            AlreadySent | KafkaPosition | DebeziumOffset | CommonTimeline | RowDigest => {
+                self.handles.skipped_duplicates.increment(events);
+            }
+            DeadLetter => self.handles.dead_letters.increment(events),
+            Operator => self.handles.skipped_events.increment(events),
+            OtherTable | IgnoredTable | OtherMessage | Update | Transform | NullValue
+            | NotInSnapshot => {}
+        }
     }
 
     pub(super) fn record_error(&self, class: ErrorClass) {

@@ -97,6 +97,7 @@ handles! {
 
 metrics! {
     EVENTS_DELIVERED = counter("outboxd_events_delivered_total", Unit::Count, "Events acknowledged by the broker, by topic");
+    UNSENT_EVENTS = counter("outboxd_unsent_events_total", Unit::Count, "Events and other changes that were confirmed, marked or left out without being sent, by reason");
     ERRORS = counter("outboxd_errors_total", Unit::Count, "Errors that interrupted delivery, by class: retry, rewind, poison, fatal");
 
     INTERRUPTIONS = counter("outboxd_interruptions_total", Unit::Count, "Delivery interruptions of at least one second, by kind: waiting, failed, paused");

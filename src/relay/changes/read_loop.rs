@@ -11,7 +11,7 @@ use super::progress::CdcProgress;
 use super::skip::ChangeSkip;
 use super::window::ChangeWindow;
 use crate::config::SqlServerConfig;
-use crate::model::{Begin, RelationId, Timestamp, Xid, scale_interval};
+use crate::model::{Begin, RelationId, Timestamp, UnsentReason, Xid, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, PreflightError, RelayError};
@@ -274,6 +274,7 @@ impl ChangeReadLoop<'_, '_> {
     ) -> Result<(), RelayError> {
         // Already handled before the connection was lost in the middle of this transaction.
         if self.delivery.is_handled() {
+            self.status.record_unsent(UnsentReason::AlreadySent, 1);
             self.delivery.mark_handled();
             return Ok(());
         }
@@ -281,7 +282,7 @@ impl ChangeReadLoop<'_, '_> {
         if let Some(skip) = &mut self.skip
             && skip.consume(&self.translator, &event, change.place)
         {
-            self.status.metrics().skipped_events.increment(1);
+            self.status.record_unsent(UnsentReason::Operator, 1);
             self.delivery.mark_handled();
             return Ok(());
         }

@@ -36,16 +36,20 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         }
         let mut traceparent = String::new();
         let result = match self.translator.translate(event, position) {
-            Ok(None) => return Ok(()),
+            Ok(None) => None,
             Ok(Some(mut translated)) => {
                 if translated.trace.is_some() {
                     let spans = &mut self.delivery.spans;
                     start_span(spans, &mut translated, position, &mut traceparent);
                 }
                 let result = self.delivery.try_send(&translated.record());
-                result.map_err(SendFailure::from)
+                Some(result.map_err(SendFailure::from))
             }
-            Err(cause) => Err(cause.into()),
+            Err(cause) => Some(Err(cause.into())),
+        };
+        let Some(result) = result else {
+            self.on_omitted(event);
+            return Ok(());
         };
         if self.translator.is_tracing() {
             report_invalid_context(
@@ -79,7 +83,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         loop {
             let mut traceparent = String::new();
             let result = match self.translator.translate(event, position) {
-                Ok(None) => return Ok(()),
+                Ok(None) => break,
                 Ok(Some(mut translated)) => {
                     let spans = &mut self.delivery.spans;
                     start_span(spans, &mut translated, position, &mut traceparent);
@@ -109,6 +113,13 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 }
             }
         }
+        self.on_omitted(event);
+        Ok(())
+    }
+
+    fn on_omitted(&mut self, event: &Event<'_>) {
+        let reason = self.translator.report_omission(event);
+        self.status.record_unsent(reason, 1);
     }
 
     fn on_sent(&mut self, event: &Event<'_>) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::config::Config;
-use crate::model::{Lsn, MAX_LISTED_NAMES, quantity};
+use crate::model::{Lsn, MAX_LISTED_NAMES, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::error::RelayError;
 use crate::relay::stop::Stop;
@@ -16,7 +16,7 @@ use crate::source::postgres::{
 };
 
 /// The maximum number of existing rows to count.
-const COUNT_LIMIT: i64 = 1_000_000;
+pub(super) const COUNT_LIMIT: i64 = 1_000_000;
 /// The interval between attempts to make the temporary slot permanent.
 const SLOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -24,6 +24,8 @@ const SLOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct PendingSnapshot {
     /// The row count, formatted for messages.
     pub(crate) count: String,
+    /// A lower bound of the row count.
+    pub(crate) total: u64,
     /// The session that has claimed the slot, which prevents other instances from sending the rows.
     session: Database,
 }
@@ -44,21 +46,29 @@ pub(crate) async fn run_first_start(
     let (source, identity) = (&config.source, config.identity());
     let backend = session.backend().await?;
     let setup = async {
-        let existing_rows = count_existing_rows(&session, source, &stream.tables).await?;
+        let (existing_rows, total) = count_existing_rows(&session, source, &stream.tables).await?;
         prepare_publication(&session, source, stream).await?;
         session.record_slot_owner(source, &identity, true).await?;
         if source.snapshot != SnapshotMode::NoData && !stream.tables.is_empty() {
             // Take the snapshot even if there are no rows: slot creation waits for open
             // transactions, and only the snapshot sees rows that are committed in the meantime.
-            return Ok(Some(existing_rows.unwrap_or_else(|| "0 rows".to_owned())));
+            return Ok(Some((
+                existing_rows.unwrap_or_else(|| "0 rows".to_owned()),
+                total,
+            )));
         }
         let lsn = session.create_slot(source).await?;
         remember_slot(&session, source).await?;
+        status.record_unsent(UnsentReason::NotInSnapshot, total);
         log_slot_created(source, lsn, existing_rows.as_deref());
         Ok::<_, RelayError>(None)
     };
     let count = await_reporting_blockers(source, session.server(), backend, status, setup).await?;
-    Ok(count.map(|count| PendingSnapshot { count, session }))
+    Ok(count.map(|(count, total)| PendingSnapshot {
+        count,
+        total,
+        session,
+    }))
 }
 
 impl PendingSnapshot {
@@ -184,13 +194,14 @@ async fn prepare_publication(
     Ok(())
 }
 
-/// Counts the existing rows, which the future slot will never deliver.
+/// Counts the existing rows, which the future slot will never deliver. Returns their description and
+/// a lower bound of their number.
 async fn count_existing_rows(
     database: &Database,
     options: &SourceOptions,
     tables: &[OutboxFacts],
-) -> Result<Option<String>, RelayError> {
-    let mut counts = Vec::new();
+) -> Result<(Option<String>, u64), RelayError> {
+    let (mut counts, mut total) = (Vec::new(), 0);
     let mut tables = database.outboxes_with_data(tables).await?.into_iter();
     while counts.len() < MAX_LISTED_NAMES
         && let Some(OutboxFacts { table, .. }) = tables.next()
@@ -209,6 +220,7 @@ async fn count_existing_rows(
         if count == 0 {
             continue;
         }
+        total += count.unsigned_abs();
         let rows = match count {
             COUNT_LIMIT => format!("{COUNT_LIMIT} rows or more"),
             count => quantity(count, "row", "rows"),
@@ -221,7 +233,7 @@ async fn count_existing_rows(
             quantity(tables.len(), "more table", "more tables")
         ));
     }
-    Ok((!counts.is_empty()).then(|| counts.join(", ")))
+    Ok(((!counts.is_empty()).then(|| counts.join(", ")), total))
 }
 
 /// Logs a one-time warning that the server now retains WAL for the slot, and that earlier rows are

@@ -14,7 +14,7 @@ use super::skip_state::SkipState;
 use super::stream_wait::{StreamWait, wait_for_reports};
 use super::upstream::Upstream;
 use crate::config::PoisonPolicy;
-use crate::model::{Lsn, RateLimit, Relation, RelationId, TableSelection};
+use crate::model::{Lsn, RateLimit, Relation, RelationId, TableSelection, UnsentReason};
 use crate::ops;
 use crate::relay::delivery::ack::ProtocolViolation;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
@@ -288,6 +288,7 @@ impl Pipeline<'_> {
         send_time: Timestamp,
     ) -> Result<(), RelayError> {
         if !self.translator.accepts_prefix(message.prefix)? {
+            self.status.record_unsent(UnsentReason::OtherMessage, 1);
             return Ok(());
         }
         let Position { begin, .. } =
@@ -307,15 +308,17 @@ impl Pipeline<'_> {
     ) -> Result<(), RelayError> {
         failpoint::maybe_crash(CrashPoint::AfterDecode);
         let is_counted = events::is_counted(&self.translator, &message)?;
-        let is_delivered = match self.delivery.wal_journal() {
-            Some(journal) => journal.on_row(lsn, matches!(message, Message::Logical(_)))?,
-            None => false,
+        let is_message = matches!(message, Message::Logical(_));
+        let proof = match self.delivery.wal_journal() {
+            Some(journal) => journal.on_row(lsn, is_message)?.then_some(journal.proof),
+            None => None,
         };
-        if is_delivered || self.delivery.is_handled() {
+        if proof.is_some() || self.delivery.is_handled() {
             // Already handled on the previous connection, or by another process (rule R4).
-            self.status.metrics().skipped_duplicates.increment(1);
+            let reason = proof.unwrap_or(UnsentReason::AlreadySent);
+            self.status.record_unsent(reason, 1);
             // The gap detector forgot the unconfirmed events when their producer was closed.
-            if (is_delivered || self.delivery.is_inherited())
+            if (proof.is_some() || self.delivery.is_inherited())
                 && let Some(event) = events::event_from_message(message)
                 && let Some(hash) = IdHash::of_row(&self.translator, &event)
             {
@@ -353,6 +356,7 @@ impl Pipeline<'_> {
             (Some(Event::Message(message)), _)
                 if !self.translator.accepts_prefix(message.prefix)? =>
             {
+                self.status.record_unsent(UnsentReason::OtherMessage, 1);
                 return Ok(None);
             }
             (None, Some(relation)) => self.handle_update(relation)?,
@@ -386,6 +390,7 @@ impl Pipeline<'_> {
                 lsn: self.position()?.commit_lsn(),
             });
         }
+        self.status.record_unsent(UnsentReason::Update, 1);
         if let Some(count) = self.update_log_limit.check(Instant::now()) {
             let message = format!(
                 "Rows in outbox table {table} were updated ({count} since the last report). Outbox tables \
@@ -468,7 +473,7 @@ impl Pipeline<'_> {
         let Some(reason) = skip_state.match_event(position.commit_lsn(), &event) else {
             return false;
         };
-        self.status.metrics().skipped_events.increment(1);
+        self.status.record_unsent(UnsentReason::Operator, 1);
         tracing::warn!(
             "Event {event} from {outbox}, {}, was skipped and will not be sent: {reason}",
             EventLocation::from_position(position)

@@ -7,7 +7,7 @@ use super::gaps::{Gaps, record_skip};
 use super::pipeline::Pipeline;
 use super::skip_state::{SkipRequest, SkipState};
 use crate::config::Config;
-use crate::model::{ErrorClass, Lsn, quantity};
+use crate::model::{ErrorClass, Lsn, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, WaitStrategy};
@@ -105,7 +105,7 @@ impl Pipeline<'_> {
             broker_wait.wait(self.delivery).await?;
         }
         let reason = skip_state.mark_reached();
-        self.status.metrics().skipped_events.increment(1);
+        self.status.record_unsent(UnsentReason::Operator, 1);
         tracing::warn!(
             "The transaction that commits at {lsn} was skipped, except for the {} the one that \
              PostgreSQL cannot send: {reason}",

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::first_start::{PendingSnapshot, persist_slot};
 use super::prepare::PreparedStream;
 use crate::config::{DeliveryOptions, PoisonPolicy};
-use crate::model::{ErrorClass, quantity};
+use crate::model::{ErrorClass, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, RelayError};
@@ -61,7 +61,7 @@ impl InitialSnapshot<'_> {
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
     ) -> Result<(), RelayError> {
-        let (source, status) = (self.source, self.status);
+        let (source, status, total) = (self.source, self.status, rows.total);
         let count = match source.tables.mapping().snapshot_filter {
             Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
             None => rows.count.clone(),
@@ -85,6 +85,9 @@ impl InitialSnapshot<'_> {
         let session = status.alive_during(persist).await?;
         // From this point on, the rows are never resent.
         let sent_rows = std::mem::take(sent_rows);
+        if source.tables.mapping().snapshot_filter.is_some() {
+            status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
+        }
         status.alive_during(remember_slot(&session, source)).await?;
         tracing::warn!(
             slot = %source.slot,

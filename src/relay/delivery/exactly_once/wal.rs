@@ -15,7 +15,7 @@ use openssl::sha::sha256;
 
 use super::restart;
 use super::wal_position::{self, DebeziumFields, MessageType, OwnFields, StoredPosition};
-use crate::model::{Begin, Lsn, Xid};
+use crate::model::{Begin, Lsn, UnsentReason, Xid};
 use crate::relay::error::RelayError;
 use crate::sink::SinkError;
 use crate::source::postgres::{SystemIdentity, TimelineSwitch};
@@ -100,6 +100,8 @@ enum Skip {
 pub(crate) struct WalJournal {
     origin: WalOrigin,
     skip: Skip,
+    /// What shows that the skipped rows were delivered.
+    pub(crate) proof: UnsentReason,
     /// The position from which the stream resumes.
     resumed_from: Vec<u8>,
     /// The position from which every row has been sent, or skipped because it was delivered.
@@ -144,6 +146,13 @@ impl WalJournal {
         };
         let start = origin.start.offset();
         Ok(Self {
+            proof: match &skip {
+                Skip::Until { anchor, .. } if anchor.commit_lsn.is_none() => {
+                    UnsentReason::DebeziumOffset
+                }
+                Skip::Before { .. } => UnsentReason::CommonTimeline,
+                _ => UnsentReason::KafkaPosition,
+            },
             skip,
             resumed_from,
             delivered_from,

@@ -1,11 +1,12 @@
 //! Sends the rows of newly published outboxes, with a producer of their own.
 
 use super::Backfiller;
-use crate::model::Xid;
+use crate::model::{UnsentReason, Xid, quantity};
 use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
 use crate::relay::error::{EventError, EventLocation, RelayError};
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::event::{EventSender, translation};
+use crate::relay::log::first_start::COUNT_LIMIT;
 use crate::relay::log::gaps::Gap;
 use crate::relay::log::row_order::RowOrder;
 use crate::source::postgres::{RowCondition, RowReader, RowSelection, SnapshotMode, StreamFacts};
@@ -69,6 +70,18 @@ impl Backfiller<'_> {
         outcome.map(|()| Sent { rows, is_complete })
     }
 
+    fn report_history(&self, table: &Table, rows: u64) {
+        if rows > 0 {
+            self.status.record_unsent(UnsentReason::NotInSnapshot, rows);
+            tracing::warn!(
+                "Leaving out at least {} that {} had before it became an outbox (snapshot.mode=no_data). To send \
+                 such rows, use outboxd replay.",
+                quantity(rows, "row", "rows"),
+                table.name()
+            );
+        }
+    }
+
     /// With `snapshot.mode=no_data`, the history of a table that has only now been added to the table
     /// lists is left out.
     async fn select_rows(
@@ -92,6 +105,14 @@ impl Backfiller<'_> {
                 conditions: Vec::from_iter(first_xid.map(Xid).map(RowCondition::SinceTransaction)),
                 order_by: Vec::new(),
             };
+            if first_xid.is_some() {
+                let total = reader
+                    .session()
+                    .count_rows(&outbox.table, COUNT_LIMIT)
+                    .await?;
+                let selected = reader.count_rows(&table, &selection).await?;
+                self.report_history(&table, total.unsigned_abs().saturating_sub(selected));
+            }
             let order = RowOrder::for_rows(
                 reader,
                 (&table, &selection),

@@ -1,7 +1,7 @@
 //! The event that has stopped a connector, until it is delivered or skipped.
 
 use super::WalConnector;
-use crate::model::Lsn;
+use crate::model::{Lsn, UnsentReason};
 use crate::relay::error::{EventLocation, RelayError};
 
 impl WalConnector<'_> {
@@ -31,7 +31,7 @@ impl WalConnector<'_> {
         };
         let is_slot_past_event = slot_lsn.is_some_and(|confirmed| confirmed > lsn);
         if is_slot_past_event && self.producer.confirmed().lsn() <= lsn {
-            self.status.metrics().skipped_events.increment(1);
+            self.status.record_unsent(UnsentReason::Operator, 1);
             tracing::warn!(
                 "The event that stopped the connector, in the transaction that commits at {lsn}, was skipped: \
                  the slot has advanced past that transaction."

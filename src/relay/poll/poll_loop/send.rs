@@ -8,7 +8,7 @@ use tracing::Level;
 
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
 use crate::config::PoisonPolicy;
-use crate::model::{ErrorClass, Lsn, TopicName, quantity, scale_interval};
+use crate::model::{ErrorClass, Lsn, TopicName, UnsentReason, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, RelayError};
 use crate::relay::event::{EventSender, event_from_row};
@@ -51,7 +51,7 @@ impl PollLoop<'_, '_> {
                 && self.is_committed(table, row, hasher.digest(row)?)?
             {
                 committed += 1;
-                self.status.metrics().skipped_duplicates.increment(1);
+                self.status.record_unsent(UnsentReason::RowDigest, 1);
                 self.unmarked.on_skipped(table.id(), row.handle.clone());
                 continue;
             }

@@ -1,0 +1,54 @@
+//! The reasons for which an event is confirmed or marked without being sent (rule R18).
+
+/// A reason for not sending an event. `docs/delivery.md` names the proof that each relies on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UnsentReason {
+    /// This process has handled it on an earlier connection.
+    AlreadySent,
+    /// It precedes outboxd's position in Kafka.
+    KafkaPosition,
+    /// It precedes Debezium's offset.
+    DebeziumOffset,
+    /// It precedes the point at which the WAL diverges from the one that was delivered.
+    CommonTimeline,
+    /// The position in Kafka lists the polled row.
+    RowDigest,
+    /// Its table is published, but is not one of the connector's.
+    OtherTable,
+    /// Its table is ignored on purpose.
+    IgnoredTable,
+    /// It is a logical decoding message with another prefix.
+    OtherMessage,
+    /// It is an update of an outbox row.
+    Update,
+    /// A transform drops it.
+    Transform,
+    /// Its value is null, and the sink omits such records.
+    NullValue,
+    /// Its row is older than the stream, and the snapshot settings leave it out.
+    NotInSnapshot,
+    /// A dead letter was sent in its place.
+    DeadLetter,
+    /// `outboxd skip` has skipped it.
+    Operator,
+}
+
+impl UnsentReason {
+    /// Each reason with its label.
+    pub(crate) const LABELS: [(Self, &str); 14] = [
+        (Self::AlreadySent, "already_sent"),
+        (Self::KafkaPosition, "kafka_position"),
+        (Self::DebeziumOffset, "debezium_offset"),
+        (Self::CommonTimeline, "common_timeline"),
+        (Self::RowDigest, "row_digest"),
+        (Self::OtherTable, "other_table"),
+        (Self::IgnoredTable, "ignored_table"),
+        (Self::OtherMessage, "other_message"),
+        (Self::Update, "update"),
+        (Self::Transform, "transform"),
+        (Self::NullValue, "null_value"),
+        (Self::NotInSnapshot, "not_in_snapshot"),
+        (Self::DeadLetter, "dead_letter"),
+        (Self::Operator, "operator"),
+    ];
+}
