@@ -17,7 +17,7 @@ mod wal_position;
 
 use std::ops::RangeInclusive;
 
-pub(crate) use rows::RowJournal;
+pub(crate) use rows::{RowHistory, RowJournal};
 pub(super) use start::FencedSink;
 pub(crate) use start::{Guarantee, PositionKind};
 pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
@@ -40,7 +40,7 @@ pub(crate) enum Journal {
     /// The source has not provided its journal yet, and must not send anything.
     None,
     Wal(Box<WalJournal>),
-    Rows(RowJournal),
+    Rows(Box<RowJournal>),
 }
 
 impl Journal {

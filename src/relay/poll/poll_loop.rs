@@ -1,6 +1,7 @@
 //! The loop of a polling session, which reads, sends and marks rows until a stop or an error.
 
 mod claims;
+mod committed;
 mod marks;
 mod send;
 

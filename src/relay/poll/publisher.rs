@@ -175,7 +175,7 @@ impl<'c> Publisher<'c> {
         let delivery = self.producer.current();
         if let Some(exactly_once) = delivery.and_then(|it| it.exactly_once.as_mut()) {
             let journal = RowJournal::resume(exactly_once.stored_position())?;
-            exactly_once.journal = Journal::Rows(journal);
+            exactly_once.journal = Journal::Rows(Box::new(journal));
             session.make_marks_durable().await?;
         }
         let now = Instant::now();

@@ -110,6 +110,11 @@ impl RowHandle {
         &self.id
     }
 
+    /// Returns the low half of the version. On PostgreSQL, that is the row's transaction ID.
+    pub(crate) const fn short_version(&self) -> u32 {
+        self.version as u32
+    }
+
     pub(in crate::source) const fn version(&self) -> i64 {
         self.version
     }

@@ -95,6 +95,11 @@ pub trait PollSession: Send + Sync {
         Ok(())
     }
 
+    /// Returns the short versions of rows that were written along with a change of the table's columns.
+    async fn migration_versions(&self, _table: &TableMapping) -> Result<Vec<u32>> {
+        Ok(Vec::new())
+    }
+
     /// Returns the time after which a read or a mark is reported as stalled.
     fn stall_timeout(&self) -> Duration {
         Duration::from_secs(10)

@@ -239,6 +239,17 @@ impl PollSession for Session {
         Ok(self.database.set(&[("synchronous_commit", level)]).await?)
     }
 
+    async fn migration_versions(&self, table: &TableMapping) -> Result<Vec<u32>> {
+        const QUERY: &str =
+            "SELECT DISTINCT xmin::text::oid FROM pg_catalog.pg_attribute WHERE attrelid = $1";
+        let (operation, id) = (
+            "looking for migrations of the outbox table",
+            table.relation().id.0,
+        );
+        let rows = self.database.query(operation, QUERY, &[&id]).await?;
+        Ok(rows.iter().map(|row| row.get(0)).collect())
+    }
+
     async fn read(
         &self,
         table: &TableMapping,

@@ -91,8 +91,25 @@ async fn committed_rows_are_recognised_after_a_rewrite() {
     let rewrite =
         "ALTER TABLE outbox ADD noise float DEFAULT random(); UPDATE outbox SET type = type";
     outbox.database.execute(rewrite).await;
-    let _outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outbox.assert_delivered_once("claim").await;
+    assert!(outboxd.unsent_events("row_digest").await > 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_that_is_reset_after_a_crash_is_sent_again() {
+    let outbox = Outbox::create(Source::Polling, Services::shared()).await;
+    outbox.create_topic("claim").await;
+    let mut setup = outbox.setup();
+    outbox.insert("claim", 1).await;
+    crash_after_commit(&mut setup).await;
+    // The first update is a mark that the position does not reflect yet.
+    for value in ["now()", "NULL"] {
+        let sql = format!("UPDATE outbox SET processed_on_utc = {value}");
+        outbox.database.execute(&sql).await;
+    }
+    let _outboxd = setup.spawn();
+    assert_eq!(outbox.verify("claim").await.1.duplicates, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

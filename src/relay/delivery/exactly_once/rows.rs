@@ -2,20 +2,20 @@
 //!
 //! Rows are listed by a digest that covers their content, because a key can be used again,
 //! after a restore for example, and a row must never be marked in place of another. A row can
-//! also become pending again, so its entry applies to one topic, and is removed after its mark.
+//! also become pending again, so its entry is removed after its mark. A crash can prevent that, so
+//! the entry also applies only to one topic and one version of the row.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use foldhash::HashMap;
-use openssl::sha::sha256;
+use foldhash::{HashMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use super::{FORMAT, parse_own_position, refusal};
-use crate::model::RelationId;
+use crate::model::{RelationId, short_digest};
 use crate::relay::error::RelayError;
-use crate::source::poll::{RowDigest, RowId};
+use crate::source::poll::{RowDigest, RowHandle, RowId};
 
-/// The number of digests that keeps a position at two thirds of Kafka's default size limit. It is twice
+/// The number of digests that keeps a position below Kafka's default size limit. It is twice
 /// the number of rows that can be unmarked.
 const MAX_DIGESTS: usize = 32_768;
 
@@ -27,22 +27,39 @@ struct Position {
     /// The concatenated topic digests of the same rows in Base64. Earlier releases omit them.
     #[serde(default)]
     outboxd_topics: String,
+    /// The versions of the same rows, likewise.
+    #[serde(default)]
+    outboxd_versions: String,
 }
 
 type RowKey = (RelationId, RowId);
 
-/// The topic to which a row was sent.
+/// The topic or version of a row that an earlier release has sent.
+const ANY: [u8; 4] = [0; 4];
+
+/// The circumstances in which a row was sent.
+#[derive(Debug, Clone, Copy)]
+struct Sent {
+    topic: [u8; 4],
+    version: [u8; 4],
+}
+
+#[derive(Debug, Clone)]
+struct CurrentRow {
+    key: RowKey,
+    digest: RowDigest,
+    version: [u8; 4],
+}
+
+/// What the journal knows about a pending row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct TopicDigest([u8; 4]);
-
-impl TopicDigest {
-    /// The topic of a row that an earlier release has sent.
-    const ANY: Self = Self([0; 4]);
-
-    fn of(topic: &str) -> Self {
-        let digest = sha256(topic.as_bytes());
-        Self(digest.first_chunk().copied().unwrap_or_default())
-    }
+pub(crate) enum RowHistory {
+    Unlisted,
+    /// Its event is committed, and the row has not been marked.
+    Committed,
+    /// Its event is committed, but the row has been written since: it may have been marked, and
+    /// made pending again.
+    Rewritten,
 }
 
 /// The rows that must not be sent again although they may be pending.
@@ -50,11 +67,15 @@ impl TopicDigest {
 pub(crate) struct RowJournal {
     /// Committed rows that may have to be read again, each with its rank by age. Most of them
     /// were marked, which shows only when the end of the pending rows is reached.
-    inherited: HashMap<RowDigest, (usize, TopicDigest)>,
+    inherited: HashMap<RowDigest, (usize, Sent)>,
     next_rank: usize,
-    unmarked: HashMap<RowKey, (RowDigest, TopicDigest)>,
+    /// The rows of marks that have just missed some. Those are read next, with new versions.
+    missed: HashMap<RelationId, HashSet<RowDigest>>,
+    unmarked: HashMap<RowKey, (RowDigest, Sent)>,
     /// The row that is being sent.
-    current: Option<(RowKey, RowDigest)>,
+    current: Option<CurrentRow>,
+    /// The topic of the last record, and its digest.
+    last_topic: (String, [u8; 4]),
     /// Whether the last position lists a row that is known to be marked.
     is_position_outdated: bool,
 }
@@ -74,30 +95,47 @@ impl RowJournal {
             let bytes = STANDARD.decode(text);
             bytes.map_err(|_| refusal("the stored position is damaged".to_owned()))
         };
-        let (rows, topics) = (
-            decode(&position.outboxd_rows)?,
-            decode(&position.outboxd_topics)?,
-        );
-        let mut topics = topics.as_chunks().0.iter().copied().map(TopicDigest);
-        for digest in rows.as_chunks().0 {
-            journal.inherit(
-                RowDigest(*digest),
-                topics.next().unwrap_or(TopicDigest::ANY),
-            );
+        let rows = decode(&position.outboxd_rows)?;
+        let topics = decode(&position.outboxd_topics)?;
+        let versions = decode(&position.outboxd_versions)?;
+        for (index, digest) in rows.as_chunks().0.iter().enumerate() {
+            let entry = |list: &[u8]| list.as_chunks().0.get(index).copied().unwrap_or(ANY);
+            let (topic, version) = (entry(&topics), entry(&versions));
+            journal.inherit(RowDigest(*digest), Sent { topic, version });
         }
         Ok(journal)
     }
 
-    fn inherit(&mut self, digest: RowDigest, topic: TopicDigest) {
-        self.inherited.insert(digest, (self.next_rank, topic));
+    fn inherit(&mut self, digest: RowDigest, sent: Sent) {
+        self.inherited.insert(digest, (self.next_rank, sent));
         self.next_rank += 1;
     }
 
-    /// Moves to the next row. Returns whether it was delivered before, in which case
-    /// [`Self::skip_if_sent_to`] decides whether it is sent again.
-    pub(crate) fn on_row(&mut self, table: RelationId, id: &RowId, digest: RowDigest) -> bool {
-        self.current = Some(((table, id.clone()), digest));
-        self.inherited.contains_key(&digest)
+    /// Moves to the next row. If it is listed, [`Self::skip_if_sent_to`] can skip it.
+    pub(crate) fn on_row(
+        &mut self,
+        table: RelationId,
+        row: &RowHandle,
+        digest: RowDigest,
+    ) -> RowHistory {
+        let version = row.short_version().to_be_bytes();
+        let key = (table, row.id().clone());
+        self.current = Some(CurrentRow {
+            key,
+            digest,
+            version,
+        });
+        let was_missed = self
+            .missed
+            .get_mut(&table)
+            .is_some_and(|it| it.remove(&digest));
+        match self.inherited.get(&digest) {
+            None => RowHistory::Unlisted,
+            Some((_, sent)) if was_missed || [ANY, version].contains(&sent.version) => {
+                RowHistory::Committed
+            }
+            Some(_) => RowHistory::Rewritten,
+        }
     }
 
     /// Returns whether the current row was delivered to one of these topics, and only needs its mark.
@@ -105,13 +143,13 @@ impl RowJournal {
         &mut self,
         topics: impl IntoIterator<Item = &'t str>,
     ) -> bool {
-        let Some((key, digest)) = &self.current else {
+        let Some(row) = &self.current else {
             return false;
         };
-        let mut topics = topics.into_iter().map(TopicDigest::of);
-        match self.inherited.remove(digest) {
-            Some((_, sent_to)) if sent_to == TopicDigest::ANY || topics.any(|it| it == sent_to) => {
-                self.unmarked.insert(key.clone(), (*digest, sent_to));
+        let mut topics = topics.into_iter().map(short_digest);
+        match self.inherited.remove(&row.digest) {
+            Some((_, Sent { topic, .. })) if topic == ANY || topics.any(|it| it == topic) => {
+                self.list_current_row(topic);
                 true
             }
             _ => false,
@@ -120,15 +158,28 @@ impl RowJournal {
 
     /// Records that the current row's record, or its dead letter, was accepted for sending.
     pub(super) fn on_sent(&mut self, topic: &str) {
-        if let Some((key, digest)) = self.current.clone() {
-            self.unmarked.insert(key, (digest, TopicDigest::of(topic)));
+        if self.last_topic.0 != topic {
+            self.last_topic = (topic.to_owned(), short_digest(topic));
+        }
+        self.list_current_row(self.last_topic.1);
+    }
+
+    fn list_current_row(&mut self, topic: [u8; 4]) {
+        if let Some(CurrentRow {
+            key,
+            digest,
+            version,
+        }) = self.current.clone()
+        {
+            self.inherited.remove(&digest);
+            self.unmarked.insert(key, (digest, Sent { topic, version }));
         }
     }
 
     /// Records that the brokers rejected the current row's record.
     pub(super) fn on_last_rejected(&mut self) {
-        if let Some((key, _)) = &self.current {
-            self.unmarked.remove(key);
+        if let Some(row) = &self.current {
+            self.unmarked.remove(&row.key);
         }
     }
 
@@ -136,10 +187,19 @@ impl RowJournal {
     /// rewritten it, the row is recognised when it is read again.
     pub(crate) fn on_marked(&mut self, table: RelationId, id: &RowId, may_be_pending: bool) {
         match self.unmarked.remove(&(table, id.clone())) {
-            Some((digest, topic)) if may_be_pending => self.inherit(digest, topic),
+            Some((digest, sent)) if may_be_pending => {
+                self.inherit(digest, sent);
+                self.missed.entry(table).or_default().insert(digest);
+            }
             Some(_) => self.is_position_outdated = true,
             None => {}
         }
+    }
+
+    /// Records a read of the table in which no row was skipped. The rows that a mark has missed are
+    /// the oldest, so the other rows of that mark are marked.
+    pub(crate) fn on_read_without_skip(&mut self, table: RelationId) {
+        self.missed.remove(&table);
     }
 
     /// Returns the rows that have been sent and await their marks.
@@ -164,13 +224,16 @@ impl RowJournal {
         // Pending rows are read oldest first, so the oldest digests are those of marked rows.
         let excess = (inherited.len() + self.unmarked.len()).saturating_sub(MAX_DIGESTS);
         let inherited = inherited.into_iter().skip(excess);
-        let inherited = inherited.map(|(digest, (_, topic))| (*digest, *topic));
+        let inherited = inherited.map(|(digest, (_, sent))| (*digest, *sent));
         let entries = inherited.chain(self.unmarked.values().copied());
-        let (rows, topics): (Vec<_>, Vec<_>) = entries.map(|(row, topic)| (row.0, topic.0)).unzip();
+        let (rows, topics, versions): (Vec<_>, Vec<_>, Vec<_>) = entries
+            .map(|(row, sent)| (row.0, sent.topic, sent.version))
+            .collect();
         let position = Position {
             outboxd_format: FORMAT,
             outboxd_rows: STANDARD.encode(rows.as_flattened()),
             outboxd_topics: STANDARD.encode(topics.as_flattened()),
+            outboxd_versions: STANDARD.encode(versions.as_flattened()),
         };
         serde_json::to_vec(&position).unwrap_or_default()
     }

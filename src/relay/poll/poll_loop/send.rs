@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use tracing::Level;
 
+use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
-use crate::config::PoisonPolicy;
-use crate::model::{ErrorClass, Lsn, TopicName, UnsentReason, quantity, scale_interval};
+use crate::model::{ErrorClass, Lsn, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, RelayError};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
 use crate::sink::SinkError;
-use crate::source::poll::{PolledRow, RowDigest, RowHasher};
+use crate::source::poll::PolledRow;
 use crate::translate::{Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
@@ -44,15 +44,11 @@ impl PollLoop<'_, '_> {
         self.delivery.begin(begin)?;
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
-        let hasher = self.is_exactly_once.then(|| RowHasher::new(&table.mapping));
-        let mut committed = 0_usize;
+        let mut committed = self.is_exactly_once.then(|| CommittedRows::new(table));
         for row in &rows {
-            if let Some(hasher) = &hasher
-                && self.is_committed(table, row, hasher.digest(row)?)?
+            if let Some(committed) = &mut committed
+                && self.skip_if_committed(committed, table, row).await?
             {
-                committed += 1;
-                self.status.record_unsent(UnsentReason::RowDigest, 1);
-                self.unmarked.on_skipped(table.id(), row.handle.clone());
                 continue;
             }
             let key = table.key(row)?;
@@ -69,41 +65,14 @@ impl PollLoop<'_, '_> {
                 held_keys.extend(key.filter(|_| table.blocked.blocks_keys()));
             }
         }
-        if committed > 0 {
-            tracing::info!(
-                "Marking {} of {} without sending, because the position in Kafka shows that their events \
-                 are committed.",
-                quantity(committed, "row", "rows"),
-                table.mapping.name()
-            );
+        if let Some(committed) = committed {
+            self.on_batch_sent(&committed, table);
         }
         self.delivery.commit(Lsn::ZERO)
     }
 
-    /// Moves the journal to this row. Returns whether its event is already in the topic to which it
-    /// would be sent now, or in the dead-letter topic.
-    fn is_committed(
-        &mut self,
-        table: &PolledTable,
-        row: &PolledRow,
-        digest: RowDigest,
-    ) -> Result<bool, RelayError> {
-        let journal = self.delivery.row_journal();
-        if !journal.is_some_and(|journal| journal.on_row(table.id(), row.id(), digest)) {
-            return Ok(false);
-        }
-        let topic = self.topic_of(table, row)?;
-        let dead_letter_topic = match self.poison {
-            PoisonPolicy::DeadLetter(topic) => Some(topic),
-            PoisonPolicy::Stop => None,
-        };
-        let topics = topic.as_deref().into_iter().chain(dead_letter_topic);
-        let journal = self.delivery.row_journal();
-        Ok(journal.is_some_and(|journal| journal.skip_if_sent_to(topics.map(TopicName::as_str))))
-    }
-
     /// Returns the row's topic, unless the row is dropped or cannot be translated.
-    fn topic_of(
+    pub(super) fn topic_of(
         &mut self,
         table: &PolledTable,
         row: &PolledRow,

@@ -13,9 +13,13 @@ fn read(journal: &mut RowJournal, number: u32) -> bool {
 }
 
 fn read_for(journal: &mut RowJournal, number: u32, topic: &str) -> bool {
+    history(journal, number, 700) == RowHistory::Committed && journal.skip_if_sent_to([topic])
+}
+
+fn history(journal: &mut RowJournal, number: u32, version: i64) -> RowHistory {
     let mut digest = RowDigest([0; 12]);
     digest.0[..4].copy_from_slice(&number.to_be_bytes());
-    journal.on_row(TABLE, &id(number), digest) && journal.skip_if_sent_to([topic])
+    journal.on_row(TABLE, &RowHandle::new(id(number), version), digest)
 }
 
 fn send(journal: &mut RowJournal, numbers: impl IntoIterator<Item = u32>) {
@@ -61,8 +65,19 @@ fn inherited_rows_survive_restarts_until_all_pending_rows_were_read() {
 fn row_that_its_mark_has_missed_is_recognised_when_it_is_read_again() {
     let mut journal = RowJournal::default();
     send(&mut journal, 1..=2);
+    journal.on_marked(TABLE, &id(1), true);
     journal.on_marked(TABLE, &id(2), true);
-    assert!(read(&mut journal, 2));
+    assert_eq!(history(&mut journal, 2, 701), RowHistory::Committed);
+    journal.on_read_without_skip(TABLE);
+    assert_eq!(history(&mut journal, 1, 702), RowHistory::Rewritten);
+}
+
+#[test]
+fn stored_position_does_not_vouch_for_a_later_version() {
+    let mut journal = RowJournal::default();
+    send(&mut journal, [1]);
+    let mut journal = restart(&mut journal);
+    assert_eq!(history(&mut journal, 1, 701), RowHistory::Rewritten);
 }
 
 #[test]
@@ -72,7 +87,7 @@ fn position_stays_small_and_keeps_the_newest_rows() {
         journal = restart(&mut journal);
         send(&mut journal, generation * 16_384..(generation + 1) * 16_384);
     }
-    assert!(journal.capture_position().len() < 700_000);
+    assert!(journal.capture_position().len() < 880_000);
     assert!(
         recognised(&mut journal, 0..65_536)
             .into_iter()

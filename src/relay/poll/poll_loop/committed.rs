@@ -1,0 +1,92 @@
+//! The part of the polling loop that skips the rows which exactly-once delivery has committed.
+
+use super::PollLoop;
+use crate::config::PoisonPolicy;
+use crate::model::{TopicName, UnsentReason, quantity};
+use crate::relay::delivery::exactly_once::RowHistory;
+use crate::relay::error::RelayError;
+use crate::relay::poll::table::PolledTable;
+use crate::source::poll::{PolledRow, RowHasher};
+
+/// The search for committed rows in one batch.
+pub(super) struct CommittedRows {
+    hasher: RowHasher,
+    /// The row versions that migrations have written, once a row has needed them.
+    migrations: Option<Vec<u32>>,
+    count: usize,
+}
+
+impl CommittedRows {
+    pub(super) fn new(table: &PolledTable) -> Self {
+        Self {
+            hasher: RowHasher::new(&table.mapping),
+            migrations: None,
+            count: 0,
+        }
+    }
+}
+
+impl PollLoop<'_, '_> {
+    /// Moves the journal to this row. Returns whether it only needs its mark, because its event is in
+    /// the topic to which it would be sent now, or in the dead-letter topic.
+    pub(super) async fn skip_if_committed(
+        &mut self,
+        batch: &mut CommittedRows,
+        table: &PolledTable,
+        row: &PolledRow,
+    ) -> Result<bool, RelayError> {
+        let (digest, journal) = (batch.hasher.digest(row)?, self.delivery.row_journal());
+        let is_unmarked = match journal.map(|it| it.on_row(table.id(), &row.handle, digest)) {
+            None | Some(RowHistory::Unlisted) => false,
+            Some(RowHistory::Committed) => true,
+            Some(RowHistory::Rewritten) => Box::pin(self.is_migrated(batch, table, row)).await?,
+        };
+        if !is_unmarked {
+            return Ok(false);
+        }
+        let topic = self.topic_of(table, row)?;
+        let dead_letter_topic = match self.poison {
+            PoisonPolicy::DeadLetter(topic) => Some(topic),
+            PoisonPolicy::Stop => None,
+        };
+        let topics = topic.as_deref().into_iter().chain(dead_letter_topic);
+        let journal = self.delivery.row_journal();
+        let is_skipped =
+            journal.is_some_and(|it| it.skip_if_sent_to(topics.map(TopicName::as_str)));
+        if is_skipped {
+            batch.count += 1;
+            self.status.record_unsent(UnsentReason::RowDigest, 1);
+            self.unmarked.on_skipped(table.id(), row.handle.clone());
+        }
+        Ok(is_skipped)
+    }
+
+    /// Returns whether a migration has written this version, as opposed to a plain update.
+    async fn is_migrated(
+        &mut self,
+        batch: &mut CommittedRows,
+        table: &PolledTable,
+        row: &PolledRow,
+    ) -> Result<bool, RelayError> {
+        if batch.migrations.is_none() {
+            let query = self.session.migration_versions(&table.mapping);
+            let query = self.health.watch_stall(self.session.stall_timeout(), query);
+            batch.migrations = Some(self.delivery.commit_during(query).await??);
+        }
+        let mut versions = batch.migrations.iter().flatten();
+        Ok(versions.any(|version| *version == row.handle.short_version()))
+    }
+
+    pub(super) fn on_batch_sent(&mut self, batch: &CommittedRows, table: &PolledTable) {
+        if batch.count > 0 {
+            tracing::info!(
+                "Marking {} of {} without sending, because the position in Kafka shows that their events \
+                 are committed.",
+                quantity(batch.count, "row", "rows"),
+                table.mapping.name()
+            );
+        } else if let Some(journal) = self.delivery.row_journal() {
+            journal.on_read_without_skip(table.id());
+        }
+    }
+}
