@@ -57,6 +57,9 @@ impl SetupArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
+        if let Ok(Some(warning)) = block_on(Box::pin(findings::check_namesakes(config.mode()))) {
+            print_error(&format_args!("warning: {warning}"), Exit::Clean);
+        }
         match config.source() {
             Source::PostgresLog(config) | Source::PostgresPoll(config, _) => {
                 self.set_up_postgres(config)

@@ -53,7 +53,7 @@ impl AnyConfig {
 
     /// Describes the source's location, such as "database claims at db.example.com".
     pub(crate) fn location(&self) -> String {
-        self.mode().database().location()
+        self.mode().location()
     }
 
     /// Returns the purpose and expiry time of each access token in use.
@@ -78,6 +78,19 @@ impl AnyConfig {
 }
 
 impl<'c> RelayMode<'c> {
+    pub(crate) fn common(self) -> &'c Common {
+        match self {
+            Self::Log(config) => config,
+            Self::Cdc(config) => config,
+            Self::Poll(config) => config.common,
+        }
+    }
+
+    /// See [`AnyConfig::location`].
+    pub(crate) fn location(self) -> String {
+        self.database().location()
+    }
+
     /// Returns the connection settings, which do not depend on the mode.
     fn database(self) -> &'c dyn PollSource {
         match self {

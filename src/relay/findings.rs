@@ -6,6 +6,7 @@
 mod broker;
 mod exactly_once;
 mod large_objects;
+mod namesakes;
 mod read_permissions;
 mod registry;
 mod service_bus;
@@ -13,6 +14,7 @@ mod service_bus;
 pub use broker::{check_broker, topics};
 pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
 pub(crate) use large_objects::check_large_objects;
+pub(crate) use namesakes::check_namesakes;
 pub(crate) use read_permissions::check_read_permissions;
 pub(crate) use registry::check_registries;
 pub use service_bus::check_service_bus;

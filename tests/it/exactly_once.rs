@@ -9,6 +9,7 @@ mod isolation;
 mod kills;
 mod large;
 mod late_requests;
+mod namesakes;
 mod poison;
 mod polling;
 mod position;

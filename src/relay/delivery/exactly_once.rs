@@ -7,6 +7,7 @@
 //! - `transactions` is the state machine, and `queued` holds records during a commit.
 //! - `wal` tracks the position in PostgreSQL's WAL, and `wal_position` is its stored format.
 //! - `rows` tracks the position of polled tables.
+//! - `writer` recognises the position of another connector with the same name.
 
 mod queued;
 mod rows;
@@ -14,20 +15,22 @@ mod start;
 mod transactions;
 mod wal;
 mod wal_position;
+mod writer;
 
 use std::ops::RangeInclusive;
 
 pub(crate) use rows::{RowHistory, RowJournal};
 pub(super) use start::FencedSink;
-pub(crate) use start::{Guarantee, PositionKind};
+pub(crate) use start::Guarantee;
 pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
+pub(crate) use writer::{Writer, namesake_warning};
 
 use super::Delivery;
 use crate::model::{ErrorClass, OutgoingRecord, Sequence};
 use crate::relay::error::RelayError;
 use crate::sink::{
-    DeliveryFailure, DeliveryReport, KafkaTransactions, PositionTopic, Reports, Sink, SinkError,
-    SinkOptions, StoredValue,
+    DeliveryFailure, DeliveryReport, KafkaTransactions, Reports, Sink, SinkError, SinkOptions,
+    StoredValue,
 };
 use transactions::{Client, POSITION, Transactions};
 
@@ -66,7 +69,7 @@ struct KafkaClient<'c> {
     sink: &'c mut Sink,
     reports: &'c Reports,
     kafka: &'c mut KafkaTransactions,
-    topic: &'c PositionTopic,
+    guarantee: &'c Guarantee,
     stored: &'c mut StoredValue,
     sealed: &'c mut Vec<u8>,
     journal: &'c mut Journal,
@@ -93,15 +96,16 @@ impl Client for KafkaClient<'_> {
         };
         let missing = || "the source has not reported its position".to_owned();
         *self.sealed = position.ok_or_else(|| restart(missing()))?;
+        self.guarantee.writer.sign(self.sealed);
         Ok(())
     }
 
     fn enqueue_position(&mut self) -> Result<(), SinkError> {
         let record = OutgoingRecord {
-            topic: &self.topic.name,
+            topic: &self.guarantee.topic.name,
             partition: Some(self.stored.partition),
             timestamp: None,
-            key: Some(&self.topic.key),
+            key: Some(&self.guarantee.topic.key),
             value: Some(self.sealed),
             headers: &[],
         };
@@ -140,7 +144,7 @@ impl ExactlyOnce {
             sink,
             reports,
             kafka: &mut self.kafka,
-            topic: &self.guarantee.topic,
+            guarantee: &self.guarantee,
             stored: &mut self.stored,
             sealed: &mut self.sealed,
             journal: &mut self.journal,

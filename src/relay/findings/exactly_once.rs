@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use crate::config::{Common, Config, RelayMode};
+use super::check_namesakes;
+use crate::config::{Config, RelayMode};
 use crate::model::{Finding, Fix, Severity, advice};
-use crate::relay::delivery::exactly_once::{PositionKind, is_own_position};
+use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
 use crate::relay::log::gaps::Stored;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
 use crate::sink::{
@@ -44,6 +45,7 @@ struct Evidence {
     /// The reasons why it may be.
     doubts: Vec<(String, Fix)>,
     has_own_position: bool,
+    is_topic_readable: bool,
     /// Whether the client may not read the position.
     is_position_hidden: bool,
     /// The topic on which a permission could not be tested.
@@ -53,12 +55,9 @@ struct Evidence {
 
 /// Tests what exactly-once delivery needs, if it is requested. Stores nothing in any topic.
 pub(crate) async fn check_exactly_once(mode: RelayMode<'_>) -> GuaranteeReport {
-    let (config, kind): (&Common, _) = match mode {
-        RelayMode::Log(config) => (config, PositionKind::Wal),
-        RelayMode::Cdc(config) => (config, PositionKind::Wal),
-        RelayMode::Poll(config) => (config.common, PositionKind::Rows),
-    };
-    let (SinkOptions::Kafka(kafka), Some(options)) = (&config.sink, config.transactions()) else {
+    let (SinkOptions::Kafka(kafka), Some(Guarantee { options, topic, .. })) =
+        (&mode.common().sink, Guarantee::requested(mode))
+    else {
         return GuaranteeReport {
             outlook: Outlook::NotRequested,
             findings: Vec::new(),
@@ -68,8 +67,10 @@ pub(crate) async fn check_exactly_once(mode: RelayMode<'_>) -> GuaranteeReport {
     match TopicReader::open(kafka, BROKER_TIMEOUT).await {
         Ok(reader) => {
             evidence.probe_transactions(kafka, &options).await;
-            let topic = kind.topic(config);
             evidence.probe_topic(kafka, &reader, &topic).await;
+            if evidence.is_topic_readable {
+                evidence.findings.extend(check_namesakes(mode).await);
+            }
         }
         Err(_) => {
             let fix = advice("check again once the brokers respond");
@@ -158,6 +159,7 @@ impl Evidence {
         stored: &StoredValue,
     ) {
         let name = &topic.name;
+        self.is_topic_readable = true;
         self.has_own_position = stored.value.as_deref().is_some_and(is_own_position);
         self.findings.push(Finding::ok(match &stored.value {
             Some(_) if self.has_own_position => format!("Topic {name} has outboxd's position."),

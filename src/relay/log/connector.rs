@@ -16,12 +16,12 @@ use super::publication_start::PublicationStartCache;
 use super::resumption::Resumption;
 use super::skip_state::SkipState;
 use super::slot_guard::SlotGuard;
-use crate::config::Config;
+use crate::config::{Config, RelayMode};
 use crate::model::{ErrorChain, ErrorClass, Lsn, quantity};
 use crate::ops;
 use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::Producer;
-use crate::relay::delivery::exactly_once::{Guarantee, PositionKind};
+use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::error::RelayError;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
@@ -92,7 +92,7 @@ impl<'c> WalConnector<'c> {
             outboxes: KnownOutboxes::default(),
             run_id: uuid::Uuid::now_v7().to_string(),
             producer: Producer::new(&config.sink)
-                .with_guarantee(Guarantee::requested(config, PositionKind::Wal)),
+                .with_guarantee(Guarantee::requested(RelayMode::Log(config))),
             resumption: Resumption::default(),
             progress: StreamProgress::default(),
             session_timeout: WAL_SENDER_TIMEOUT,

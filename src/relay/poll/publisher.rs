@@ -8,9 +8,9 @@ use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, PollLoop};
 use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
-use crate::config::{Instances, PollConfig};
+use crate::config::{Instances, PollConfig, RelayMode};
 use crate::model::ErrorClass;
-use crate::relay::delivery::exactly_once::{Guarantee, Journal, PositionKind, RowJournal};
+use crate::relay::delivery::exactly_once::{Guarantee, Journal, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::RelayError;
@@ -46,7 +46,7 @@ impl<'c> Publisher<'c> {
             context,
             run_id: Uuid::now_v7(),
             producer: Producer::new(&config.common.sink)
-                .with_guarantee(Guarantee::requested(config.common, PositionKind::Rows)),
+                .with_guarantee(Guarantee::requested(RelayMode::Poll(config))),
             tables: PolledTables::default(),
             guard: TableGuard::new(config),
             held_topics: HeldTopics::default(),

@@ -6,8 +6,8 @@ use foldhash::HashSet;
 use serde_json::json;
 
 use super::transactions::Transactions;
-use super::{ExactlyOnce, Journal, is_own_position, refusal, restart};
-use crate::config::Common;
+use super::{ExactlyOnce, Journal, Writer, is_own_position, namesake_warning, refusal, restart};
+use crate::config::RelayMode;
 use crate::relay::error::RelayError;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{
@@ -15,33 +15,12 @@ use crate::sink::{
     StoredValue, TransactionOptions, TransactionSetupError,
 };
 
-/// The kind of source, which determines the key of the position.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum PositionKind {
-    Wal,
-    Rows,
-}
-
-impl PositionKind {
-    /// Returns where a connector stores its position. For the WAL, that is where Debezium does.
-    pub(crate) fn topic(self, config: &Common) -> PositionTopic {
-        let field = match self {
-            Self::Wal => "server",
-            Self::Rows => "outboxd_poll",
-        };
-        let key = json!([config.name, { field: config.topic_prefix }]);
-        PositionTopic {
-            name: config.offsets.position_topic().to_owned(),
-            key: key.to_string().into_bytes(),
-        }
-    }
-}
-
 /// A connector's request for exactly-once delivery, with the state that outlives its producers.
 #[derive(Clone)]
 pub(crate) struct Guarantee {
-    options: TransactionOptions,
-    pub(super) topic: PositionTopic,
+    pub(crate) options: TransactionOptions,
+    pub(crate) topic: PositionTopic,
+    pub(crate) writer: Writer,
     /// Whether a transactional producer has started in this process, which rules out a fallback.
     has_started: bool,
     /// Whether the source remembers that an earlier process has delivered exactly once.
@@ -67,13 +46,26 @@ impl FencedSink {
 
 impl Guarantee {
     /// Returns the connector's request, if it has one.
-    pub(crate) fn requested(config: &Common, kind: PositionKind) -> Option<Self> {
-        let SinkOptions::Kafka(kafka) = &config.sink else {
-            return None;
+    pub(crate) fn requested(mode: RelayMode<'_>) -> Option<Self> {
+        let (config, location) = (mode.common(), mode.location());
+        let options = config.transactions()?;
+        // For the WAL, the key is Debezium's.
+        let (field, writer) = match mode {
+            RelayMode::Log(config) => {
+                let source = format!("{location} {}", config.source.slot);
+                ("server", Writer::new(&config.identity(), &source))
+            }
+            RelayMode::Poll(config) => ("outboxd_poll", Writer::new(&config.identity(), &location)),
+            RelayMode::Cdc(_) => return None,
         };
+        let key = json!([config.name, { field: config.topic_prefix }]);
         Some(Self {
-            options: kafka.transactions()?,
-            topic: kind.topic(config),
+            options,
+            topic: PositionTopic {
+                name: config.offsets.position_topic().to_owned(),
+                key: key.to_string().into_bytes(),
+            },
+            writer,
             has_started: false,
             was_provided: false,
             distrusts_topics: false,
@@ -110,7 +102,11 @@ impl Guarantee {
                         "Delivering exactly once, with transactional ID {id} and the position in topic {topic}."
                     );
                 }
-                if self.was_provided && sink.exactly_once.stored_position().is_none() {
+                let position = sink.exactly_once.stored_position();
+                if position.is_some_and(|it| self.writer.is_foreign(it)) {
+                    tracing::warn!("{}.", namesake_warning(topic, id));
+                }
+                if self.was_provided && position.is_none() {
                     tracing::info!(
                         "Topic {topic} has no position for this connector. If one was deleted, the events \
                          since the slot's position will be duplicated."

@@ -1,0 +1,83 @@
+//! Finds another connector with the same name, and thus the same transactional ID (rule R17).
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use crate::config::RelayMode;
+use crate::model::{Finding, advice};
+use crate::relay::delivery::exactly_once::{Guarantee, Writer, namesake_warning};
+use crate::sink::{ConsumedRecord, SinkOptions, TimeWindow, read_topic};
+
+const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of offsets that are read at the end of each partition.
+const MAX_OFFSETS: i64 = 1000;
+
+struct Search {
+    /// The start of the keys of all connectors with this name.
+    key_prefix: String,
+    key: Vec<u8>,
+    writer: Writer,
+    /// The times of this connector's first position, and of a namesake's last.
+    own_since: Option<i64>,
+    foreign_until: Option<i64>,
+}
+
+impl Search {
+    fn visit(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
+        if let (Some(key), Some(position)) = (record.key(), record.value())
+            && key.starts_with(self.key_prefix.as_bytes())
+        {
+            if key != self.key || self.writer.is_foreign(position) {
+                self.foreign_until = self.foreign_until.max(record.timestamp());
+            } else {
+                self.own_since = self.own_since.or(record.timestamp());
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Warns about a namesake's position in the offsets topic, if exactly-once delivery is requested. One
+/// that precedes all of this connector's is taken for that of an earlier configuration.
+pub(crate) async fn check_namesakes(mode: RelayMode<'_>) -> Option<Finding> {
+    let Guarantee {
+        options,
+        topic,
+        writer,
+        ..
+    } = Guarantee::requested(mode)?;
+    let SinkOptions::Kafka(kafka) = &mode.common().sink else {
+        return None;
+    };
+    let search = Search {
+        key_prefix: format!("[{},", serde_json::json!(mode.common().name)),
+        key: topic.key,
+        writer,
+        own_since: None,
+        foreign_until: None,
+    };
+    let window = TimeWindow {
+        last: Some(MAX_OFFSETS),
+        ..TimeWindow::default()
+    };
+    match read_topic(
+        kafka,
+        &topic.name,
+        window,
+        BROKER_TIMEOUT,
+        search,
+        Search::visit,
+    )
+    .await
+    {
+        Ok((search, _)) => (search.foreign_until > search.own_since)
+            .then(|| namesake_warning(&topic.name, &options.id)),
+        Err(error) => Some(Finding::warning(
+            format!(
+                "Cannot tell whether another connector uses transactional ID {}: {error}.",
+                options.id
+            ),
+            advice("fix the cause, and run outboxd check"),
+        )),
+    }
+}
