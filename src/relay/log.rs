@@ -6,6 +6,7 @@
 mod adopt;
 mod backfill;
 mod connector;
+mod coverage;
 mod disconnect;
 mod events;
 pub(super) mod findings;
@@ -31,6 +32,7 @@ mod upstream;
 pub use adopt::Adoption;
 pub(crate) use adopt::{Handover, Rollback};
 pub(super) use connector::WalConnector;
+pub(crate) use coverage::streamed_tables;
 pub(super) use peek::peek_copy;
 pub use peek::{PeekedEvent, peek};
 pub use skip::skip;

@@ -54,7 +54,7 @@ pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapAudit, GapList, Progress, close_gap, dismiss_gap, find_gap};
 pub(crate) use log::gaps::Gap;
 pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag, peek, skip};
-pub(crate) use log::{Handover, Rollback, check_slot_owner};
+pub(crate) use log::{Handover, Rollback, check_slot_owner, streamed_tables};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{

@@ -11,7 +11,7 @@ use super::statements::{
 use crate::config::{Config, Instances, PollConfig, Polling};
 use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::findings::Finding;
-use crate::relay::{PlannedTable, RelayError, TableGuard, expired_rows_finding};
+use crate::relay::{PlannedTable, RelayError, TableGuard, expired_rows_finding, streamed_tables};
 use crate::router::AutoDetect;
 use crate::source::postgres::{
     Database, Keep, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
@@ -116,36 +116,6 @@ async fn index_steps(
     let steps =
         indexes.map(|(index, exists)| index_step(index.rows, index.sql, exists == Some(true)));
     Ok(steps.collect())
-}
-
-/// Returns the outbox tables whose inserts all reach the configured slot, if that slot is active.
-///
-/// Other slots are ignored, even one with the default name: it may belong to a connector for other
-/// tables.
-async fn streamed_tables(
-    database: &Database,
-    config: &Config,
-) -> Result<Vec<TableName>, RelayError> {
-    if !config.is_set("slot.name") {
-        return Ok(Vec::new());
-    }
-    let stream = database.stream_facts(&config.source).await?;
-    let slot = stream.slot.as_ref();
-    let is_active =
-        slot.is_some_and(|slot| slot.active && slot.database.as_ref() == Some(&slot.here));
-    let Some(publication) = stream
-        .publication
-        .filter(|publication_facts| is_active && publication_facts.inserts)
-    else {
-        return Ok(Vec::new());
-    };
-    let streamed_outboxes = stream.tables.iter().filter(|outbox| {
-        let published_tables = publication.published_as(outbox);
-        published_tables.is_some_and(|tables| tables.iter().all(|table| table.row_filter.is_none()))
-    });
-    Ok(streamed_outboxes
-        .map(|outbox| outbox.table.name.clone())
-        .collect())
 }
 
 /// Returns the setup steps in execution order. If `facts` is `None`, an empty database is assumed.
@@ -299,7 +269,7 @@ fn columns_step(
             note = format!(
                 "Existing rows will be sent. If they have already been delivered, mark them as processed before starting outboxd:
   UPDATE {table} SET processed_on_utc = now() WHERE ...
-If a connector currently streams this table, set its slot.name and publication.name and rerun setup to see the migration steps."
+If a connector currently streams this table, set its slot.name and publication.name, close its open gaps, and rerun setup to see the migration steps."
             );
         }
         (Some(processed_column), Some(slot)) => {

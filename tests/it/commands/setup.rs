@@ -410,6 +410,8 @@ async fn unrelated_slot_does_not_cause_rows_to_be_marked() {
     assert_marks_nothing(setup.run_command("setup", &[]));
     let add = format!("ALTER PUBLICATION {} ADD TABLE messages", database.name);
     database.execute(&add).await;
+    // The table now reaches the slot, but its reader discards the inserts.
+    assert_marks_nothing(setup.run_command("setup", &[]));
     setup.connector.remove("slot.name");
     assert_marks_nothing(setup.run_command("setup", &["--apply"]));
     let pending = "SELECT count(*)::text FROM messages WHERE processed_on_utc IS NULL";
