@@ -59,6 +59,26 @@ pub(super) fn position_table_missing(position_table: &TableName, user: &str) -> 
     )
 }
 
+/// Reports a captured table that shares the connector's position, but is not one of its outboxes.
+pub(super) fn table_left_behind(
+    connector: &str,
+    position_table: &TableName,
+    instance: &CaptureInstance,
+) -> Finding {
+    Finding::warning(
+        format!(
+            "A connector named {connector} has read capture instance {}, which this configuration does not select. \
+             Its stored position advances with this connector's, so its events are skipped.",
+            instance.name
+        ),
+        advice(format!(
+            "give this connector its own name; or, if the table was removed on purpose, delete its row \
+             (table_id {}) from {position_table}",
+            instance.source.0
+        )),
+    )
+}
+
 /// Reports a capture job that has not started or appears to be stalled.
 pub(super) fn check_capture_job(progress: Option<CaptureProgress>) -> Option<Finding> {
     const FIX: &str = "start SQL Server Agent, which runs the capture job; to inspect the job, run EXEC sys.sp_cdc_help_jobs";

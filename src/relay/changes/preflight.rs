@@ -18,6 +18,8 @@ pub(super) struct CdcPreflight {
     /// The stored positions; empty if nothing has been delivered yet.
     pub(super) positions: Vec<StoredPosition>,
     pub(super) findings: Vec<Finding>,
+    /// The warnings about tables that another configuration with this name has read.
+    pub(super) left_behind: Vec<Finding>,
 }
 
 impl CdcPreflight {
@@ -32,6 +34,7 @@ impl CdcPreflight {
             translator: build_translator(config, origin, run_id)?,
             positions: Vec::new(),
             findings: Vec::new(),
+            left_behind: Vec::new(),
         };
         if !log.is_enabled().await? {
             preflight.findings.push(findings::cdc_disabled(log.name()));
@@ -43,6 +46,7 @@ impl CdcPreflight {
             translator,
             positions,
             findings: results,
+            left_behind,
         } = &mut preflight;
         let instances = log.instances().await?;
         results.extend(access::check_visibility(&instances, config, user));
@@ -88,6 +92,15 @@ impl CdcPreflight {
             None => results.push(findings::position_table_missing(position_table, user)),
             Some(stored_positions) => *positions = stored_positions,
         }
+        let unselected = positions.iter().filter(|it| !tables.is_captured(it.table));
+        let unselected = unselected.filter_map(|stored| {
+            instances
+                .iter()
+                .find(|it| it.source == stored.table && tables.schema(it).is_none())
+        });
+        left_behind.extend(
+            unselected.map(|it| findings::table_left_behind(&config.name, position_table, it)),
+        );
         // Read this after the positions, because a running instance keeps advancing them.
         let captured = log.capture_progress().await?;
         results.extend(findings::check_capture_job(captured));
@@ -146,6 +159,7 @@ pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
             .map(|item| item.name.clone());
         let names: Vec<String> = names.collect();
         let mut results = preflight.findings;
+        results.extend(preflight.left_behind);
         results.extend(access::check_position_table(&log, config).await?);
         results.extend(access::check_source_tables(&log, &preflight.tables).await?);
         let is_azure = log.is_azure_sql_database().await?;

@@ -139,7 +139,8 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             return Ok(());
         }
         self.log_startup(&log, &preflight.tables);
-        for finding in preflight.tables.check_placeholders(&preflight.translator) {
+        let placeholders = preflight.tables.check_placeholders(&preflight.translator);
+        for finding in placeholders.iter().chain(&preflight.left_behind) {
             tracing::warn!("{finding}.");
         }
         let delivery = self.producer.open(&self.config.delivery, status).await?;

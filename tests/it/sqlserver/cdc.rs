@@ -95,6 +95,31 @@ async fn events_written_while_stopped_arrive_once_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copied_file_with_the_same_name_is_reported() {
+    let mut invoices = Table::outbox_messages();
+    invoices.name = "Invoices".to_owned();
+    let mut fixture = CdcFixture::on(MockSqlServer::start(vec![
+        Table::outbox_messages(),
+        invoices,
+    ]));
+    fixture.mock.enable_cdc();
+    fixture.submit(0..1);
+    let mut outboxd = fixture.setup.spawn();
+    fixture.wait_for_ids();
+    assert_eq!(outboxd.stop().await, 0);
+    fixture.setup.set("table.include.list", "dbo.Invoices");
+    for (name, is_reported) in [("name=test", true), ("name=billing", false)] {
+        let check = fixture.setup.run_command("check", &["--set", name]);
+        check.assert_exit(0, &[]);
+        assert_eq!(
+            check.stdout.contains("dbo_OutboxMessages"),
+            is_reported,
+            "{check}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn second_capture_instance_takes_over_without_loss_or_duplicates() {
     let mut fixture = CdcFixture::with_changes();
     let mut outboxd = fixture.setup.spawn();
