@@ -17,5 +17,6 @@
 #[macro_use]
 mod macros;
 
+mod release_395c426;
 mod release_7c445c1;
 mod release_b6aeb31;

@@ -3,6 +3,7 @@
 mod embedded_files;
 mod imports;
 mod layers;
+mod public_items;
 
 use std::path::{Path, PathBuf};
 
