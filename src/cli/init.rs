@@ -1,21 +1,15 @@
 //! `outboxd init`: generates a configuration from a database.
 //!
-//! `search` finds the table, `connection` surveys it, `infer` derives the mapping, `draft` writes
-//! it, and `preview` shows its effect. `container` takes these steps for Cosmos DB.
+//! `connection` surveys the table, [`crate::infer`] derives its mapping, `draft` writes that, and
+//! `preview` shows its effect. `container` takes these steps for Cosmos DB.
 
 mod connection;
 mod container;
 mod database_url;
-mod dialect;
 mod draft;
-mod frameworks;
-mod infer;
 mod preview;
 mod prompt;
 mod report;
-mod search;
-mod setting;
-mod syntax;
 mod write;
 
 use std::fmt::Display;
@@ -25,14 +19,14 @@ use clap::{Args, ValueEnum};
 use secrecy::{ExposeSecret, SecretString};
 
 use self::database_url::DatabaseUrl;
-use self::dialect::Dialect;
 use self::draft::{ConfigDraft, sanitize_name};
-use self::frameworks::Framework;
-use self::infer::{Disposal, KEEP_OPTION, MessageMapping, PENDING_OPTION, Table};
 use self::report::Report;
-use self::setting::Setting;
 use super::{Exit, block_on, print_error, print_line};
 use crate::config::{self, AnyConfig, Environment, RelayMode};
+use crate::infer::dialect::Dialect;
+use crate::infer::frameworks::Framework;
+use crate::infer::setting::Setting;
+use crate::infer::{Disposal, KEEP_OPTION, MessageMapping, PENDING_OPTION, Table, search};
 use crate::model::{Column, MappingOptions, Relation, RelationId, TableName, TypeOid};
 use crate::source::DatabaseError;
 use crate::source::table::survey::{Surveyor, TableSurvey};

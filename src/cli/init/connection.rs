@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use super::database_url::DatabaseUrl;
-use super::dialect::Dialect;
-use super::infer::Table;
 use crate::config::AnyConfig;
+use crate::infer::Table;
+use crate::infer::dialect::Dialect;
 use crate::model::{ErrorClass, Relation};
 use crate::relay::findings::{self, Finding, LargeObjectColumn};
 use crate::source::poll::PollSource;

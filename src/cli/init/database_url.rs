@@ -5,7 +5,7 @@ use std::str::FromStr;
 use secrecy::SecretString;
 use tokio_postgres::config::Host;
 
-use super::dialect::Dialect;
+use crate::infer::dialect::Dialect;
 
 /// The URL parameters of SQL Server, and their options.
 const SQL_SERVER_PARAMETERS: [(&str, &str); 5] = [

@@ -4,9 +4,9 @@ use std::fmt::Write;
 
 use super::Mode;
 use super::database_url::DatabaseUrl;
-use super::dialect::Dialect;
-use super::infer::MessageMapping;
-use super::setting::{PLACEHOLDER, Setting};
+use crate::infer::MessageMapping;
+use crate::infer::dialect::Dialect;
+use crate::infer::setting::{PLACEHOLDER, Setting};
 use crate::model::TableName;
 
 const COMMENT_WIDTH: usize = 98;

@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use super::infer::{DELIVERED_OPTION, DUE_OPTION, PENDING_OPTION};
-use super::setting::Setting;
 use crate::cli::events::records::escape_line;
 use crate::config::PollConfig;
+use crate::infer::setting::Setting;
+use crate::infer::{DELIVERED_OPTION, DUE_OPTION, PENDING_OPTION};
 use crate::relay::{self, PeekedRecord};
 use crate::source::DatabaseError;
 use crate::source::table::survey::{SEARCH_TIMEOUT, Surveyor, TableSurvey};

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Write};
 
 use super::draft::wrap;
-use super::setting::Setting;
+use crate::infer::setting::Setting;
 
 /// Asks each open question. An empty answer, or the end of the input, leaves it open.
 pub(super) fn ask(

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use super::draft::wrap;
-use super::setting::Setting;
 use crate::cli::setup::{SetupArgs, sqlserver};
 use crate::cli::{Exit, check, print_error, print_line};
 use crate::config::{AnyConfig, Source};
+use crate::infer::setting::Setting;
 use crate::model::shell_word;
 use crate::relay::findings::{self, Finding, Severity};
 use crate::source::postgres::Database;

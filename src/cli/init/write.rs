@@ -3,9 +3,9 @@
 use std::io::{IsTerminal, Write};
 
 use super::draft::ConfigDraft;
-use super::setting::Setting;
 use super::{InitArgs, prompt};
 use crate::cli::{Exit, print_error};
+use crate::infer::setting::Setting;
 
 impl InitArgs {
     pub(super) fn already_exists_message(&self) -> String {

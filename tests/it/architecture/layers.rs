@@ -4,7 +4,7 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// The modules that each top-level module may import.
-const ALLOWED_IMPORTS: [(&str, &[&str]); 14] = [
+const ALLOWED_IMPORTS: [(&str, &[&str]); 15] = [
     ("model", &[]),
     ("tls", &[]),
     ("token", &["model", "tls"]),
@@ -18,6 +18,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 14] = [
         "config",
         &["model", "token", "source", "router", "convert", "sink"],
     ),
+    ("infer", &["model", "source", "router", "convert"]),
     ("ops", &["model", "tls"]),
     (
         "relay",
@@ -37,7 +38,8 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 14] = [
     (
         "cli",
         &[
-            "model", "tls", "source", "router", "convert", "sink", "config", "ops", "relay",
+            "model", "tls", "source", "router", "convert", "sink", "infer", "config", "ops",
+            "relay",
         ],
     ),
     (

@@ -1,0 +1,210 @@
+//! Infers a table's mapping from its survey. Nothing here accesses a database.
+//!
+//! - `search` finds the outbox among the tables, and `frameworks` recognises known ones.
+//! - `words`, `definition` and `table` read the evidence, and `role` classifies each column.
+//! - `status`, `mark` and `state` find what records delivery, and `clock` how times are stored.
+//! - `lease` finds a worker's claims, and `workers` tells the marks of several workers apart.
+//! - `pending`, `due`, `failure`, `order`, `message`, `encoding` and `trace` write the remaining
+//!   options.
+//! - `document` does the same for a Cosmos DB container.
+//! - `setting` is a line of the result, written with `syntax` and `dialect`.
+//!
+//! Where the evidence is missing or conflicts, an option is left as a question.
+
+mod clock;
+mod definition;
+pub(crate) mod dialect;
+pub(crate) mod document;
+mod due;
+mod encoding;
+mod failure;
+pub(crate) mod frameworks;
+mod lease;
+mod mark;
+mod message;
+mod order;
+mod pending;
+mod role;
+pub(crate) mod search;
+pub(crate) mod setting;
+mod state;
+mod status;
+mod syntax;
+mod table;
+#[cfg(test)]
+mod tests;
+mod trace;
+mod words;
+mod workers;
+
+use self::clock::Clocks;
+use self::message::Message;
+use self::role::Role;
+use self::setting::Setting;
+use self::state::State;
+pub(crate) use self::status::Meaning;
+pub(crate) use self::table::Table;
+use crate::source::table::survey::{ColumnKind, SurveyColumn};
+
+pub(crate) const PENDING_OPTION: &str = "outboxd.poll.pending";
+pub(crate) const DUE_OPTION: &str = "outboxd.poll.due";
+pub(crate) const DELIVERED_OPTION: &str = "outboxd.poll.delivered";
+const ON_DELIVERED_OPTION: &str = "outboxd.poll.on.delivered";
+pub(crate) const KEEP_OPTION: &str = "outboxd.poll.keep.days";
+
+/// What happens to a polled row once it is delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disposal {
+    Mark,
+    Delete,
+}
+
+/// The options that build a table's messages.
+pub(crate) struct MessageMapping {
+    pub(crate) settings: Vec<Setting>,
+    pub(crate) converters: Vec<Setting>,
+    /// What the user must know about the messages, such as the columns that are not sent.
+    pub(crate) notes: Vec<String>,
+}
+
+/// How much a table's columns resemble those of an outbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Resemblance {
+    None,
+    /// It has an id and a payload, as many other tables do.
+    Payload,
+    /// It also has a type or a destination, and a mark.
+    MarkedEvents,
+    /// It has an id, a payload, a type and a key under their conventional names.
+    Events,
+}
+
+impl Table<'_> {
+    pub(crate) fn resemblance(&self) -> Resemblance {
+        let Some(message) = Message::infer(self).filter(|message| message.payload.is_some()) else {
+            return Resemblance::None;
+        };
+        let has_type = message.event_type().is_some();
+        if has_type && message.named_key().is_some() && self.named_payload().is_some() {
+            Resemblance::Events
+        } else if (has_type || message.destination().is_some()) && self.has_mark() {
+            Resemblance::MarkedEvents
+        } else {
+            Resemblance::Payload
+        }
+    }
+
+    /// Returns the indexes of the columns whose values are evidence. The payload is not among them
+    /// unless its values are needed to find it.
+    pub(crate) fn columns_to_sample(&self) -> Vec<usize> {
+        let payload = self.named_payload().map(|field| field.index);
+        let fields = self.fields.iter();
+        let fields =
+            fields.filter(|field| !matches!(field.kind, ColumnKind::Binary | ColumnKind::Other));
+        fields
+            .map(|field| field.index)
+            .filter(|index| Some(*index) != payload)
+            .collect()
+    }
+
+    /// Returns the payload column, or each column that may be it.
+    pub(crate) fn possible_payloads(&self) -> Vec<&SurveyColumn> {
+        let fields = Message::infer(self).map(|message| message.possible_payloads());
+        fields.into_iter().flatten().map(|field| &**field).collect()
+    }
+
+    /// Returns a predicate for rows that would add evidence, if the sample may have missed any.
+    pub(crate) fn unsampled_sql(&self) -> Option<String> {
+        State::infer(self).unsampled_sql()
+    }
+
+    /// Returns whether any column records delivery, or may do so.
+    pub(crate) fn has_mark(&self) -> bool {
+        State::infer(self).has_mark()
+    }
+
+    /// Returns the columns that only a table that is polled by a worker would have.
+    pub(crate) fn worker_columns(&self) -> Vec<&str> {
+        use Role::{Attempts, AttemptsLeft, Due, FixedMark, LeaseEnd, LeaseHolder, LeaseStart};
+        let roles = [
+            Attempts,
+            AttemptsLeft,
+            Due,
+            FixedMark,
+            LeaseEnd,
+            LeaseHolder,
+            LeaseStart,
+        ];
+        let fields = self
+            .fields
+            .iter()
+            .filter(|field| roles.contains(&field.role));
+        fields.map(|field| field.name.as_str()).collect()
+    }
+
+    /// Returns the options that select pending rows and mark them.
+    fn state_settings(&self) -> Vec<Setting> {
+        let (state, clocks) = (State::infer(self), Clocks::infer(self));
+        let selection = [state.pending(&clocks)]
+            .into_iter()
+            .chain(state.due(&clocks));
+        selection.chain(state.mark_settings(&clocks)).collect()
+    }
+
+    /// Returns the `outboxd.poll.*` options.
+    pub(crate) fn poll_settings(&self, disposal: Disposal) -> Vec<Setting> {
+        let (state, clocks) = (State::infer(self), Clocks::infer(self));
+        let pending = state.pending(&clocks);
+        let failure = state.failure(pending.value.as_deref());
+        let mut settings = vec![pending];
+        settings.extend(state.due(&clocks));
+        match disposal {
+            Disposal::Mark => {
+                settings.extend(state.mark_settings(&clocks));
+                settings.push(Setting::new(KEEP_OPTION, "forever").explain(
+                    "Number of days to keep delivered rows, or 'forever'. Also applies to existing rows.",
+                ));
+            }
+            Disposal::Delete => settings.push(Setting::new(KEEP_OPTION, "0").explain(
+                "Each row is deleted once the broker has acknowledged it (--delete-delivered).",
+            )),
+        }
+        settings.extend(failure);
+        settings.extend(self.order_settings());
+        settings.extend(clocks.setting(self));
+        settings
+    }
+
+    /// Returns the message options, or `None` if the table has no id, or no column for a payload. Topics that no
+    /// column names start with `database`.
+    pub(crate) fn message_mapping(&self, database: &str) -> Option<MessageMapping> {
+        let message = Message::infer(self)?;
+        let (mut settings, used) = message.settings(database);
+        let state = State::infer(self);
+        let status = state.status.as_ref().map(|status| status.field.index);
+        let identity = self.identity().unwrap_or_default();
+        let fields = self.all(Role::Unknown).chain(self.all(Role::ForeignStatus));
+        let unsent = fields.filter(|field| {
+            let is_state =
+                state.is_mark(field.index) || status == Some(field.index) || field.is_time();
+            let is_row_key = field.is_auto_increment || identity.contains(&field.name);
+            !is_state && !is_row_key && !used.contains(&field.index)
+        });
+        let unsent: Vec<&str> = unsent.map(|field| field.name.as_str()).collect();
+        let mut notes = Vec::from_iter(message.id_warning());
+        if !unsent.is_empty() {
+            notes.push(format!(
+                "Not sent: {}. To send a column as a header, add it to transforms.outbox.table.fields.additional.placement.",
+                unsent.join(", ")
+            ));
+        }
+        settings.extend(notes.iter().map(Setting::note));
+        let sent = self.fields.iter().filter(|it| used.contains(&it.index));
+        let sent: Vec<_> = sent.collect();
+        Some(MessageMapping {
+            settings,
+            converters: encoding::settings(message.key().1, &message.possible_payloads(), &sent),
+            notes,
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! Infers when a pending row is due and not leased.
+
+use super::DUE_OPTION;
+use super::clock::{Clock, Clocks};
+use super::mark::Mark;
+use super::role::Role;
+use super::setting::Setting;
+use super::state::State;
+use super::table::Field;
+
+/// The assumed duration of a lease of which the table records only the start.
+const LEASE_MINUTES: i64 = 5;
+
+impl State<'_> {
+    /// Returns the option for due times and leases, if the table has any.
+    pub(super) fn due(&self, clocks: &Clocks) -> Option<Setting> {
+        let table = self.table;
+        let summary = "A pending row is sent only when this is true.";
+        if let Some(framework) = table.framework
+            && let Some(template) = framework.due
+        {
+            let choices = clocks.render(|clock| table.expand(template, clock));
+            let times: Vec<_> = table
+                .fields
+                .iter()
+                .filter(|field| field.is_time())
+                .collect();
+            let evidence = format!("This is how {} selects them.", framework.name);
+            let setting = Setting::from_choices(DUE_OPTION, choices)
+                .explain(summary)
+                .explain(evidence);
+            return Some(setting.explain_all(clocks.evidence(&times)));
+        }
+        let is_suspect = |field: &Field<'_>| {
+            self.suspects
+                .iter()
+                .any(|mark| mark.field.index == field.index)
+        };
+        let planned = table
+            .all(Role::MarkOrDue)
+            .filter(|field| !self.is_mark(field.index) && !is_suspect(field));
+        let mut times: Vec<_> = table
+            .all(Role::Due)
+            .chain(planned)
+            .chain(table.all(Role::LeaseEnd))
+            .collect();
+        if table.first(Role::LeaseEnd).is_none() {
+            times.extend(table.all(Role::LeaseStart));
+        }
+        let has_lease_time = table.lease_time().is_some();
+        let holders: Vec<_> = table
+            .all(Role::LeaseHolder)
+            .filter(|_| !has_lease_time)
+            .collect();
+        let mut unclaimed: Vec<_> = holders
+            .iter()
+            .map(|field| Mark::new(table, field).unset_sql())
+            .collect();
+        let by_status = self
+            .status
+            .as_ref()
+            .and_then(|status| status.unclaimed_sql());
+        let is_claimable = !has_lease_time && (by_status.is_some() || !holders.is_empty());
+        let claim_time = table.claim_time().filter(|_| is_claimable);
+        if let Some(claim_time) = claim_time {
+            times.retain(|field| field.index != claim_time.index);
+            unclaimed.extend(by_status);
+        }
+        if times.is_empty() && unclaimed.is_empty() {
+            return None;
+        }
+        let has_passed = |field: &Field<'_>, is_start: bool, clock: &Clock| {
+            let limit = match is_start {
+                true => clock.ago(table, field, LEASE_MINUTES),
+                false => clock.now(table, field),
+            };
+            match field.is_nullable {
+                true => format!("({0} IS NULL OR {0} <= {limit})", field.sql),
+                false => format!("{} <= {limit}", field.sql),
+            }
+        };
+        let render = |unclaimed: &[String]| {
+            clocks.render(|clock| {
+                let mut conditions: Vec<_> = times
+                    .iter()
+                    .map(|field| has_passed(field, field.role == Role::LeaseStart, clock))
+                    .collect();
+                match claim_time {
+                    Some(field) => conditions.push(format!(
+                        "({} OR {})",
+                        unclaimed.join(" AND "),
+                        has_passed(field, true, clock)
+                    )),
+                    None => conditions.extend_from_slice(unclaimed),
+                }
+                match conditions.is_empty() {
+                    true => table.dialect.always().to_owned(),
+                    false => conditions.join(" AND "),
+                }
+            })
+        };
+        let describe = |field: &&Field<'_>| match field.role {
+            Role::LeaseEnd => format!("{} is the end of a worker's lease.", field.name),
+            Role::LeaseStart => format!(
+                "{} is the start of a worker's lease, which is assumed to last {LEASE_MINUTES} minutes.",
+                field.name
+            ),
+            Role::LeaseHolder => format!("{} is set while a worker holds the row.", field.name),
+            _ => format!("{} is the earliest time to send it.", field.name),
+        };
+        let mut evidence: Vec<_> = times.iter().chain(&holders).map(describe).collect();
+        evidence.extend(claim_time.map(|field| {
+            format!(
+                "A worker's claim is assumed to expire {LEASE_MINUTES} minutes after {}.",
+                field.name
+            )
+        }));
+        let mut choices = render(&unclaimed);
+        if claim_time.is_none() && !holders.is_empty() {
+            choices.extend(render(&[]));
+            evidence.push(
+                "No column shows when its claim expires. Test for the claim only if your worker keeps running, or the rows that it holds when it stops are never sent.".to_owned(),
+            );
+        }
+        let compared: Vec<_> = times.iter().copied().chain(claim_time).collect();
+        let setting = match clocks.is_unknown_for(&compared) {
+            true => Setting::question(DUE_OPTION, choices),
+            false => Setting::from_choices(DUE_OPTION, choices),
+        };
+        Some(
+            setting
+                .explain(summary)
+                .explain_all(evidence)
+                .explain_all(clocks.evidence(&compared)),
+        )
+    }
+}

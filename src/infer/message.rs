@@ -1,0 +1,428 @@
+//! Infers the columns from which a row's message is built.
+
+use std::collections::BTreeSet;
+
+use super::role::Role;
+use super::setting::Setting;
+use super::table::{Field, Table};
+use super::trace;
+use super::words::WordList;
+use crate::model::TopicName;
+use crate::source::table::survey::ColumnKind;
+
+// Whole names, the best first.
+const ID_NAMES: WordList = "messageid eventid messageuuid eventuuid msgid uuid guid id";
+const PAYLOAD_NAMES: WordList = "payload content data body eventdata";
+const KEY_NAMES: WordList = "aggregateid partitionkey messagekey eventkey key streamid kafkakey \
+    recordkey orderingkey msgkey aggregaterootid aggregatekey aggregateuuid entityid messagegroupid";
+const TYPE_NAMES: WordList =
+    "type eventtype eventname messagename messagetype name eventtypename typename";
+const AGGREGATE_NAMES: WordList = "aggregatetype aggregate";
+
+const PAYLOAD: WordList = "payload body content data";
+const WEAK_PAYLOAD: WordList = "message event value json document serialized envelope msg";
+/// Words that make a column a description of the payload, or another document.
+const NOT_PAYLOAD: WordList = "type id uuid name key class kind hash size length version schema \
+    encoding format header headers meta metadata trace context compensation response old previous";
+const HEADERS: WordList = "headers header";
+const METADATA: WordList = "metadata meta properties attributes context baggage";
+/// Words before `id` that name something other than the entity that the event is about.
+const NOT_ENTITY: WordList = "correlation causation conversation trace span parent idempotency \
+    dedup deduplication owner tenant inbox outbox message event request transaction tx saga \
+    listener consumer worker lock lease instance node batch session by initiator type status \
+    state schema source destination topic job process publisher producer unique external actor";
+/// Columns that are sent as headers under their own names.
+const HEADER_NAMES: WordList = "correlationid causationid conversationid traceid spanid requestid \
+    tenantid contenttype";
+/// Columns that are sent as headers under these names, unless they are read as the trace context.
+const TRACE_NAMES: WordList = "traceparent tracestate";
+
+/// The columns without which a table is not an outbox.
+pub(super) struct Message<'t> {
+    table: &'t Table<'t>,
+    id: &'t Field<'t>,
+    /// The payload, or `None` if several columns could hold it.
+    pub(super) payload: Option<&'t Field<'t>>,
+}
+
+impl<'s> Table<'s> {
+    fn best_named(&self, names: WordList, test: impl Fn(&Field<'_>) -> bool) -> Option<&Field<'s>> {
+        let ranked = self
+            .all(Role::Unknown)
+            .filter_map(|field| Some((field.words.rank(names)?, field)));
+        let best = ranked
+            .filter(|(_, field)| test(field))
+            .min_by_key(|(rank, _)| *rank);
+        best.map(|(_, field)| field)
+    }
+
+    /// Returns the payload column if its name leaves no doubt.
+    pub(super) fn named_payload(&self) -> Option<&Field<'s>> {
+        self.best_named(PAYLOAD_NAMES, can_hold_document)
+            .or_else(|| {
+                self.payload_candidates()
+                    .find(|field| field.words.has(PAYLOAD))
+            })
+    }
+
+    fn payload_candidates(&self) -> impl Iterator<Item = &Field<'s>> + Clone {
+        let fields = self.all(Role::Unknown);
+        fields.filter(|field| {
+            can_hold_document(field)
+                && !field.has_trace_name()
+                && !field.words.has(NOT_PAYLOAD)
+                && !field.words.has(METADATA)
+        })
+    }
+
+    fn payload(&self) -> Option<&Field<'s>> {
+        let candidates = self.payload_candidates();
+        let documents = candidates
+            .clone()
+            .filter(|field| field.kind == ColumnKind::Json || field.holds_objects() == Some(true));
+        let is_named = |field: &&Field<'_>| field.words.without(WEAK_PAYLOAD).len() == 0;
+        self.named_payload()
+            .or_else(|| documents.clone().find(is_named))
+            .or_else(|| self.best_named("message", can_hold_document))
+            .or_else(|| only(documents))
+            .or_else(|| {
+                only(
+                    candidates
+                        .clone()
+                        .filter(|field| field.kind == ColumnKind::Binary),
+                )
+            })
+            .or_else(|| candidates.clone().find(is_named))
+    }
+
+    fn event_id(&self) -> Option<&Field<'s>> {
+        // A nullable `message_id` may be assigned by the broker, after delivery.
+        let is_always_set =
+            |field: &Field<'_>| !field.is_nullable || !self.rows().is_empty() && !field.has_nulls();
+        let identity = || {
+            let key = self.identity()?;
+            only(
+                self.fields
+                    .iter()
+                    .filter(|field| key.contains(&field.name) && !field.is_time()),
+            )
+        };
+        let is_distinct = |field: &Field<'_>| {
+            field.values().collect::<BTreeSet<_>>().len() == field.values().count()
+        };
+        self.best_named(ID_NAMES, |field| {
+            is_always_set(field) && (field.is_unique() || is_distinct(field))
+        })
+        .or_else(|| {
+            only(
+                self.fields
+                    .iter()
+                    .filter(|field| field.kind == ColumnKind::Uuid && field.is_unique()),
+            )
+        })
+        .or_else(identity)
+        .or_else(|| self.best_named(ID_NAMES, |_| true))
+        .or_else(|| {
+            only(
+                self.fields
+                    .iter()
+                    .filter(|field| field.kind == ColumnKind::Uuid),
+            )
+        })
+    }
+}
+
+fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
+}
+
+fn can_hold_document(field: &Field<'_>) -> bool {
+    use ColumnKind::{Binary, Json, Other, Text};
+    matches!(field.kind, Json | Text | Binary | Other) && field.labels.is_empty()
+}
+
+impl Field<'_> {
+    /// Returns whether every sampled value is a JSON object, or `None` if there is no value.
+    fn holds_objects(&self) -> Option<bool> {
+        let mut values = self
+            .values()
+            .filter(|value| !value.is_empty() && *value != "null")
+            .peekable();
+        values.peek()?;
+        Some(values.all(|value| value.trim_start().starts_with('{')))
+    }
+
+    /// Returns why the sampled values cannot be, or be part of, topic names.
+    fn topic_problem(&self) -> Option<&'static str> {
+        if self.has_nulls() {
+            return Some("is NULL in some rows");
+        }
+        let is_invalid = self.values().any(|value| TopicName::new(value).is_err());
+        is_invalid.then_some("has values that are not valid topic names")
+    }
+}
+
+impl<'t> Message<'t> {
+    pub(super) fn infer(table: &'t Table<'t>) -> Option<Self> {
+        let message = Self {
+            table,
+            id: table.event_id()?,
+            payload: table.payload(),
+        };
+        (message.payload.is_some() || message.rest().any(can_hold_document)).then_some(message)
+    }
+
+    /// Creates the message of a document, given the property that holds its payload.
+    pub(super) fn with_payload(table: &'t Table<'t>, payload: Option<&str>) -> Option<Self> {
+        let find = |name: &str| table.fields.iter().find(|field| field.name == name);
+        Some(Self {
+            table,
+            id: find("id")?,
+            payload: payload.and_then(find),
+        })
+    }
+
+    /// Returns the columns that are neither state, nor the id or the payload.
+    fn rest(&self) -> impl Iterator<Item = &'t Field<'t>> + Clone {
+        let taken = [self.id.index, self.payload.unwrap_or(self.id).index];
+        self.table
+            .all(Role::Unknown)
+            .filter(move |field| !taken.contains(&field.index))
+    }
+
+    /// Returns the payload column, or each column that may be it.
+    pub(super) fn possible_payloads(&self) -> Vec<&'t Field<'t>> {
+        match self.payload {
+            Some(field) => vec![field],
+            None => self.rest().filter(|it| can_hold_document(it)).collect(),
+        }
+    }
+
+    /// Returns a warning if the event id is only a part of the row's key.
+    pub(super) fn id_warning(&self) -> Option<String> {
+        let key = self.table.identity()?;
+        let parts = self
+            .table
+            .fields
+            .iter()
+            .filter(|field| key.contains(&field.name) && !field.is_time());
+        let is_partial = parts.count() > 1 && key.contains(&self.id.name) && !self.id.is_unique();
+        is_partial.then(|| format!(
+            "The header id ({}) is not unique, so consumers must not use it alone to detect duplicates.",
+            self.id.name
+        ))
+    }
+
+    pub(super) fn event_type(&self) -> Option<&'t Field<'t>> {
+        let is_type = |field: &&Field<'_>| {
+            let words = &field.words;
+            field.kind == ColumnKind::Text
+                && words.ends_with("type event kind class action")
+                && !words.has("content aggregate entity mime")
+        };
+        self.table
+            .best_named(TYPE_NAMES, |_| true)
+            .or_else(|| self.rest().find(is_type))
+    }
+
+    pub(super) fn destination(&self) -> Option<&'t Field<'t>> {
+        let listed = self
+            .table
+            .framework
+            .and_then(|framework| self.table.named(framework.topic?));
+        let texts = self.rest().filter(|field| {
+            field.kind == ColumnKind::Text && !field.words.has("reply response source dead dlq")
+        });
+        let named = |name| {
+            texts
+                .clone()
+                .find(|field| field.words.without("name").ends_with(name))
+        };
+        listed
+            .or_else(|| named("topic"))
+            .or_else(|| named("destination"))
+            .or_else(|| named("queue"))
+    }
+
+    pub(super) fn named_key(&self) -> Option<&'t Field<'t>> {
+        self.table.best_named(KEY_NAMES, |_| true)
+    }
+
+    pub(super) fn topic(&self, database: &str) -> (Setting, Option<&'t Field<'t>>) {
+        const TOPIC: &str = "outboxd.message.topic";
+        let summary = "The topic: a name, in which {COLUMN} stands for a column's value.";
+        let fixed = format!("{database}.events");
+        if let Some(field) = self.destination() {
+            let name = &field.name;
+            let setting = match field.topic_problem() {
+                None => Setting::new(TOPIC, format!("{{{name}}}"))
+                    .explain(summary)
+                    .explain(format!("{name} names the destination.")),
+                Some(problem) => Setting::question(TOPIC, vec![fixed])
+                    .explain(summary)
+                    .explain(format!("{name} names the destination, but {problem}.")),
+            };
+            let used = setting.value.is_some().then_some(field);
+            return (setting, used);
+        }
+        let is_usable =
+            |field: &Field<'_>| field.kind == ColumnKind::Text && field.topic_problem().is_none();
+        let aggregate = self.table.best_named(AGGREGATE_NAMES, is_usable);
+        let topic = aggregate.map_or(fixed, |field| {
+            format!("{database}.{{{}}}.events", field.name)
+        });
+        let setting = Setting::new(TOPIC, topic).explain(summary);
+        (
+            setting
+                .explain("No column names it, so set this to the topic that your consumers read."),
+            aggregate,
+        )
+    }
+
+    pub(super) fn key(&self) -> (Setting, &'t Field<'t>) {
+        let rows = self.table.rows().len();
+        let names_entity = |field: &&Field<'_>| {
+            let distinct = field.values().collect::<BTreeSet<_>>().len();
+            let words = &field.words;
+            words.len() > 1
+                && words.ends_with("id uuid")
+                && !words.has(NOT_ENTITY)
+                && !field.has_trace_name()
+                && !field.holds_trace_context()
+                && (distinct > 1 || rows < 3 && distinct == rows.min(1))
+        };
+        let entities: Vec<_> = self.rest().filter(names_entity).collect();
+        let (field, evidence) = match (self.named_key(), entities.as_slice()) {
+            (Some(field), _) | (None, &[field]) => (
+                field,
+                format!("{} names what the event is about.", field.name),
+            ),
+            (None, []) => (
+                self.id,
+                "No column names an entity, so the event id is used.".to_owned(),
+            ),
+            (None, several) => {
+                let names: Vec<_> = several.iter().map(|field| field.name.as_str()).collect();
+                (
+                    self.id,
+                    format!(
+                        "It could be {}, so the event id is used.",
+                        names.join(" or ")
+                    ),
+                )
+            }
+        };
+        let setting = Setting::new("outboxd.message.key", &field.name).explain(
+            "The record key: COLUMN, COLUMN->field of a JSON column, or none. Events with the same key stay in order.",
+        );
+        (setting.explain(evidence), field)
+    }
+
+    pub(super) fn header_column(&self) -> Option<&'t Field<'t>> {
+        let documents = self
+            .rest()
+            .filter(|field| matches!(field.kind, ColumnKind::Json | ColumnKind::Text))
+            .filter(|field| !field.has_trace_name());
+        let named = |list, is_assumed: bool| {
+            documents.clone().find(|field| {
+                field.words.has(list)
+                    && field
+                        .holds_objects()
+                        .unwrap_or(is_assumed || field.kind == ColumnKind::Json)
+            })
+        };
+        named(HEADERS, true)
+            .or_else(|| named("metadata meta", false))
+            .or_else(|| named(METADATA, false))
+    }
+
+    /// Returns the options for the trace context, each with the column that it names.
+    pub(super) fn trace_settings(&self) -> Vec<(Setting, &'t Field<'t>)> {
+        trace::settings(self.rest())
+    }
+
+    /// Returns the options, and the indexes of the columns that they use.
+    pub(super) fn settings(&self, database: &str) -> (Vec<Setting>, Vec<usize>) {
+        let (topic, route) = self.topic(database);
+        let (key, key_field) = self.key();
+        let mut used: Vec<_> = [self.id, key_field]
+            .into_iter()
+            .chain(self.payload)
+            .chain(route)
+            .collect();
+        let mut settings = vec![topic, key];
+        let payload = self.payload.map_or("the payload", |field| &field.name);
+        if self.payload.is_none() {
+            let columns = self.possible_payloads().into_iter();
+            let question = Setting::question(
+                "outboxd.message.value",
+                columns.map(|field| field.name.clone()).collect(),
+            );
+            settings.push(question.explain(
+                "The column that holds the payload. No name, type or value identifies it.",
+            ));
+        }
+        if let Some((value, headers)) = self
+            .table
+            .framework
+            .and_then(|framework| framework.envelope)
+        {
+            settings.extend([
+                Setting::new("outboxd.message.value", format!("{payload}->{value}"))
+                    .explain(format!("{payload} holds both the value and the headers.")),
+                Setting::new("outboxd.message.headers", format!("{payload}->{headers}")),
+            ]);
+        } else if let Some(field) = self.header_column() {
+            used.push(field);
+            settings.push(
+                Setting::new("outboxd.message.headers", &field.name)
+                    .explain("Each member of this JSON object is sent as a header."),
+            );
+        }
+        let (trace_settings, traced): (Vec<_>, Vec<_>) = self.trace_settings().into_iter().unzip();
+        settings.extend(trace_settings);
+        used.extend(&traced);
+        let router =
+            |name: &str, value: &str| Setting::new(&format!("transforms.outbox.{name}"), value);
+        settings.extend([
+            Setting::new("transforms", "outbox").explain(format!(
+                "{} is sent as the header id, by which consumers detect duplicates, and {payload} as the value.",
+                self.id.name
+            )),
+            router("type", "io.debezium.transforms.outbox.EventRouter"),
+            router("table.field.event.id", &self.id.name),
+            ]);
+        settings.extend(
+            self.payload
+                .map(|field| router("table.field.event.payload", &field.name)),
+        );
+        let event_type = self.event_type();
+        let header = |field: &'t Field<'t>| {
+            let words = &field.words;
+            let name = if event_type.is_some_and(|other| other.index == field.index) {
+                "eventType".to_owned()
+            } else if words.rank(TRACE_NAMES).is_some() {
+                let is_traced = traced.iter().any(|other| other.index == field.index);
+                (!is_traced).then(|| words.joined())?
+            } else {
+                words.rank(HEADER_NAMES).or(words.rank(TYPE_NAMES))?;
+                field.name.clone()
+            };
+            Some((field, format!("{}:header:{name}", field.name)))
+        };
+        let (placed, placements): (Vec<_>, Vec<_>) = self.rest().filter_map(header).unzip();
+        if !placements.is_empty() {
+            settings.push(
+                router("table.fields.additional.placement", &placements.join(","))
+                    .explain("Columns that are sent as headers, as COLUMN:header:NAME."),
+            );
+        }
+        (
+            settings,
+            used.iter()
+                .chain(&placed)
+                .map(|field| field.index)
+                .collect(),
+        )
+    }
+}

@@ -1,0 +1,435 @@
+//! Tests of the inference on tables that are described in one line.
+
+mod claims;
+mod workers;
+
+use super::dialect::Dialect;
+use super::setting::Setting;
+use super::{Disposal, Table};
+use crate::model::{ColumnType, TableName, TypeOid};
+use crate::source::table::survey::{ColumnKind, ServerClock, SurveyColumn, TableSurvey};
+
+/// 2026-01-01 12:00:00 UTC.
+const NOW: i64 = 1_767_268_800;
+
+/// Builds a survey of a table with an id, a payload and these columns.
+///
+/// A column is `NAME TYPE[?] [DEFAULT]`, where `?` allows NULL and a type can be a list of labels.
+/// Rows are separated by `;` and values by spaces. `-` is NULL, and `@HH` is that hour of today.
+fn survey(columns: &str, rows: &str) -> TableSurvey {
+    let column = |text: &str| {
+        let parts: Vec<&str> = text.split(' ').collect();
+        let kind = parts[1].trim_end_matches('?');
+        SurveyColumn {
+            name: parts[0].to_owned(),
+            kind: match kind {
+                "bool" => ColumnKind::Boolean,
+                "int" | "serial" => ColumnKind::Integer,
+                "tz" => ColumnKind::Instant,
+                "ts" => ColumnKind::LocalTime,
+                "json" => ColumnKind::Json,
+                "bytea" => ColumnKind::Binary,
+                "numeric" => ColumnKind::Integer,
+                "varbit" | "point" => ColumnKind::Other,
+                _ => ColumnKind::Text,
+            },
+            column_type: ColumnType::from_oid(
+                match kind {
+                    "bytea" => TypeOid::BYTEA,
+                    "numeric" => TypeOid::NUMERIC,
+                    "varbit" => TypeOid::VARBIT,
+                    "point" => TypeOid::POINT,
+                    _ => TypeOid::TEXT,
+                },
+                -1,
+            ),
+            is_nullable: parts[1].ends_with('?'),
+            is_auto_increment: kind == "serial",
+            is_computed: false,
+            default: parts.get(2).map(|default| (*default).to_owned()),
+            labels: kind
+                .split('|')
+                .filter(|_| kind.contains('|'))
+                .map(str::to_owned)
+                .collect(),
+            checks: Vec::new(),
+        }
+    };
+    let value = |text: &str| match text.strip_prefix('@') {
+        Some(hour) => Some(format!("2026-01-01 {hour}:00:00")),
+        None => Some(text.to_owned()).filter(|_| text != "-"),
+    };
+    let row = |(index, text): (usize, &str)| {
+        let values = text.split_whitespace().map(value);
+        [Some(index.to_string()), None]
+            .into_iter()
+            .chain(values)
+            .collect()
+    };
+    TableSurvey {
+        table: TableName {
+            schema: "public".to_owned(),
+            name: "outbox".to_owned(),
+        },
+        is_partitioned: false,
+        columns: format!("id serial, payload json, {columns}")
+            .split(", ")
+            .map(column)
+            .collect(),
+        unique_keys: vec![vec!["id".to_owned()]],
+        index_predicates: Vec::new(),
+        clock: ServerClock {
+            now: NOW,
+            zone: "UTC".to_owned(),
+            utc_offset: 0,
+            is_utc: true,
+        },
+        rows: rows.split_terminator(';').enumerate().map(row).collect(),
+    }
+}
+
+/// Returns an option's value, `?` if it is a question, or an empty string if it is not written.
+fn option(survey: &TableSurvey, dialect: Dialect, name: &str) -> String {
+    let table = Table::new(survey, dialect);
+    let mut settings = table.poll_settings(Disposal::Mark);
+    let message = table.message_mapping("db").unwrap();
+    settings.extend(message.settings.into_iter().chain(message.converters));
+    let is_named = |setting: &Setting| {
+        [
+            "",
+            "outboxd.poll.",
+            "outboxd.message.",
+            "outboxd.tracing.",
+            "transforms.outbox.table.",
+        ]
+        .iter()
+        .any(|prefix| setting.key == format!("{prefix}{name}"))
+    };
+    let setting = settings.into_iter().find(is_named);
+    setting.map_or(String::new(), |setting| {
+        setting.value.unwrap_or("?".to_owned())
+    })
+}
+
+/// Checks lines of the form `COLUMNS / ROWS / VALUE / VALUE ...`, with a value for each option.
+#[track_caller]
+pub(super) fn assert_options(names: &[&str], cases: &str) {
+    let mut failures = Vec::new();
+    for case in cases.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let parts: Vec<&str> = case.split('/').map(str::trim).collect();
+        let survey = survey(parts[0], parts[1]);
+        let values: Vec<String> = names
+            .iter()
+            .map(|name| option(&survey, Dialect::Postgres, name))
+            .collect();
+        if values != parts[2..] {
+            failures.push(format!("{case}\n    inferred: {}", values.join(" / ")));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+const STATE: &[&str] = &["pending", "on.delivered"];
+
+#[test]
+fn flags_and_times_are_recognised_in_any_form() {
+    assert_options(STATE, "
+        is_published bool false / / is_published = false / is_published = true
+        sent_to_kafka bool / / sent_to_kafka = false / sent_to_kafka = true
+        pending bool true / / pending = true / pending = false
+        unsent bool / / unsent = true / unsent = false
+        status bool false / / status = false / status = true
+        processed bool? / / (processed IS NULL OR processed = false) / processed = true
+        fl_enviado text 'N' / S; N / fl_enviado = 'N' / fl_enviado = 'S'
+        st_published text 'N' / / st_published = 'N' / st_published = 'Y'
+        sent_to_broker int 0, published_by int 1 / / sent_to_broker = 0 / sent_to_broker = 1
+        sent_at tz?, status_code int? / @10 200; - - / sent_at IS NULL / sent_at = now()
+        isdispatched int 0 / / isdispatched = 0 / isdispatched = 1
+        date_relayed tz? / / date_relayed IS NULL / date_relayed = now()
+        sent_at tz / -infinity / sent_at <= '19700103' / sent_at = now()
+        acked_at_msc int? / 1767268000000; - / acked_at_msc IS NULL / acked_at_msc = floor(extract(epoch FROM now()) * 1000)::bigint
+        sent_at int 0 / 1767268000; 0 / sent_at <= 0 / sent_at = floor(extract(epoch FROM now()))::bigint
+        publish_date tz? / @10; - / publish_date IS NULL / publish_date = now()
+        acked_at tz?, sent_at tz? / @10 @10; - - / sent_at IS NULL / sent_at = now()
+        sent_at tz?, success bool false / @10 t; - f / sent_at IS NULL AND success = false / sent_at = now(), success = true
+        sent bool, sent_at tz? / t -; f - / sent = false / sent = true
+        sent bool, sent_at tz? / t @10; t @10; f @10; f - / sent = false / sent = true, sent_at = now()
+        sent_at tz?, deleted_at tz?, is_dead bool / / sent_at IS NULL AND is_dead = false AND deleted_at IS NULL / sent_at = now()
+        sent_at tz?, failed_at tz? / / sent_at IS NULL AND failed_at IS NULL / sent_at = now()
+        sent_at tz?, failed_at tz? / @11 @10 / sent_at IS NULL / sent_at = now()
+        sent_at tz?, attempts int, max_attempts int / / sent_at IS NULL AND attempts < max_attempts / sent_at = now()
+    ");
+}
+
+#[test]
+fn doubtful_flags_and_times_are_questions() {
+    assert_options(
+        STATE,
+        "
+        sent_at tz? now() / / ? / sent_at = now()
+        processed bool true / t / ? / processed = true
+        processed bool? / -; f; t / ? / processed = true
+        sent bool, sent_at tz? / f @10; f @10; f - / ? / sent = true, sent_at = now()
+        sent_at tz?, attempts int / @10 0; - 5; - 0 / ? / sent_at = now()
+        sent_at int? / / sent_at IS NULL / ?
+        publish_at tz? / / ? / ?
+        verzonden bool / t; f / ? / ?
+        sent_at tz?, error text? / - timeout; - - / ? / sent_at = now()
+    ",
+    );
+}
+
+#[test]
+fn status_values_are_read_from_names_definitions_and_rows() {
+    assert_options(STATE, "
+        status text / SENT; sent; SENT; new; NEW / status IN ('NEW', 'new') / status = 'SENT'
+        state NotPublished|Published|PublishedFailed / / state = 'NotPublished' / state = 'Published'
+        status text 'READY' / DONE; RETRY; DEAD / status IN ('READY', 'RETRY') / status = 'DONE'
+        status text? / SENT; - / status IS NULL / status = 'SENT'
+        status text, done_at tz? / PUBLISHED -; COMPLETED @10 / status = 'PUBLISHED' / status = 'COMPLETED', done_at = now()
+        status text 'PUBLISHED' / PUBLISHED; COMPLETED / status = 'PUBLISHED' / status = 'COMPLETED'
+        status text 'P', sent_at tz? / E @10; P - / status = 'P' / status = 'E', sent_at = now()
+        status int, sent_at tz?, error text? / 1 @10 -; 2 @10 x; 0 - - / status = 0 / status = 1, sent_at = now()
+        mail_status text, mail_sent_at tz? / SENT @10; PENDING - / mail_status = 'PENDING' / mail_status = 'SENT', mail_sent_at = now()
+        status int 1 / 2; 2; 1 / status = 1 / status = 2
+        saga_status text, outbox_status text / STARTED COMPLETED; FAILED STARTED / outbox_status = 'STARTED' / outbox_status = 'COMPLETED'
+        status text, retries int / sent 0; failed 2; dead 5; new 0 / status IN ('new', 'failed') / status = 'sent'
+        status text, retries int / sent 0; failed 5; new 0 / status = 'new' / status = 'sent'
+        status text, sent bool / PAID t; PAID f; CREATED t; CREATED f / sent = false / sent = true
+    ");
+}
+
+#[test]
+fn missing_or_conflicting_status_values_are_questions() {
+    assert_options(
+        STATE,
+        "
+        status text / / ? / ?
+        status text? / - / ? / ?
+        status text / SENT / ? / status = 'SENT'
+        status text / NEW; FAILED / status = 'NEW' / ?
+        status text / PUBLISHED; COMPLETED / ? / ?
+        status text, done_at tz? / PUBLISHED - / ? / ?
+        status text / NEW; QUEUED; SENT / ? / status = 'SENT'
+        status text / NEW; LATER; SENT / ? / status = 'SENT'
+        status NEW|SENT|FAILED|DEAD / / ? / status = 'SENT'
+        status text, retries int / sent 0; failed 1; failed 5; new 0 / ? / status = 'sent'
+        status text, retry_at tz? / sent -; failed @20; new - / ? / status = 'sent'
+        status text, sent_at tz? / NEW @10; NEW - / ? / ?
+        status int / 0; 1; 2 / ? / ?
+        hook_status text / DONE; NEW / ? / hook_status = 'DONE'
+        status int, sent_at tz? / 1 @10; 2 - / ? / status = 1, sent_at = now()
+    ",
+    );
+}
+
+#[test]
+fn partial_index_reveals_retries_and_pending_codes() {
+    for (columns, rows, index, expected) in [
+        (
+            "status NEW|SENT|FAILED|DEAD",
+            "",
+            "(status = ANY (ARRAY['NEW'::s, 'FAILED'::s]))",
+            "status IN ('NEW', 'FAILED')",
+        ),
+        (
+            "status NEW|SENT|FAILED",
+            "",
+            "(status = 'FAILED'::s)",
+            "status = 'NEW'",
+        ),
+        (
+            "status int, sent_at tz?",
+            "3 @10",
+            "(status = 1)",
+            "status = 1",
+        ),
+        ("sent bool?", "", "(NOT sent)", "sent = false"),
+    ] {
+        let mut survey = survey(columns, rows);
+        survey.index_predicates.push(index.to_owned());
+        assert_eq!(
+            option(&survey, Dialect::Postgres, "pending"),
+            expected,
+            "{index}"
+        );
+    }
+}
+
+#[test]
+fn due_times_and_leases_delay_rows() {
+    assert_options(&["due"], "
+        sent bool, process_after tz / / process_after <= now()
+        sent bool, send_at tz? / f @20 / (send_at IS NULL OR send_at <= now())
+        sent bool, lease_expires_at tz, locked_by text? / / lease_expires_at <= now()
+        sent bool, claimed_at tz? / / (claimed_at IS NULL OR claimed_at <= now() - interval '5 minutes')
+        sent bool, last_retry_at tz?, expires_at tz?, updated_at tz / /
+        sent bool, retry_at int? / / ?
+    ");
+}
+
+#[test]
+fn zone_of_local_times_follows_the_evidence() {
+    let (utc, local) = (
+        "due_at <= now() AT TIME ZONE 'UTC'",
+        "due_at <= now() AT TIME ZONE 'Europe/Kyiv'",
+    );
+    for (created, rows, expected) in [
+        ("created_utc ts", "", utc),
+        ("created ts now()", "", local),
+        ("created ts now()", "f @12 @12", utc),
+        ("created ts", "f @13 @13", local),
+        ("created ts", "f @03 @03", "?"),
+        ("created ts now()", "f @20 @20", "?"),
+        (
+            "created ts timezone('Asia/Tokyo',now())",
+            "",
+            "due_at <= now() AT TIME ZONE 'Asia/Tokyo'",
+        ),
+        ("created ts now(), seen_utc ts", "", "?"),
+    ] {
+        let mut survey = survey(&format!("sent bool, due_at ts, {created}"), rows);
+        survey.clock = ServerClock {
+            now: NOW,
+            zone: "Europe/Kyiv".to_owned(),
+            utc_offset: 7200,
+            is_utc: false,
+        };
+        assert_eq!(
+            option(&survey, Dialect::Postgres, "due"),
+            expected,
+            "{created} {rows}"
+        );
+        // The zone is written down unless it is open, or a definition names it.
+        let setting = match expected {
+            _ if created.contains("utc") => "",
+            _ if expected == utc => "UTC",
+            _ if expected == local => "database",
+            _ => "",
+        };
+        assert_eq!(
+            option(&survey, Dialect::Postgres, "time.zone"),
+            setting,
+            "{created} {rows}"
+        );
+    }
+}
+
+#[test]
+fn rows_are_given_up_only_with_an_error_column() {
+    assert_options(&["on.failure", "on.dead", "dead", "on.retry"], "
+        sent bool, tries int? / / tries = COALESCE(tries, 0) + 1 / / /
+        sent bool, tries int, max_tries int / / / / /
+        sent bool, error text / / error = :error / error = :error / sent = false AND error LIKE 'outboxd gave up:%' / error = ''
+        status NEW|SENT|FAILED, tries int, error text? / / tries = tries + 1, error = :error / status = 'FAILED', error = :error / status = 'FAILED' AND error LIKE 'outboxd gave up:%' / status = 'NEW', tries = 0, error = NULL
+    ");
+}
+
+#[test]
+fn key_is_a_column_that_names_an_entity() {
+    assert_options(
+        &["key"],
+        "
+        order_id int, correlation_id text, tenant_id int / 1 a 1; 2 b 2; 3 c 3 / order_id
+        shop_id int / 1; 1; 1 / id
+        order_id int? / -; -; - / id
+        order_id int, customer_id int / / id
+        idempotency_key text, InboxMessageId text, routing_key text / / id
+        order_id int, partitionkey text? / / partitionkey
+    ",
+    );
+}
+
+#[test]
+fn converters_send_the_content_of_every_type() {
+    assert_options(
+        &["key.converter", "decimal.handling.mode"],
+        "
+        key text, amount numeric / / org.apache.kafka.connect.storage.StringConverter /
+        key bytea / / org.apache.kafka.connect.converters.ByteArrayConverter /
+        event_id bytea / / org.apache.kafka.connect.converters.ByteArrayConverter /
+        partition_key varbit / / org.apache.kafka.connect.converters.ByteArrayConverter /
+        aggregate_id numeric / / org.apache.kafka.connect.storage.StringConverter / string
+        key text, tenant_id numeric / / org.apache.kafka.connect.storage.StringConverter / string
+        key point / / ? /
+    ",
+    );
+}
+
+#[test]
+fn value_converter_fits_every_possible_payload() {
+    let mut survey = survey("art text, inhalt bytea, anhang bytea", "");
+    survey.columns[1].name = "headers".to_owned();
+    let options = ["value", "value.converter"].map(|name| option(&survey, Dialect::Postgres, name));
+    assert_eq!(options, ["?", "io.debezium.converters.BinaryDataConverter"]);
+}
+
+#[test]
+fn topic_and_headers_follow_names_and_values() {
+    assert_options(&["topic", "headers", "fields.additional.placement"], "
+        kafka_topic text, headers text / orders {} / {kafka_topic} / headers /
+        destination text, headers text / a:b a=b / ? / /
+        topic text? / a; - / ? / /
+        aggregate_type text, TraceParent text? / / db.{aggregate_type}.events / /
+        aggregate_type text, event_type text / App\\Order x / db.events / / event_type:header:eventType
+    ");
+}
+
+#[test]
+fn repeated_or_missing_ids_are_not_the_event_id() {
+    assert_options(
+        &["field.event.id"],
+        "
+        event_id text / a; b / event_id
+        event_id text / a; a / id
+        message_id text? / a; - / id
+    ",
+    );
+}
+
+#[test]
+fn unsent_columns_and_partial_ids_are_reported() {
+    let mut survey = survey("version int, reason text, sent bool", "");
+    survey.unique_keys[0].push("version".to_owned());
+    let notes = Table::new(&survey, Dialect::Postgres)
+        .message_mapping("db")
+        .unwrap()
+        .notes;
+    assert!(
+        notes[0].contains("(id) is not unique") && notes[1].starts_with("Not sent: reason."),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn unnamed_payload_is_found_by_its_values_or_asked_for() {
+    for (rows, expected) in [("a {}", ["inhalt", ""]), ("a b", ["", "?"])] {
+        let mut survey = survey("art text, inhalt text", rows);
+        survey.columns[1].name = "headers".to_owned();
+        let options =
+            ["field.event.payload", "value"].map(|name| option(&survey, Dialect::Postgres, name));
+        assert_eq!(options, expected);
+    }
+}
+
+#[test]
+fn sql_server_gets_its_own_dialect() {
+    let survey = survey(
+        "Status text ('New'), IsSent bool ((0)), SentOnUtc ts?, LockedAt tz?",
+        "Envoyé t @10 -; New f - -",
+    );
+    let options =
+        ["pending", "on.delivered", "due"].map(|name| option(&survey, Dialect::SqlServer, name));
+    assert_eq!(
+        options,
+        [
+            "([Status] = 'New' OR NOT ([Status] = N'Envoyé') AND [LockedAt] IS NOT NULL) AND [IsSent] = 0",
+            "[Status] = N'Envoyé', [IsSent] = 1, [SentOnUtc] = SYSUTCDATETIME()",
+            "([LockedAt] IS NULL OR [LockedAt] <= DATEADD(minute, -5, SYSDATETIMEOFFSET()))",
+        ]
+    );
+    assert_eq!(
+        Dialect::SqlServer.literal("a'$b"),
+        "'a''' + NCHAR(36) + N'b'"
+    );
+}
