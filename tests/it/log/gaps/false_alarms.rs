@@ -6,8 +6,21 @@ use crate::support::eventually;
 use crate::support::missing_events::{
     delivered_keys, reports_gap, reports_loss, wait_for_open_gap, wait_until_gaps_close,
 };
+use crate::support::outboxd::Outboxd;
 use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::services::Services;
+
+/// Returns a paused process that has yet to audit a gap whose events have been sent.
+async fn pause_with_repaired_gap(fixture: &Fixture) -> Outboxd {
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    pause(&mut outboxd).await;
+    fixture.run_unpublished(&insert("lost", 4)).await;
+    fixture
+        .setup
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(0, &["missing        4\n"]);
+    outboxd
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unrelated_table_opens_no_gap_despite_backlog_and_updates() {
@@ -68,13 +81,7 @@ async fn audit_waits_for_unavailable_brokers() {
     let mut fixture = Fixture::new().await;
     let proxy = Proxy::with_target(fixture.kafka(), Framing::Kafka).await;
     fixture.setup.use_kafka_proxy(&proxy);
-    let mut outboxd = fixture.start_with_checkpoint().await;
-    pause(&mut outboxd).await;
-    fixture.run_unpublished(&insert("lost", 4)).await;
-    fixture
-        .setup
-        .run_command("audit", &["--all", "--send"])
-        .assert_exit(0, &["missing        4\n"]);
+    let mut outboxd = pause_with_repaired_gap(&fixture).await;
 
     proxy.set_fault(Fault::Cut);
     outboxd.send_control("resume").await;
@@ -101,13 +108,7 @@ async fn audit_that_a_migration_interrupts_is_repeated() {
     let fixture = Fixture::new().await;
     let database = &fixture.database;
     database.execute("ALTER TABLE outbox ADD extra text").await;
-    let mut outboxd = fixture.start_with_checkpoint().await;
-    pause(&mut outboxd).await;
-    fixture.run_unpublished(&insert("lost", 4)).await;
-    fixture
-        .setup
-        .run_command("audit", &["--all", "--send"])
-        .assert_exit(0, &["missing        4\n"]);
+    let outboxd = pause_with_repaired_gap(&fixture).await;
 
     let migration = database.open_session().await;
     execute(&migration, "BEGIN; ALTER TABLE outbox DROP extra").await;
