@@ -748,6 +748,17 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdGapUnresolved",alertstate="firing",severity="warn",connector="claims",state="checking"}'
             value: 1
+  - name: "OutboxdGapUnresolved fires: an unverified period warns and does not page"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_open_gaps{connector="claims",state="unverified"}'
+        values: '0x5 1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"OutboxdGap.*",alertstate="firing"}
+        eval_time: 22m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdGapUnresolved",alertstate="firing",severity="warn",connector="claims",state="unverified"}'
+            value: 1
   - name: "OutboxdGapUnresolved does not fire: audited within 15 minutes"
     interval: 1m
     input_series:

@@ -83,7 +83,11 @@ async fn list(config: &Config) -> Result<Exit, RelayError> {
         let (time, reason) = (time.unwrap_or_default(), escape_line(reason));
         print_line(&format_args!("Gap {id} was closed at {time}: {reason}"));
     }
-    for gap in gaps.views(config) {
+    for gap in gaps
+        .views(config)
+        .into_iter()
+        .chain(gaps.unverified_view(config))
+    {
         print_line(&gap.description);
     }
     if !gaps.is_stored {

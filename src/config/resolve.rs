@@ -9,6 +9,7 @@ mod cosmos_client;
 mod documents;
 mod eventhubs;
 mod exactly_once;
+mod gaps;
 mod heartbeat;
 mod kafka;
 mod lists;

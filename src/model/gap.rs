@@ -1,4 +1,26 @@
-//! A gap in the stream, as shown to operators.
+//! A gap in the stream as shown to operators, and the settings for auditing it.
+
+/// The settings of the audits that `run` starts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GapAuditOptions {
+    /// The amount that an audit reads from the tables, and again from the topics. 0 disables it.
+    pub(crate) max_bytes: u64,
+    /// A hash of the settings that decide whether a row is sent, and to which topic.
+    pub(crate) routing: u32,
+}
+
+impl GapAuditOptions {
+    pub(crate) const MAX_BYTES: &str = "outboxd.gaps.audit.max.bytes";
+}
+
+impl Default for GapAuditOptions {
+    fn default() -> Self {
+        Self {
+            max_bytes: 2 << 30,
+            routing: 0,
+        }
+    }
+}
 
 /// A period in which events may have been written without reaching the stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,16 +41,24 @@ pub(crate) enum GapState {
     Missing,
     /// No event is known to be missing, but delivery cannot be proven.
     Unknown,
+    /// No bypass was observed, but the period was not audited in full. This is only a warning.
+    Unverified,
 }
 
 impl GapState {
-    pub(crate) const ALL: [Self; 3] = [Self::Checking, Self::Missing, Self::Unknown];
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Checking,
+        Self::Missing,
+        Self::Unknown,
+        Self::Unverified,
+    ];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Checking => "checking",
             Self::Missing => "missing",
             Self::Unknown => "unknown",
+            Self::Unverified => "unverified",
         }
     }
 }

@@ -57,7 +57,7 @@ pub(crate) use document::{
 pub(crate) use error_chain::ErrorChain;
 pub use finding::{Finding, Fix, Severity};
 pub(crate) use finding::{advice, sql};
-pub(crate) use gap::{GapState, GapView};
+pub(crate) use gap::{GapAuditOptions, GapState, GapView};
 pub(crate) use identity::{ConnectorIdentity, short_digest};
 pub use java_pattern::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError,

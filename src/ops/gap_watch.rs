@@ -18,8 +18,13 @@ pub(super) struct GapWatch {
 impl GapWatch {
     /// Returns the most serious state among the open gaps.
     pub(super) fn worst_state(&self) -> Option<GapState> {
-        [GapState::Missing, GapState::Unknown, GapState::Checking]
-            .into_iter()
-            .find(|state| self.gaps.iter().any(|gap| gap.state == *state))
+        [
+            GapState::Missing,
+            GapState::Unknown,
+            GapState::Checking,
+            GapState::Unverified,
+        ]
+        .into_iter()
+        .find(|state| self.gaps.iter().any(|gap| gap.state == *state))
     }
 }

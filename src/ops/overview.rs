@@ -13,7 +13,7 @@ use super::slot_watch::SlotObservation;
 use super::status_summary::StatusSummary;
 use super::trend::Point;
 use super::{ConnectorStatus, Runbook};
-use crate::model::{CaptureView, ClientStatistics, GapView};
+use crate::model::{CaptureView, ClientStatistics, GapState, GapView};
 
 /// Maximum number of topics listed in an overview.
 const MAX_TOPICS: usize = 20;
@@ -64,7 +64,7 @@ pub(super) struct Overview {
     /// Null until the slot has been queried, or if it does not exist.
     slot: Option<SlotOverview>,
     slot_missing: bool,
-    /// The open gaps in the stream.
+    /// The open gaps in the stream. An unverified period is only a note.
     gaps: Vec<GapOverview>,
     /// Whether gaps survive a restart; null until they have been read, and for other sources.
     gaps_stored: Option<bool>,
@@ -220,7 +220,12 @@ impl ConnectorStatus {
             slot_name: info.slot.clone(),
             slot,
             slot_missing,
-            gaps: watch.gaps.into_iter().map(GapOverview::from).collect(),
+            gaps: watch
+                .gaps
+                .into_iter()
+                .filter(|gap| gap.state != GapState::Unverified)
+                .map(GapOverview::from)
+                .collect(),
             gaps_stored: watch.is_stored,
             tables: self
                 .tables()

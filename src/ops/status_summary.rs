@@ -146,8 +146,11 @@ fn select_gap_label(input: &StatusInput<'_>) -> Option<(&'static str, StatusSeve
         Some(GapState::Missing) => Some(("events missing", StatusSeverity::Bad)),
         Some(GapState::Unknown) => Some(("events may be missing", StatusSeverity::Bad)),
         Some(GapState::Checking) => Some(("checking a gap", StatusSeverity::Wait)),
-        None => (is_streaming && input.gaps.check_failure.is_some())
-            .then_some(("unchecked", StatusSeverity::Wait)),
+        _ if is_streaming && input.gaps.check_failure.is_some() => {
+            Some(("unchecked", StatusSeverity::Wait))
+        }
+        Some(GapState::Unverified) => Some(("unverified period", StatusSeverity::Wait)),
+        None => None,
     }
 }
 

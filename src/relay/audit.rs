@@ -5,12 +5,14 @@
 //! - `proof` defines when a record proves a row, and `ledger` applies that to many rows.
 //! - `rows` reads the tables, `search` the topics, and `pending` what is still to be delivered.
 //! - `verdict` and `compaction` judge the rows that have no record.
+//! - `limits` bounds the audits that run beside delivery.
 //! - `find` and `trace` locate individual events, and `latest` the most recent ones.
 
 mod compaction;
 mod find;
 mod latest;
 mod ledger;
+mod limits;
 mod pending;
 pub(super) mod proof;
 mod rows;
@@ -23,6 +25,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use find::{Absence, Whereabouts, WrittenRow};
+pub(super) use limits::{Limits, Omission};
 pub(super) use rows::id_column;
 pub(crate) use trace::AvroValues;
 pub use trace::Place;
@@ -68,6 +71,10 @@ pub struct Audit {
     read_failure: Option<String>,
     /// The number of selected rows, not counting unmarked rows of polled tables.
     pub(super) row_count: u64,
+    /// The limit that has left the delivery of some rows unknown, if any.
+    pub(super) omission: Option<Omission>,
+    /// The size of the records that were read, if the audit has limits.
+    pub(super) topic_bytes: u64,
     rows: Replay,
     /// The verdict on each row that has no record and is not pending.
     verdicts: HashMap<Digest, Verdict>,
@@ -182,6 +189,8 @@ impl Audit {
             doubts: BTreeMap::new(),
             read_failure: search.read_failure.clone(),
             row_count: search.survey.rows,
+            omission: search.omission,
+            topic_bytes: 0,
             rows,
             verdicts: HashMap::new(),
             dead,
@@ -190,6 +199,7 @@ impl Audit {
         audit
             .judge(config, &search, assumptions, on_missing)
             .await?;
+        audit.topic_bytes = search.reader.as_ref().map_or(0, TopicReader::bytes_read);
         Ok(audit)
     }
 
@@ -220,7 +230,9 @@ impl Audit {
         };
         if let Some(reader) = &search.reader {
             let find = compaction::find_superseded(config, &mut self.rows, absent, reader, &judge);
-            superseded = Box::pin(find).await?;
+            let omission;
+            (superseded, omission) = Box::pin(find).await?;
+            self.omission = self.omission.or(omission);
             judge.superseded = &superseded;
         }
         let counts = &mut self.counts;
@@ -389,9 +401,10 @@ fn kafka_options(config: &Common) -> Result<&crate::sink::KafkaOptions, RelayErr
     Err(SourceError::Unusable(message).into())
 }
 
-async fn open_topics(config: &Common) -> Result<TopicReader, RelayError> {
+async fn open_topics(config: &Common, limits: Option<Limits>) -> Result<TopicReader, RelayError> {
     let timeout = READ_TIMEOUT + config.open_transaction_time();
-    let reader = TopicReader::open(kafka_options(config)?, timeout);
+    let reader =
+        TopicReader::open_with(kafka_options(config)?, timeout, limits.map(|it| it.topics));
     reader.await.map_err(read_error)
 }
 

@@ -16,6 +16,8 @@ pub(super) enum CrashPoint {
     AfterAcknowledgement,
     /// A position is about to be reported to the server.
     BeforeConfirmation,
+    /// An automatic audit has started.
+    DuringAudit,
     /// Earlier producers have been fenced, and the position has not been read.
     AfterFence,
     /// The records of a Kafka transaction have been enqueued, but not its position.
@@ -47,6 +49,7 @@ mod points {
             CrashPoint::AfterEnqueue => "after-enqueue",
             CrashPoint::AfterAcknowledgement => "after-acknowledgement",
             CrashPoint::BeforeConfirmation => "before-confirmation",
+            CrashPoint::DuringAudit => "during-audit",
             CrashPoint::AfterFence => "after-fence",
             CrashPoint::BeforePosition => "before-position",
             CrashPoint::BeforeCommit => "before-commit",

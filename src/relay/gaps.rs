@@ -3,12 +3,16 @@
 //! A gap closes only if an audit proves every event in it, or if an operator dismisses it.
 //!
 //! - `audit` audits one gap, and `retention` decides whether its rows can all still be there.
-//! - `resolver` audits the open gaps in the background.
+//! - `resolver` audits the open gaps in the background. `schedule` decides when, `sample` which
+//!   rows fit the limits, and `outcome` what follows.
 //! - This file has the operations for `outboxd gaps`, `audit`, `status` and `check`.
 
 mod audit;
+mod outcome;
 mod resolver;
 mod retention;
+mod sample;
+mod schedule;
 
 use std::time::UNIX_EPOCH;
 
@@ -24,6 +28,8 @@ use crate::source::postgres::{Database, SourceError, StreamFacts, publication_ow
 /// The gaps that are stored for a connector.
 pub(crate) struct GapList {
     pub(crate) open: Vec<Gap>,
+    /// The period without an observed bypass that was left to a manual audit.
+    pub(crate) unverified: Option<Gap>,
     /// The latest gaps that an operator closed: the id, the Unix time and the reason.
     pub(crate) dismissed: Vec<(u64, u64, String)>,
     /// Whether the role can store gaps. If not, a running process may know of others.
@@ -51,6 +57,7 @@ impl GapList {
         let dismissed = gaps.dismissed.into_iter();
         Self {
             open: gaps.open,
+            unverified: gaps.unverified.filter(|it| !it.has_expired()),
             dismissed: dismissed.map(|it| (it.id, it.time, it.reason)).collect(),
             is_stored: may_alter != Some(false),
         }
@@ -60,12 +67,20 @@ impl GapList {
         self.open.iter().map(|gap| gap.view(config, true)).collect()
     }
 
+    pub(crate) fn unverified_view(&self, config: &Config) -> Option<GapView> {
+        Some(self.unverified.as_ref()?.view(config, true))
+    }
+
     /// Returns the findings for `outboxd check`.
     pub(crate) fn findings(&self, config: &Config) -> Vec<Finding> {
         let open = self.views(config).into_iter().map(|gap| {
             let next_step =
                 "delivery continues, and the gap stays open until it is proven or closed";
             Finding::warning(gap.description, advice(next_step)).with_runbook("gap")
+        });
+        let unverified = self.unverified_view(config).map(|period| {
+            let next_step = "delivery continues, and this warning expires after a day";
+            Finding::warning(period.description, advice(next_step)).with_runbook("gap")
         });
         let source = &config.source;
         let unstored = (!self.is_stored).then(|| {
@@ -76,7 +91,7 @@ impl GapList {
             );
             Finding::warning(message, sql(publication_ownership_sql(source)))
         });
-        open.chain(unstored).collect()
+        open.chain(unverified).chain(unstored).collect()
     }
 }
 
@@ -85,7 +100,8 @@ pub(crate) async fn find_gap(config: &Config, argument: &str) -> Result<(Gap, bo
     if let Some(gap) = decode(argument) {
         return Ok((gap, false));
     }
-    let mut gaps = GapList::read(config).await?.open.into_iter();
+    let list = GapList::read(config).await?;
+    let mut gaps = list.open.into_iter().chain(list.unverified);
     let gap = gaps.find(|gap| gap.id.to_string() == argument);
     Ok((gap.ok_or_else(|| not_open(argument))?, true))
 }
@@ -97,9 +113,11 @@ pub(crate) async fn close_gap(config: &Config, gap: &Gap) -> Result<bool, RelayE
     let close = |stored: &mut Stored| {
         let is_other = |open: &Gap| open.id != gap.id || open.until_xid != gap.until_xid;
         stored.gaps.open.retain(is_other);
+        stored.gaps.unverified.take_if(|period| !is_other(period));
     };
     let stored = Stored::update(&database, &config.source, close).await?;
-    Ok(stored.gaps.open.iter().all(|open| open.id != gap.id))
+    let mut remaining = stored.gaps.open.iter().chain(&stored.gaps.unverified);
+    Ok(remaining.all(|open| open.id != gap.id))
 }
 
 /// Closes a gap without proof, and records the reason.

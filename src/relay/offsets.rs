@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::config::{Common, OffsetStore};
 use crate::model::Lsn;
-use crate::sink::{self, SinkOptions};
+use crate::sink::{self, ReadLimits, SinkOptions};
 
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,13 +61,14 @@ pub(super) async fn find<O>(
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,
 ) -> OffsetLookup<O> {
-    find_except(config, |_| false, matches_source, parse).await
+    find_except(config, None, |_| false, matches_source, parse).await
 }
 
 /// Like [`find`], but returns the latest offset in a topic that is not `is_ignored`. Compaction may
 /// have removed it.
 pub(super) async fn find_except<O>(
     config: &Common,
+    limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,
@@ -77,7 +78,7 @@ pub(super) async fn find_except<O>(
             Err(format!("reading offsets from {store} is not supported"))
         }
         OffsetStore::File(path) => read_file(path),
-        OffsetStore::Topic(topic) => read_topic(config, topic, is_ignored).await,
+        OffsetStore::Topic(topic) => read_topic(config, topic, limits, is_ignored).await,
     };
     let offsets = match offsets {
         Ok(offsets) => offsets,
@@ -100,13 +101,14 @@ type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
 async fn read_topic(
     config: &Common,
     topic: &str,
+    limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
 ) -> Result<StoredOffsets, String> {
     let SinkOptions::Kafka(kafka) = &config.sink else {
         return Err("reading offsets from a topic requires a Kafka sink".to_owned());
     };
     let timeout = READ_TIMEOUT + config.open_transaction_time();
-    match sink::last_values_except(kafka, topic, timeout, is_ignored).await {
+    match sink::last_values_except(kafka, topic, timeout, limits, is_ignored).await {
         Ok(Some(values)) => Ok(values),
         Ok(None) => Err(format!(
             "topic {topic} does not exist; use --worker to specify the worker file that sets offset.storage.topic"

@@ -21,7 +21,9 @@ pub use kafka::{
     TopicCreation, TopicExtent, TopicGroup, TopicSettings, client_library_version,
     inspect as inspect_kafka, last_values, partition_of, read_topic, validate_setting,
 };
-pub(crate) use kafka::{Compaction, Offsets, Span, TopicReader, TopicState, last_values_except};
+pub(crate) use kafka::{
+    Compaction, Offsets, ReadLimits, Span, TopicReader, TopicState, last_values_except,
+};
 pub(crate) use kafka::{
     KafkaTransactions, PositionTopic, StoredValue, TransactionSetupError, probe_transactions,
 };

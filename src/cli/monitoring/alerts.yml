@@ -118,7 +118,7 @@ groups:
             outboxd audit FILE --gap ID --send.
 
       - alert: OutboxdGapUnresolved
-        expr: outboxd_open_gaps{state="checking"} > 0
+        expr: outboxd_open_gaps{state=~"checking|unverified"} > 0
         for: 15m
         labels: {severity: warn<<labels>>}
         annotations:
@@ -126,10 +126,11 @@ groups:
           summary: A gap of connector {{ $labels.connector }} has not been audited yet.
           meaning: >-
             Events may be missing. The audit waits for every transaction that could have written in
-            the gap, and needs the database and the broker.
+            the gap, and needs the database and the broker. In the state unverified, no bypass was
+            observed, but the audit after a kill was partial or disabled; that expires after a day.
           action: >-
-            Run outboxd gaps list FILE, and look for an old transaction in pg_stat_activity and
-            pg_prepared_xacts.
+            Run outboxd gaps list FILE and the audit that it prints. If the state is checking, look
+            for an old transaction in pg_stat_activity and pg_prepared_xacts.
 
       - alert: OutboxdCheckFailing
         expr: outboxd_check_failing == 1 and outboxd_streaming == 1

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::{Summary, UpgradeCheck};
 use crate::cli::{Exit, print_error};
 use crate::config::Config;
-use crate::model::{format_size, quantity};
+use crate::model::{GapView, format_size, quantity};
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
 use crate::relay::{GapList, check_standby_lag, inspect_server};
 use crate::source::postgres::{
@@ -88,6 +88,8 @@ struct SlotStatus {
     problems: Vec<String>,
     /// The open gaps that are stored.
     gaps: Vec<GapStatus>,
+    /// The period that was left to a manual audit, if any. It does not affect the exit code.
+    unverified: Option<GapStatus>,
     /// Whether the role can store gaps.
     gaps_stored: bool,
 }
@@ -98,6 +100,17 @@ struct GapStatus {
     state: &'static str,
     missing: u64,
     description: String,
+}
+
+impl From<GapView> for GapStatus {
+    fn from(gap: GapView) -> Self {
+        Self {
+            id: gap.id,
+            state: gap.state.name(),
+            missing: gap.missing,
+            description: gap.description,
+        }
+    }
 }
 
 impl SlotStatus {
@@ -115,12 +128,7 @@ impl SlotStatus {
         };
         let problems = collect_problems(facts, config);
         let gap_list = GapList::from_facts(config, &facts.stream);
-        let gaps = gap_list.views(config).into_iter().map(|gap| GapStatus {
-            id: gap.id,
-            state: gap.state.name(),
-            missing: gap.missing,
-            description: gap.description,
-        });
+        let gaps = gap_list.views(config).into_iter().map(GapStatus::from);
         let gaps: Vec<GapStatus> = gaps.collect();
         let ServerFacts { version, .. } = facts.server;
         Self {
@@ -156,6 +164,7 @@ impl SlotStatus {
             server_version: version,
             problems,
             gaps,
+            unverified: gap_list.unverified_view(config).map(GapStatus::from),
             gaps_stored: gap_list.is_stored,
         }
     }
@@ -199,7 +208,8 @@ impl SlotStatus {
                 "open gaps       unknown: gaps are not stored (see outboxd check)".to_owned()
             }
         });
-        lines.extend(self.gaps.iter().map(|gap| format!("\n{}", gap.description)));
+        let gaps = self.gaps.iter().chain(&self.unverified);
+        lines.extend(gaps.map(|gap| format!("\n{}", gap.description)));
         lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
         lines.join("\n")
     }

@@ -21,6 +21,7 @@ pub(super) fn options(
                 .is_applicable(key)
                 .then(|| predicate(reader, key, database))
                 .flatten(),
+            gap_audit: super::gaps::audit_options(reader),
             ..MappingOptions::default()
         };
     };

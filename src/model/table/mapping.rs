@@ -1,6 +1,8 @@
 //! The configured mapping of polled tables.
 
-use crate::model::{Assignment, DocumentOptions, Predicate, TableName, ZoneSetting};
+use crate::model::{
+    Assignment, DocumentOptions, GapAuditOptions, Predicate, TableName, ZoneSetting,
+};
 
 /// The options that describe a table's rows. What is not set is detected.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +24,8 @@ pub(crate) struct MappingOptions {
     /// The rows that the initial snapshot sends, if the table is read from the WAL instead
     /// (`outboxd.snapshot.filter`).
     pub(crate) snapshot_filter: Option<Predicate>,
+    /// The settings for auditing the rows of a gap in the WAL.
+    pub(crate) gap_audit: GapAuditOptions,
     /// The mapping of a Cosmos DB container, which takes the place of the other fields.
     pub(crate) documents: DocumentOptions,
 }

@@ -7,6 +7,7 @@ use std::ops::ControlFlow::Continue;
 use std::time::SystemTime;
 
 use super::ledger::NearMatch;
+use super::limits::{Limits, Omission};
 use super::proof::{Digest, Evidence, hash};
 use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
 use super::verdict::Judge;
@@ -37,26 +38,37 @@ struct LatestRecord {
     timestamp: Option<i64>,
 }
 
-/// Returns the absent rows that are not known to be newer than the latest record of their key.
+/// Returns the absent rows that are not known to be newer than the latest record of their key,
+/// and the limit that kept some of them from being compared.
 pub(super) async fn find_superseded(
     config: &AnyConfig,
     rows: &mut Replay,
     absent: &HashMap<Digest, NearMatch>,
     reader: &TopicReader,
     judge: &Judge<'_>,
-) -> Result<HashSet<Digest>, RelayError> {
+) -> Result<(HashSet<Digest>, Option<Omission>), RelayError> {
     let mut topics = judge.topics.into_iter().flatten();
     if topics.all(|(_, topic)| topic.is_compacted == Some(false)) {
-        return Ok(HashSet::new());
+        return Ok((HashSet::new(), None));
     }
     let (mut candidates, mut topics) = (Vec::new(), BTreeSet::new());
+    let max_candidates = judge
+        .assumptions
+        .limits
+        .map_or(usize::MAX, Limits::compacted_rows);
+    let mut superseded = HashSet::new();
     for_all_rows(config, rows, |row| {
         if let Output::Record(record) = &row.output
             && record.key.is_some()
             && absent.contains_key(&row.digest)
+            && !judge.may_be_older(&row)
             && let Some(topic) = judge.topics.and_then(|topics| topics.get(record.topic))
             && topic.is_compacted != Some(false)
         {
+            if candidates.len() == max_candidates {
+                superseded.insert(row.digest);
+                return;
+            }
             topics.insert(record.topic.to_owned());
             candidates.push(Candidate {
                 digest: row.digest,
@@ -68,8 +80,22 @@ pub(super) async fn find_superseded(
         }
     })
     .await?;
-    let whole_topic = |topic| (topic, Span::Time(TimeWindow::default()));
-    let spans = topics.into_iter().map(whole_topic).collect();
+    let omission = (!superseded.is_empty()).then_some(Omission::Memory);
+    let tombstones_since = unix_millis(SystemTime::now()) - TOMBSTONE_RETENTION_MS;
+    // Earlier records matter only for a row whose tombstone can have expired.
+    let earliest = candidates
+        .iter()
+        .map(|row| row.earliest_time)
+        .min()
+        .flatten();
+    let span = Span::Time(TimeWindow {
+        since: earliest.filter(|time| *time >= tombstones_since),
+        ..TimeWindow::default()
+    });
+    let spans = topics
+        .into_iter()
+        .map(|topic| (topic, span.clone()))
+        .collect();
     let latest: HashMap<_, _> = candidates.iter().map(|row| (row.key, None)).collect();
     let decoder = RecordDecoder::new(&rows.translator.avro_in_use());
     let read = reader.read(spans, (latest, decoder), |(latest, decoder), record| {
@@ -81,15 +107,18 @@ pub(super) async fn find_superseded(
     });
     let ((latest, decoder), _) = read.await.map_err(read_error)?;
     decoder.check()?;
+    if reader.is_exhausted() {
+        superseded.extend(candidates.iter().map(|row| row.digest));
+        return Ok((superseded, Some(Omission::TopicBytes)));
+    }
     let latest_of = |row: &Candidate| latest.get(&row.key).and_then(Option::as_ref);
 
-    let tombstones_since = unix_millis(SystemTime::now()) - TOMBSTONE_RETENTION_MS;
     candidates.retain(|row| match latest_of(row) {
         Some(record) => record.timestamp.is_none() || record.timestamp >= row.earliest_time,
         // A tombstone removes the records of its key, and is then removed itself.
         None => row.has_holes && !judge.is_unsent && row.earliest_time < Some(tombstones_since),
     });
-    let mut superseded: HashSet<Digest> = candidates.iter().map(|row| row.digest).collect();
+    superseded.extend(candidates.iter().map(|row| row.digest));
 
     // The remaining rows are compared with the row of the latest record, by their order.
     let (mut ids, mut predecessors) = (BTreeSet::new(), HashMap::new());
@@ -104,6 +133,7 @@ pub(super) async fn find_superseded(
             ids: ids.into_iter().collect(),
             ..Selection::default()
         };
+        let latest_rows: HashSet<&Digest> = predecessors.values().collect();
         let mut earlier_rows = HashSet::new();
         let compare = |row: AuditedRow<'_>| {
             let table = row.table.table.relation.id;
@@ -111,13 +141,15 @@ pub(super) async fn find_superseded(
             if predecessor.is_some_and(|digest| earlier_rows.contains(&(table, *digest))) {
                 superseded.remove(&row.digest);
             }
-            earlier_rows.insert((table, row.digest));
+            if latest_rows.contains(&row.digest) {
+                earlier_rows.insert((table, row.digest));
+            }
             Continue(())
         };
         let mut rows = Replay::open(config, &selection).await?;
         for_each_row(&mut rows, Order::Written, compare).await?;
     }
-    Ok(superseded)
+    Ok((superseded, omission))
 }
 
 impl LatestRecord {

@@ -49,7 +49,7 @@ pub(super) async fn read_latest(
         limit,
         counts: HashMap::new(),
     };
-    let reader = open_topics(config).await?;
+    let reader = open_topics(config, None).await?;
     let spans = topics.iter().map(|topic| (topic.clone(), span.clone()));
     let read = reader.read(spans.collect(), collector, Collector::visit);
     let (mut collector, states) = read.await.map_err(read_error)?;

@@ -164,6 +164,15 @@ impl Ledger {
         rows.any(|row| row.content == digest.content && row.records > 0)
     }
 
+    pub(super) fn is_absent(&mut self, digest: Digest) -> bool {
+        let mut rows = self.rows_with_id(digest.id).iter();
+        rows.any(|row| row.content == digest.content && row.is_absent())
+    }
+
+    pub(super) fn is_stray(&self, digest: Digest) -> bool {
+        self.strays.contains_key(&digest)
+    }
+
     /// Returns the ids of the stray records that cast doubt on an absent row.
     pub(super) fn stray_ids(&self) -> Vec<String> {
         let rows = self.entries.iter();

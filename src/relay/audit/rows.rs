@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use super::ledger::{Entry, Ledger, Shard};
 use super::proof::Digest;
+use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
 use crate::config::AnyConfig;
 use crate::convert;
@@ -156,24 +157,37 @@ fn visit_event<T>(
             output,
         })
     };
-    let error = loop {
-        let position = Position::from_table_row(Lsn::ZERO, 0);
-        let schema = match translator.translate_as(Form::Readable, event, position) {
-            Ok(Some(translated)) => {
-                let record = translated.record();
-                return Ok(visit(Digest::of_row(id, &record), Output::Record(record)));
-            }
-            Ok(None) => return Ok(visit(Digest::of_unsendable_row(id), Output::Excluded)),
-            Err(TranslationFailure::Unresolved(schema)) => schema,
-            Err(error) => break error,
-        };
-        selected::resolve_blocking(translator, *schema)?;
+    let result = with_record(translator, event, |record| match record {
+        Some(record) => visit(Digest::of_row(id, &record), Output::Record(record)),
+        None => visit(Digest::of_unsendable_row(id), Output::Excluded),
+    });
+    let error = match result? {
+        Ok(visited) => return Ok(visited),
+        Err(error) => error,
     };
     let reason = describe_rejection(translator, event, error)?;
     Ok(visit(
         Digest::of_unsendable_row(id),
         Output::Unsendable(reason),
     ))
+}
+
+/// Passes an event's record to `visit`, or `None` if the configuration drops it. The outer error
+/// means that a selected schema could not be fetched.
+fn with_record<T>(
+    translator: &mut EventTranslator,
+    event: &Event<'_>,
+    visit: impl FnOnce(Option<OutgoingRecord<'_>>) -> T,
+) -> Result<Result<T, TranslationFailure>, SourceError> {
+    loop {
+        let position = Position::from_table_row(Lsn::ZERO, 0);
+        let schema = match translator.translate_as(Form::Readable, event, position) {
+            Ok(translated) => return Ok(Ok(visit(translated.as_ref().map(|it| it.record())))),
+            Err(TranslationFailure::Unresolved(schema)) => schema,
+            Err(error) => return Ok(Err(error)),
+        };
+        selected::resolve_blocking(translator, *schema)?;
+    }
 }
 
 fn text<'e>(event: &Event<'e>, index: usize) -> Option<&'e str> {
@@ -200,18 +214,12 @@ fn describe_rejection(
 /// Returns an event's digest, or `None` if the configuration drops it.
 pub(super) fn digest_of(translator: &mut EventTranslator, event: &Event<'_>) -> Option<Digest> {
     let id = translator.row_id(event).unwrap_or_default();
-    loop {
-        let position = Position::from_table_row(Lsn::ZERO, 0);
-        let schema = match translator.translate_as(Form::Readable, event, position) {
-            Ok(translated) => return Some(Digest::of_row(id, &translated?.record())),
-            Err(TranslationFailure::Unresolved(schema)) => schema,
-            Err(_) => break,
-        };
-        if selected::resolve_blocking(translator, *schema).is_err() {
-            break;
-        }
+    match with_record(translator, event, |record| {
+        Some(Digest::of_row(id, &record?))
+    }) {
+        Ok(Ok(digest)) => digest,
+        _ => Some(Digest::of_unsendable_row(id)),
     }
-    Some(Digest::of_unsendable_row(id))
 }
 
 /// A summary of all selected rows.
@@ -227,12 +235,15 @@ pub(super) struct Survey {
     pub(super) has_future_rows: bool,
     /// A topic whose records have no id header, so that they cannot be matched.
     pub(super) topic_without_ids: Option<String>,
+    /// The rows that can be judged missing, if the audit seeks only losses.
+    pub(super) new_rows: Vec<Digest>,
 }
 
 /// Reads the rows into a ledger. The first shard is split for as long as it is too large.
 pub(super) async fn survey(
     config: &AnyConfig,
     rows: &mut Replay,
+    assumptions: &Assumptions,
     shard: &mut Shard,
 ) -> Result<(Survey, Ledger), RelayError> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
@@ -260,6 +271,9 @@ pub(super) async fn survey(
                 }
             }
             None => survey.has_untimed_rows = true,
+        }
+        if assumptions.seeks_only_losses && row.time() >= assumptions.new_since {
+            survey.new_rows.push(row.digest);
         }
         if entries.len() == MAX_ROWS && shard.index == 0 {
             shard.count *= 2;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use super::ledger::{Ledger, NearMatch, Shard};
+use super::limits::Omission;
 use super::pending::Bookmark;
 use super::proof::{Digest, Evidence, connector_name};
 use super::rows::{AuditedRow, Survey, for_all_rows, survey};
@@ -33,6 +34,7 @@ pub(super) struct Search {
     pub(super) reader: Option<TopicReader>,
     /// The reason that the topics could not be read.
     pub(super) read_failure: Option<String>,
+    pub(super) omission: Option<Omission>,
     pub(super) is_pending_unknown: bool,
     /// Whether a row's record turned out to be older than its time column allows.
     pub(super) has_early_records: bool,
@@ -78,7 +80,7 @@ impl Search {
         let mut shard = Shard::ALL;
         while shard.index < shard.count {
             let ledger;
-            (search.survey, ledger) = survey(config, rows, &mut shard).await?;
+            (search.survey, ledger) = survey(config, rows, assumptions, &mut shard).await?;
             if shard.count > 1 {
                 tracing::info!("Comparing part {} of {}.", shard.index + 1, shard.count);
             }
@@ -131,6 +133,11 @@ impl Search {
         };
         ledger = self.read(config, ledger, window(since, None)).await?;
         bookmark.mark_pending(rows, &mut ledger).await?;
+        if self.is_exhausted() {
+            // The absence of a record then means nothing.
+            (self.reader, self.omission) = (None, Some(Omission::TopicBytes));
+            return Ok(ledger);
+        }
 
         // A time column can be misleading. It is confirmed if the oldest row's record was found.
         let is_window_certain = match self.survey.oldest {
@@ -138,16 +145,30 @@ impl Search {
             oldest => oldest.is_some_and(|(_, digest)| ledger.is_proven(digest)),
         };
         let absent_count = ledger.absent_count();
+        let mut new_rows = std::mem::take(&mut self.survey.new_rows).into_iter();
         if since.is_some() && !is_window_certain && absent_count > 0 {
+            if assumptions.seeks_only_losses && !new_rows.any(|row| ledger.is_absent(row)) {
+                self.omission = Some(Omission::OlderRows);
+                return Ok(ledger);
+            }
             ledger = self.read(config, ledger, window(None, since)).await?;
             self.has_early_records |= ledger.absent_count() < absent_count;
+            if self.is_exhausted() {
+                // The window itself is complete, so a row that is dated in it can still be missing.
+                self.omission = Some(Omission::TopicBytes);
+            }
         }
 
         let ids = ledger.stray_ids();
         if (1..=rows.reader.max_listed_ids()).contains(&ids.len()) {
-            ledger.explain_strays(&digests_of(config, ids).await?);
+            let owners = find_owners(config, ids, &ledger).await?;
+            ledger.explain_strays(&owners);
         }
         Ok(ledger)
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.reader.as_ref().is_some_and(TopicReader::is_exhausted)
     }
 
     /// Opens the reader, and checks that it can read the topics.
@@ -162,7 +183,7 @@ impl Search {
             return Err(SourceError::Unusable(message).into());
         }
         if self.reader.is_none() {
-            self.reader = Some(open_topics(config).await?);
+            self.reader = Some(open_topics(config, assumptions.limits).await?);
         }
         if let Some(reader) = self
             .reader
@@ -239,15 +260,19 @@ impl Search {
     }
 }
 
-/// Returns the digests of the rows with these ids, in all outbox tables.
-async fn digests_of(config: &AnyConfig, ids: Vec<String>) -> Result<HashSet<Digest>, RelayError> {
+/// Returns the digests of the rows with these ids, in all outbox tables, that own a stray record.
+async fn find_owners(
+    config: &AnyConfig,
+    ids: Vec<String>,
+    ledger: &Ledger,
+) -> Result<HashSet<Digest>, RelayError> {
     let selection = Selection {
         ids,
         ..Selection::default()
     };
     let (mut rows, mut digests) = (Replay::open(config, &selection).await?, HashSet::new());
     let collect = |row: AuditedRow<'_>| {
-        digests.insert(row.digest);
+        digests.extend(ledger.is_stray(row.digest).then_some(row.digest));
     };
     for_all_rows(config, &mut rows, collect).await?;
     Ok(digests)

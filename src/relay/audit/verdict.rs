@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use super::CLOCK_SKEW_MS;
 use super::ledger::NearMatch;
+use super::limits::Limits;
 use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, Output};
 use crate::model::OutgoingRecord;
@@ -88,6 +89,10 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) unsent_checksum: Option<u64>,
     /// Whether to continue without the topics if they cannot be read, other than temporarily.
     pub(in crate::relay) tolerates_unreadable: bool,
+    /// The limits, if any. The caller has applied them to the selection of rows.
+    pub(in crate::relay) limits: Option<Limits>,
+    /// Whether to omit a search that could prove rows, but could not show any to be missing.
+    pub(in crate::relay) seeks_only_losses: bool,
 }
 
 /// Everything that a verdict depends on.
@@ -111,12 +116,11 @@ impl Judge<'_> {
         };
         let streamed = &self.assumptions.streamed;
         let was_streamed = row.row_hash.is_some_and(|hash| streamed.contains(hash));
-        let is_new = |since| self.trusts_time_column && row.time() >= Some(since);
         let doubt = if near_match == NearMatch::TooFew {
             return Verdict::Unknown(Doubt::SharedId);
         } else if !self.is_pending_known {
             Some(Doubt::MayBePending)
-        } else if !self.assumptions.new_since.is_none_or(is_new) {
+        } else if self.may_be_older(row) {
             Some(Doubt::MayBeOlder)
         } else if self.superseded.contains(&row.digest) {
             match topic.and_then(|topic| topic.is_compacted) {
@@ -143,6 +147,12 @@ impl Judge<'_> {
             Some(_) if was_streamed => Verdict::Delivered,
             Some(doubt) => Verdict::Unknown(doubt),
         }
+    }
+
+    /// Returns whether the row may predate the selection, so that it cannot be judged missing.
+    pub(super) fn may_be_older(&self, row: &AuditedRow<'_>) -> bool {
+        let is_new = |since| self.trusts_time_column && row.time() >= Some(since);
+        !self.assumptions.new_since.is_none_or(is_new)
     }
 
     /// Returns a lower bound on the timestamp of the row's record.

@@ -6,16 +6,19 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::retention::{Changes, find_doubt};
+use super::sample::restrict_to_limits;
 use crate::config::{AnyConfig, Config};
 use crate::model::{Lsn, RelationId, Xid, quantity, scale_interval};
-use crate::relay::audit::{Assumptions, Audit, MissingEvent, id_column};
+use crate::relay::audit::{Assumptions, Audit, Limits, MissingEvent, Omission, id_column};
 use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::RelayError;
 use crate::relay::event::ids::IdHash;
 use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection};
-use crate::source::postgres::{Database, OutboxFacts, RowCondition, StoredRow, written_before};
+use crate::source::postgres::{
+    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, written_before,
+};
 
 /// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
 const STATISTICS_DELAY: Duration = Duration::from_secs(11);
@@ -35,6 +38,8 @@ pub(crate) struct GapAudit {
     /// The number of missing events in each table.
     missing: BTreeMap<String, u64>,
     scope: Option<Scope>,
+    /// The reason that only some of the rows were examined.
+    omitted_rows: Option<Omission>,
 }
 
 impl GapAudit {
@@ -44,27 +49,22 @@ impl GapAudit {
         gap: &Gap,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Progress, RelayError> {
-        Box::pin(Self::run_with(config, gap, None, on_missing)).await
+        if let Some(reason) = wait_until_auditable(config, gap, false).await? {
+            return Ok(Progress::Waiting(reason));
+        }
+        let result = Box::pin(Self::run_with(config, gap, None, on_missing)).await?;
+        Ok(Progress::Done(Box::new(result)))
     }
 
-    /// Like [`Self::run`]. `stream` is given if this process reads the slot.
+    /// Audits a gap after [`wait_until_auditable`]. `stream` is given if this process reads the
+    /// slot, and the audit then stays within its [`Limits`].
     pub(super) async fn run_with(
         config: &Config,
         gap: &Gap,
         stream: Option<&Gaps>,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Progress, RelayError> {
-        if let Some(problem) = &gap.ongoing {
-            return Ok(Progress::Waiting(format!("it has not ended. {problem}")));
-        }
-        if gap.has_backfill(BackfillState::Pending) {
-            return Ok(Progress::Waiting("its rows are being sent".to_owned()));
-        }
-        if gap.scope.is_none()
-            && let Some(reason) = wait_for_writers(config, gap, stream.is_some()).await?
-        {
-            return Ok(Progress::Waiting(reason));
-        }
+    ) -> Result<Self, RelayError> {
+        let limits = stream.map(|_| Limits::new(config));
         let source = &config.source;
         let database = Database::connect(source).await?;
         let mut outboxes = database.stream_facts(source).await?.tables;
@@ -78,7 +78,7 @@ impl GapAudit {
             (gap.since.xid, gap.scope) = (None, None);
         }
         let any_config = AnyConfig::Postgres(config.clone());
-        let mut rows = open_rows(&any_config, &gap).await?;
+        let mut rows = open_rows(config, &gap, stream.is_none()).await?;
         let (may_be_older, doubt, range) = match &gap.scope {
             Some(scope) => {
                 let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
@@ -91,19 +91,28 @@ impl GapAudit {
                     false => Changes::between(before, &now.activity),
                 };
                 let tables = (&database, outboxes.as_slice(), &rows);
-                let doubt = find_doubt(config, &gap, tables, &changes, now.next_xid).await?;
+                let doubt =
+                    find_doubt(config, &gap, tables, &changes, now.next_xid, limits).await?;
                 // An update moves a row of the gap beyond the gap's last transaction.
                 let end = (!changes.may_have_rewritten).then_some(gap.until_xid);
                 let range = gap.since.xid.map(|first| (first, end));
                 (changes.may_have_rewritten || range.is_none(), doubt, range)
             }
         };
-        drop(database);
         restrict(&mut rows, range, &gap);
         if gap.has_backfill(BackfillState::Sent) {
             // The broker has acknowledged every row that still existed.
             rows.tables.clear();
         }
+        let omitted_rows = match limits {
+            Some(limits) => {
+                restrict_to_limits(database, &mut rows, &gap, may_be_older, limits).await?
+            }
+            None => {
+                drop(database);
+                None
+            }
+        };
         let assumptions = assume(config, &gap, may_be_older, stream);
         let mut missing = BTreeMap::<String, u64>::new();
         let mut count_missing = |event: MissingEvent| {
@@ -116,39 +125,40 @@ impl GapAudit {
             doubt,
             missing,
             scope: gap.scope.clone(),
+            omitted_rows,
         };
         match (&gap.scope, range) {
+            // A scope would hide the other rows from later audits.
+            _ if omitted_rows.is_some() => {}
             (Some(scope), _) if result.audit.row_count < scope.rows => {
                 let reason =
                     "some of its rows have been deleted or updated since it was first audited";
                 result.doubt.get_or_insert_with(|| reason.to_owned());
             }
             (None, Some(range)) if stream.is_some() && !result.missing.is_empty() => {
-                result.scope = result
-                    .narrow(&any_config, &gap, range, may_be_older)
-                    .await?;
+                result.scope = result.narrow(config, &gap, range, may_be_older).await?;
             }
             _ => {}
         }
         if result.missing.is_empty()
             && !result.is_complete()
-            && was_read_by_debezium(config, &gap).await
+            && was_read_by_debezium(config, &gap, limits).await
         {
-            result.doubt = None;
+            (result.doubt, result.omitted_rows) = (None, None);
             result.audit.assume_delivered();
         }
-        Ok(Progress::Done(Box::new(result)))
+        Ok(result)
     }
 
     /// Returns the smallest range of transactions that contains the unresolved rows.
     async fn narrow(
         &self,
-        config: &AnyConfig,
+        config: &Config,
         gap: &Gap,
         range: (u32, Option<u32>),
         may_be_older: bool,
     ) -> Result<Option<Scope>, RelayError> {
-        let mut rows = open_rows(config, gap).await?;
+        let mut rows = open_rows(config, gap, false).await?;
         restrict(&mut rows, Some(range), gap);
         let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
         // Transaction ids wrap around, so they are compared by their distance from the start.
@@ -198,7 +208,14 @@ impl GapAudit {
     /// Returns whether every event of the gap is proven to be delivered.
     pub(crate) fn is_complete(&self) -> bool {
         let counts = &self.audit.counts;
-        self.doubt.is_none() && counts.missing + counts.unknown_rows() == 0
+        self.doubt.is_none()
+            && self.omitted_rows.is_none()
+            && counts.missing + counts.unknown_rows() == 0
+    }
+
+    /// Returns the limit that the audit has reached, if any.
+    pub(super) fn omission(&self) -> Option<Omission> {
+        self.omitted_rows.or(self.audit.omission)
     }
 
     /// Returns what is missing and what is unknown.
@@ -214,6 +231,7 @@ impl GapAudit {
             .take(10)
             .chain(doubts)
             .chain(self.doubt.clone())
+            .chain(self.omission().map(|it| it.to_string()))
             .collect();
         parts.join("; ")
     }
@@ -234,6 +252,24 @@ impl GapAudit {
 
 fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationId> {
     outboxes.into_iter().map(|outbox| outbox.table.id).collect()
+}
+
+/// Waits until a gap can be audited, or returns the reason that this may take long.
+pub(super) async fn wait_until_auditable(
+    config: &Config,
+    gap: &Gap,
+    needs_stream: bool,
+) -> Result<Option<String>, RelayError> {
+    if let Some(problem) = &gap.ongoing {
+        return Ok(Some(format!("it has not ended. {problem}")));
+    }
+    if gap.has_backfill(BackfillState::Pending) {
+        return Ok(Some("its rows are being sent".to_owned()));
+    }
+    match gap.scope {
+        Some(_) => Ok(None),
+        None => wait_for_writers(config, gap, needs_stream).await,
+    }
 }
 
 /// Waits until the statistics include every transaction that wrote in the gap. With `needs_stream`,
@@ -268,12 +304,21 @@ async fn has_slot_passed(config: &Config, position: Option<Lsn>) -> Result<bool,
     Ok(slot.is_some_and(|slot| slot.confirmed_flush_lsn >= position))
 }
 
-async fn open_rows(config: &AnyConfig, gap: &Gap) -> Result<Replay, RelayError> {
+async fn open_rows(config: &Config, gap: &Gap, is_ordered: bool) -> Result<Replay, RelayError> {
     let selection = Selection {
         except: Vec::from_iter(gap.skipped.clone()),
         ..Selection::default()
     };
-    Replay::open(config, &selection).await
+    let mut config = config.clone();
+    if !is_ordered {
+        // Without a configured order, choosing one can scan every table.
+        config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
+    }
+    let mut rows = Replay::open(&config.into(), &selection).await?;
+    for table in rows.tables.iter_mut().filter(|_| !is_ordered) {
+        table.selection.order_by.clear();
+    }
+    Ok(rows)
 }
 
 /// Restricts the rows to the gap's tables and to a half-open range of transactions.
@@ -301,16 +346,25 @@ fn assume(config: &Config, gap: &Gap, may_be_older: bool, stream: Option<&Gaps>)
         is_rest_unsent: is_complete == Some(true) && !may_be_older,
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
         tolerates_unreadable: true,
+        limits: stream.map(|_| Limits::new(config)),
+        seeks_only_losses: stream.is_some() && gap.is_tentative,
     }
 }
 
 /// Returns whether Debezium's stored offset accounts for the slot's move.
-async fn was_read_by_debezium(config: &Config, gap: &Gap) -> bool {
+async fn was_read_by_debezium(config: &Config, gap: &Gap, limits: Option<Limits>) -> bool {
     let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;
     };
+    let limits = limits.map(|it| it.topics);
     // outboxd's own position also passes the events that nobody delivered.
-    let offset =
-        offsets::find_except(config, is_own_position, |_| true, DebeziumOffset::parse).await;
+    let offset = offsets::find_except(
+        config,
+        limits,
+        is_own_position,
+        |_| true,
+        DebeziumOffset::parse,
+    )
+    .await;
     matches!(offset, OffsetLookup::There(offset) if !offset.is_behind(Lsn::new(position)))
 }

@@ -1,41 +1,31 @@
 //! The background task that audits open gaps while this process reads the slot.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::audit::{GapAudit, Progress};
+use super::audit::{GapAudit, wait_until_auditable};
+use super::outcome::Outcome;
+use super::schedule::{MAX_ATTEMPTS, Schedule};
 use crate::config::Config;
 use crate::convert::STACK_BYTES;
-use crate::model::{ErrorChain, ErrorClass, scale_interval};
+use crate::model::{ErrorChain, ErrorClass, GapAuditOptions};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::RelayError;
-use crate::relay::log::gaps::{AuditResult, Gap, Gaps};
+use crate::relay::failpoint::{self, CrashPoint};
+use crate::relay::log::gaps::{BackfillState, Gap, Gaps};
 
-/// The bounds of the delay between audits of a gap. It doubles, because each audit scans a table.
-const MIN_DELAY: Duration = Duration::from_secs(10);
-const MAX_DELAY: Duration = Duration::from_secs(3600);
-/// The number of audits of a gap that a migration may interrupt. The same error can also be
-/// permanent, and must then become the gap's result.
-const MAX_INTERRUPTIONS: u32 = 5;
+/// Held during an audit, so that a process has the clients and buffers of only one.
+static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
 
 #[derive(Clone)]
 struct Resolver {
     config: Config,
     status: ConnectorStatus,
     gaps: Gaps,
-}
-
-/// The audits of one gap so far.
-#[derive(Clone)]
-struct Schedule {
-    due_at: Instant,
-    delay: Duration,
-    last_message: String,
-    interruptions: u32,
 }
 
 /// Starts the task. Dropping the returned set stops it.
@@ -62,13 +52,8 @@ impl Resolver {
             let key = |gap: &Gap| (gap.id, gap.until_xid);
             schedules.retain(|known, _| open.iter().any(|gap| key(gap) == *known));
             for gap in &open {
-                let schedule = schedules.entry(key(gap)).or_insert_with(|| Schedule {
-                    due_at: Instant::now(),
-                    delay: scale_interval(MIN_DELAY),
-                    last_message: String::new(),
-                    interruptions: 0,
-                });
-                if schedule.due_at > Instant::now() {
+                let schedule = schedules.entry(key(gap)).or_insert_with(Schedule::new);
+                if schedule.is_finished || schedule.due_at > Instant::now() {
                     continue;
                 }
                 match self.resolve_on_thread(gap, schedule).await {
@@ -99,7 +84,7 @@ impl Resolver {
             let result = runtime.and_then(|runtime| {
                 runtime.block_on(async {
                     tokio::select! {
-                        result = Box::pin(resolver.resolve(&gap, &mut schedule)).instrument(span) => result,
+                        result = Box::pin(resolver.resolve(gap, &mut schedule)).instrument(span) => result,
                         () = sender.closed() => Err(RelayError::Overdue),
                     }
                 })
@@ -112,103 +97,124 @@ impl Resolver {
         receiver.await.unwrap_or(Err(RelayError::Overdue))
     }
 
-    async fn resolve(&self, gap: &Gap, schedule: &mut Schedule) -> Result<(), RelayError> {
-        let (id, cause) = (gap.id, &gap.cause);
+    async fn resolve(&self, mut gap: Gap, schedule: &mut Schedule) -> Result<(), RelayError> {
+        let original = gap.clone();
+        let outcome = tokio::select! {
+            biased;
+            () = self.gaps.wait_until_explained(&original) => {
+                tracing::debug!("The position in Kafka accounts for the slot's progress before the crash.");
+                self.gaps.replace(&gap, None).await?;
+                return Ok(());
+            }
+            outcome = Box::pin(self.attempt(&mut gap, schedule)) => outcome?,
+        };
+        if let Some(outcome) = outcome {
+            schedule.back_off();
+            let is_stored = self.store(&gap, outcome, schedule).await?;
+            schedule.is_finished &= is_stored;
+        }
+        Ok(())
+    }
+
+    /// Stores an attempt in the gap, and then audits it. Returns `None` to try again later.
+    async fn attempt(
+        &self,
+        gap: &mut Gap,
+        schedule: &mut Schedule,
+    ) -> Result<Option<Outcome>, RelayError> {
+        match wait_until_auditable(&self.config, gap, true).await {
+            Ok(None) => {}
+            Ok(Some(reason)) => {
+                schedule.report_wait(gap, &reason);
+                return Ok(None);
+            }
+            Err(error) => return Ok(schedule.on_error(gap, &error)),
+        }
+        if let Some(reason) = self.find_refusal(gap, schedule) {
+            schedule.is_finished = true;
+            return Ok(Some(Outcome::without_result(gap, reason)));
+        }
+        let _lock = AUDIT_LOCK.lock().await;
+        if !schedule.has_open_attempt {
+            let counted = Gap {
+                attempts: gap.attempts + 1,
+                ..gap.clone()
+            };
+            if !self.gaps.replace(gap, Some(&counted)).await? {
+                return Ok(None);
+            }
+            (*gap, schedule.has_open_attempt) = (counted, true);
+        }
+        tracing::info!(
+            "Auditing {} (attempt {} of {MAX_ATTEMPTS}). Delivery continues.",
+            gap.subject(),
+            gap.attempts
+        );
+        failpoint::maybe_crash(CrashPoint::DuringAudit);
         let mut on_missing = drop;
         let audit = GapAudit::run_with(&self.config, gap, Some(&self.gaps), &mut on_missing);
-        let progress = tokio::select! {
-            biased;
-            () = self.gaps.wait_until_explained(gap) => {
-                tracing::debug!("The position in Kafka accounts for the slot's progress before the crash.");
-                self.gaps.replace(gap, None).await?;
-                return Ok(());
-            }
-            progress = Box::pin(audit) => progress,
-        };
-        let audited = match progress {
-            Ok(Progress::Waiting(reason)) => {
-                schedule.report_wait(gap, &reason);
-                return Ok(());
-            }
-            Ok(Progress::Done(result)) => {
-                let counts = &result.audit.counts;
-                let is_clear = gap.is_tentative
-                    && gap.backfill.is_none()
-                    && counts.missing == counts.unsendable;
-                if is_clear && !result.is_complete() {
-                    report_unverified(&result.summary());
-                }
-                (!is_clear && !result.is_complete()).then(|| result.apply_to(gap))
-            }
-            // The stream has logged in, so the credentials may be in the middle of a rotation.
-            Err(error) if error.class().is_transient() || error.is_auth_failure() => {
-                return Err(error);
-            }
-            Err(RelayError::Source(error))
-                if error.is_undefined_name() && schedule.interruptions < MAX_INTERRUPTIONS =>
-            {
-                schedule.interruptions += 1;
-                schedule.report_wait(gap, &error.to_string());
-                return Ok(());
-            }
-            Err(error) if gap.is_tentative && gap.backfill.is_none() => {
-                report_unverified(&ErrorChain(&error));
+        Ok(schedule
+            .run_audit(gap, gap.is_rerouted(&self.config), Box::pin(audit))
+            .await)
+    }
+
+    /// Returns the reason that a gap must not be audited automatically.
+    fn find_refusal(&self, gap: &Gap, schedule: &Schedule) -> Option<String> {
+        let is_disabled = self.config.source.tables.mapping().gap_audit.max_bytes == 0;
+        // The rows of a backfill were acknowledged, so only the statistics remain to be checked.
+        if is_disabled && !gap.has_backfill(BackfillState::Sent) {
+            return Some(format!(
+                "automatic audits are disabled ({}=0)",
+                GapAuditOptions::MAX_BYTES
+            ));
+        }
+        (gap.attempts >= MAX_ATTEMPTS && !schedule.has_open_attempt).then(|| {
+            format!("the automatic audit gave up after {MAX_ATTEMPTS} interrupted attempts")
+        })
+    }
+
+    /// Stores and logs an outcome. Returns `false` if the gap has changed in the meantime.
+    async fn store(
+        &self,
+        gap: &Gap,
+        outcome: Outcome,
+        schedule: &mut Schedule,
+    ) -> Result<bool, RelayError> {
+        let describe = |gap: &Gap| gap.view(&self.config, self.gaps.can_store()).description;
+        let audited = match &outcome {
+            Outcome::Open(audited) => Some(&**audited),
+            Outcome::Proven | Outcome::Unverifiable(_) => None,
+            Outcome::Unverified(reason) => {
+                // This comes first, so that a kill cannot leave the period without a record.
+                let period = self.gaps.add_unverified(gap, reason).await?;
+                tracing::warn!("{}", describe(&period));
                 None
             }
-            // An earlier result remains true.
-            Err(_) if gap.result.is_some() => Some(gap.clone()),
-            Err(error) => Some(Gap {
-                result: Some(AuditResult {
-                    missing: 0,
-                    summary: format!("the audit failed: {}", ErrorChain(&error)),
-                }),
-                is_tentative: false,
-                ..gap.clone()
-            }),
         };
-        schedule.back_off();
-        if !self.gaps.replace(gap, audited.as_ref()).await? {
-            return Ok(());
+        if !self.gaps.replace(gap, audited).await? {
+            return Ok(false);
         }
-        match audited {
-            None if gap.is_tentative => {
+        let (id, cause) = (gap.id, &gap.cause);
+        match outcome {
+            Outcome::Proven if gap.is_tentative => {
                 tracing::debug!("The background audit has found no missing event.");
             }
-            None => tracing::info!("Gap {id} closed: no event is missing, although {cause}."),
-            Some(gap) => {
-                let message = gap.view(&self.config, self.gaps.can_store()).description;
+            Outcome::Proven => {
+                tracing::info!("Gap {id} closed: no event is missing, although {cause}.")
+            }
+            Outcome::Unverifiable(reason) => tracing::info!(
+                "No gap was opened after a crash, a change of the publication's owner or the creation of an outbox, \
+                 but the events of that period could not all be verified: {reason}."
+            ),
+            Outcome::Unverified(_) => {}
+            Outcome::Open(gap) => {
+                let message = describe(&gap);
                 if schedule.is_news(&message) {
                     tracing::error!("{message}");
                     self.status.record_error(ErrorClass::Fatal, &message);
                 }
             }
         }
-        Ok(())
-    }
-}
-
-/// Logs that the audit of a tentative gap was inconclusive.
-fn report_unverified(reason: &dyn std::fmt::Display) {
-    tracing::info!(
-        "No gap was opened after a crash, a change of the publication's owner or the creation of an outbox, but \
-         the events of that period could not all be verified: {reason}."
-    );
-}
-
-impl Schedule {
-    fn back_off(&mut self) {
-        self.delay = (self.delay * 2).min(MAX_DELAY);
-    }
-
-    /// Logs why a gap has no result yet, unless that has been reported.
-    fn report_wait(&mut self, gap: &Gap, reason: &str) {
-        if !gap.is_tentative && gap.ongoing.is_none() && self.is_news(reason) {
-            tracing::info!("Gap {} cannot be audited yet: {reason}.", gap.id);
-        }
-    }
-
-    /// Returns whether the message differs from the last one.
-    fn is_news(&mut self, message: &str) -> bool {
-        std::mem::replace(&mut self.last_message, message.to_owned()) != message
+        Ok(true)
     }
 }

@@ -3,8 +3,12 @@
 //! An audit sees only the rows that exist. The server's statistics show whether others have been
 //! deleted, and whether old rows look new because they were updated.
 
+use std::collections::HashMap;
+
+use super::sample::find_tails;
 use crate::config::Config;
 use crate::model::Xid;
+use crate::relay::audit::Limits;
 use crate::relay::error::RelayError;
 use crate::relay::log::gaps::{BackfillState, Gap};
 use crate::relay::replay::Replay;
@@ -67,6 +71,7 @@ pub(super) async fn find_doubt(
     (database, outboxes, rows): (&Database, &[OutboxFacts], &Replay),
     changes: &Changes,
     next_xid: Xid,
+    limits: Option<Limits>,
 ) -> Result<Option<String>, RelayError> {
     let source = &config.source;
     let tables: Vec<_> = outboxes
@@ -93,7 +98,7 @@ pub(super) async fn find_doubt(
     {
         return Ok(Some(reason));
     }
-    find_deletions(gap, rows, changes, next_xid).await
+    find_deletions(gap, (database, rows), changes, next_xid, limits).await
 }
 
 /// Returns a reason if one of these tables is empty although it has had rows.
@@ -115,9 +120,10 @@ async fn find_empty_table(
 /// Returns a reason if rows that were written since the gap began may have been deleted.
 async fn find_deletions(
     gap: &Gap,
-    rows: &Replay,
+    (database, rows): (&Database, &Replay),
     changes: &Changes,
     next_xid: Xid,
+    limits: Option<Limits>,
 ) -> Result<Option<String>, RelayError> {
     if !changes.may_have_deleted {
         return Ok(None);
@@ -137,7 +143,19 @@ async fn find_deletions(
     };
     let mut remaining = 0;
     let tables = rows.tables.iter();
-    for table in tables.filter(|it| !gap.has_only_new_tables || gap.covers(it.table.name())) {
+    let tables: Vec<_> = tables
+        .filter(|it| !gap.has_only_new_tables || gap.covers(it.table.name()))
+        .collect();
+    // A count that is too low only adds doubt.
+    let mut tails = match limits {
+        Some(limits) => find_tails(database, &tables, gap, limits).await?,
+        None => HashMap::new(),
+    };
+    for table in tables {
+        let mut selection = selection.clone();
+        selection
+            .conditions
+            .extend(tails.remove(&table.table.relation.id));
         remaining += rows.reader.count(&table.table, &selection).await?;
     }
     let is_accounted_for = changes.written.is_some_and(|written| remaining >= written);

@@ -70,6 +70,7 @@ impl Gaps {
             publication: config.source.publication.to_string(),
             writer: fastrand::u32(..),
             destination: foldhash::quality::FixedState::default().hash_one(destination) as u32,
+            routing: gap::routing_hash(config),
             drops_slot: config.source.drop_on_stop,
         };
         Self(Arc::new(Shared {
@@ -310,6 +311,14 @@ impl Gaps {
         let tracker = self.tracker();
         let gaps = tracker.gaps().filter(|gap| !gap.is_tentative);
         let views = gaps.map(|gap| gap.view(&self.0.config, tracker.can_store));
+        let periods = [
+            (&tracker.stored.gaps.unverified, true),
+            (&tracker.unverified, false),
+        ];
+        let views = views.chain(periods.into_iter().filter_map(|(period, is_stored)| {
+            let period = period.as_ref().filter(|it| !it.has_expired())?;
+            Some(period.view(&self.0.config, is_stored))
+        }));
         // A publication that does not exist yet will belong to the role that creates it.
         let is_stored = tracker.can_store || !tracker.has_read_comment;
         self.0.status.set_gaps(views.collect(), is_stored);
@@ -387,6 +396,28 @@ impl Gaps {
         let streamed = &self.tracker().streamed;
         let is_complete = streamed.is_complete_from(Lsn::new(gap.since.xid_lsn));
         (streamed.to_set(), is_complete)
+    }
+
+    /// Adds a tentative gap to the unverified period, and returns that period.
+    pub(in crate::relay) async fn add_unverified(
+        &self,
+        gap: &Gap,
+        reason: &str,
+    ) -> Result<Gap, SourceError> {
+        let mut period = Gap::default();
+        let mut extend = |unverified: &mut Option<Gap>| {
+            period = gap.to_unverified(unverified.take(), reason);
+            *unverified = Some(period.clone());
+        };
+        if self.can_store() {
+            let database = Database::connect(self.source()).await?;
+            let change = |stored: &mut Stored| extend(&mut stored.gaps.unverified);
+            let stored = Stored::update(&database, self.source(), change).await?;
+            self.tracker_for_change().stored.gaps.unverified = stored.gaps.unverified;
+        } else {
+            extend(&mut self.tracker().unverified);
+        }
+        Ok(period)
     }
 
     /// Replaces a gap with its audited version, or closes it. Returns `false` if the gap has changed

@@ -41,7 +41,9 @@ pub use probe::KafkaProbe;
 pub use ranges::{SettingValidity, validate_setting};
 #[cfg(test)]
 pub(crate) use read::PartitionState;
-pub(crate) use read::{Compaction, Offsets, Span, TopicReader, TopicState, last_values_except};
+pub(crate) use read::{
+    Compaction, Offsets, ReadLimits, Span, TopicReader, TopicState, last_values_except,
+};
 pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
 pub(crate) use transactions::{
     KafkaTransactions, PositionTopic, StoredValue, TransactionSetupError, probe_transactions,

@@ -64,11 +64,29 @@ impl ConsumedRecord<'_> {
         headers.find(|header| header.key == name)?.value
     }
 
+    /// Returns the approximate size before compression.
+    fn size(&self) -> usize {
+        const FRAMING_BYTES: usize = 8;
+        let headers = self
+            .headers()
+            .map(|(name, value)| name.len() + value.map_or(0, <[u8]>::len));
+        FRAMING_BYTES + self.0.key_len() + self.0.payload_len() + headers.sum::<usize>()
+    }
+
     /// Returns the names and values of all headers.
     pub(crate) fn headers(&self) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
         let headers = self.0.headers().into_iter().flat_map(Headers::iter);
         headers.map(|header| (header.key, header.value))
     }
+}
+
+/// The limits of a reader that runs beside delivery.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadLimits {
+    /// The memory for prefetched records.
+    pub(crate) buffer_bytes: usize,
+    /// The total size of the records in all reads.
+    pub(crate) max_bytes: u64,
 }
 
 /// The retention state of a topic.
@@ -164,7 +182,7 @@ pub async fn last_values(
     topic: &str,
     timeout: Duration,
 ) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
-    last_values_except(options, topic, timeout, |_| false).await
+    last_values_except(options, topic, timeout, None, |_| false).await
 }
 
 /// Like [`last_values`], as if the records whose values are `is_ignored` had not been written.
@@ -172,14 +190,12 @@ pub(crate) async fn last_values_except(
     options: &KafkaOptions,
     topic: &str,
     timeout: Duration,
+    limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
 ) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
-    let full_range = TimeWindow::default();
-    let task = read_topic(
-        options,
-        topic,
-        full_range,
-        timeout,
+    let reader = TopicReader::open_with(options, timeout, limits).await?;
+    let task = reader.read(
+        vec![(topic.to_owned(), Span::Time(TimeWindow::default()))],
         (HashMap::new(), is_ignored),
         |(latest_values, is_ignored), record| {
             let key = record.key().unwrap_or_default().to_vec();
@@ -191,6 +207,9 @@ pub(crate) async fn last_values_except(
             ControlFlow::Continue(())
         },
     );
-    let ((latest_values, _), extent) = task.await?;
-    Ok(extent.map(|_| latest_values))
+    let ((latest_values, _), topics) = task.await?;
+    if reader.is_exhausted() {
+        return Err(error::refusal(ReadError::TooLarge(topic.to_owned())));
+    }
+    Ok(topics.contains_key(topic).then_some(latest_values))
 }

@@ -68,6 +68,7 @@ pub(crate) use session::observation::{
     Fingerprint, Observation, ObservedPublication, ObservedSlot, TableActivity,
 };
 pub(crate) use session::ownership::{as_publication_owner_sql, publication_ownership_sql};
+pub(crate) use session::pages::{PageSummary, TableSize, dated_since, from_page, in_pages};
 pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
     remember_external_slot, remember_slot, slot_marking,

@@ -14,6 +14,7 @@ pub(super) mod lineage;
 pub(crate) mod lock_wait;
 pub(super) mod observation;
 pub(super) mod ownership;
+pub(super) mod pages;
 pub(super) mod publication;
 pub(super) mod publication_start;
 pub(super) mod row_order;

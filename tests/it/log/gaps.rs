@@ -3,5 +3,6 @@
 mod detection;
 mod false_alarms;
 mod fixture;
+mod limits;
 mod repair;
 mod unknown;

@@ -1,16 +1,20 @@
 //! A gap, in the form in which it is stored.
 
+use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::Common;
+use crate::config::{Common, Config};
 use crate::model::{GapState, GapView, Lsn, TableName, Xid};
 use crate::relay::recovery_command;
 use crate::source::postgres::{Observation, TableActivity};
 
 /// The number of tables beyond which a gap covers all of them.
 const MAX_LISTED_TABLES: usize = 20;
+/// The time for which an unverified period is reported.
+const UNVERIFIED_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A point in time before which every event is accounted for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +68,7 @@ pub(crate) struct Gap {
     pub(crate) since: Mark,
     /// The first transaction that began after the gap.
     pub(crate) until_xid: u32,
-    /// The position from which the slot was moved, if that is the only cause.
+    /// The position from which the slot was moved. It is used only while the gap is tentative.
     pub(crate) moved_from: Option<u64>,
     /// The position to which the slot was moved, if that is the cause.
     pub(crate) moved_to: Option<u64>,
@@ -83,6 +87,14 @@ pub(crate) struct Gap {
     pub(crate) backfill: Option<Backfill>,
     pub(crate) scope: Option<Scope>,
     pub(crate) result: Option<AuditResult>,
+    /// The number of automatic audits that have started since one last finished.
+    pub(crate) attempts: u32,
+    /// The [`routing_hash`] of the process that was killed, if known, or 0 if there were several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) routing: Option<u32>,
+    /// For an unverified period, the time until which it is reported, in Unix seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<u64>,
 }
 
 /// The sending of the rows that were written before their tables were published.
@@ -129,7 +141,55 @@ pub(crate) struct AuditResult {
     pub(crate) summary: String,
 }
 
+/// Returns a hash of everything that decides whether and where a row is sent.
+pub(super) fn routing_hash(config: &Config) -> u32 {
+    let settings = config.source.tables.mapping().gap_audit.routing;
+    foldhash::quality::FixedState::default().hash_one((config.destination(), settings)) as u32
+}
+
 impl Gap {
+    /// Returns whether no bypass was observed, so that only a proven loss is an error.
+    pub(crate) fn is_precaution(&self) -> bool {
+        self.is_tentative && self.backfill.is_none()
+    }
+
+    /// Returns whether the gap's events may have been filtered or routed by other settings.
+    pub(crate) fn is_rerouted(&self, config: &Config) -> bool {
+        self.routing.is_some_and(|old| old != routing_hash(config))
+    }
+
+    pub(crate) fn has_expired(&self) -> bool {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        self.expires_at.is_some_and(|time| time <= now)
+    }
+
+    /// Returns the unverified period that consists of an earlier one and this gap.
+    pub(super) fn to_unverified(&self, earlier: Option<Self>, reason: &str) -> Self {
+        let mut period = self.clone();
+        if let Some(mut earlier) = earlier.filter(|it| !it.has_expired()) {
+            earlier.absorb(period);
+            period = earlier;
+        }
+        period.expires_at =
+            Some((UNIX_EPOCH.elapsed().unwrap_or_default() + UNVERIFIED_LIFETIME).as_secs());
+        period.result = Some(AuditResult {
+            missing: 0,
+            summary: reason.to_owned(),
+        });
+        period
+    }
+
+    /// Names the gap's events, without implying that a tentative gap is an incident.
+    pub(crate) fn subject(&self) -> String {
+        let period = match self.moved_to {
+            _ if !self.is_tentative => &format!("of gap {}", self.id),
+            Some(_) => "around an unclean stop",
+            None if self.has_only_new_tables => "of a new outbox",
+            None => "around a change of the publication's owner",
+        };
+        format!("the events {period}")
+    }
+
     pub(crate) fn covers(&self, table: &TableName) -> bool {
         self.tables.is_empty() && self.backfill.is_none()
             || self.tables.contains(&table.to_string())
@@ -171,12 +231,12 @@ impl Gap {
         if other.since.lsn < self.since.lsn {
             self.since = other.since;
         }
-        self.moved_from = None;
         self.moved_to = self.moved_to.filter(|_| !self.is_tentative);
         (self.is_tentative, self.was_read) = (false, false);
     }
 
-    /// Extends this gap to the end of a later one.
+    /// Extends this gap to the end of a later one. It keeps its attempts, because each kill during
+    /// an audit extends it.
     pub(super) fn absorb(&mut self, later: Self) {
         if !self.is_tentative {
             let first_cause = self.cause.split(", and ").next().unwrap_or_default();
@@ -190,6 +250,10 @@ impl Gap {
             true => self.tables.clear(),
             false => self.set_tables([self.tables.clone(), later.tables].concat()),
         }
+        self.routing = match (self.routing, later.routing) {
+            (Some(first), Some(second)) if first != second => Some(0),
+            (first, second) => first.or(second),
+        };
         self.has_only_new_tables &= later.has_only_new_tables;
         self.moved_from = self.moved_from.min(later.moved_from);
         self.moved_to = self.moved_to.max(later.moved_to);
@@ -206,7 +270,7 @@ impl Gap {
         recovery_command::command(config, "audit", &format!("--gap {argument} --send"))
     }
 
-    pub(crate) fn view(&self, config: &Common, is_stored: bool) -> GapView {
+    pub(crate) fn view(&self, config: &Config, is_stored: bool) -> GapView {
         let (id, cause) = (self.id, &self.cause);
         if let Some(problem) = &self.ongoing {
             return GapView {
@@ -215,6 +279,30 @@ impl Gap {
                 missing: 0,
                 description: format!(
                     "Events may be missing in gap {id}, which has not ended. See `outboxd runbook gap`. {problem}"
+                ),
+            };
+        }
+        if let Some(result) = self.result.as_ref().filter(|_| self.is_tentative) {
+            let command = self.command(config, is_stored);
+            let (purpose, command) = match self.is_rerouted(config) {
+                // With the current settings, delivered events would be sent again.
+                true => (
+                    "The routing has changed since. To verify them, with the earlier settings in the file",
+                    command.trim_end_matches(" --send"),
+                ),
+                false => (
+                    "To verify them and send any that are missing",
+                    command.as_str(),
+                ),
+            };
+            return GapView {
+                id,
+                state: GapState::Unverified,
+                missing: 0,
+                description: format!(
+                    "No bypass was observed, but {} are unverified: {}. See `outboxd runbook gap`. {purpose}, run: {command}",
+                    self.subject(),
+                    result.summary
                 ),
             };
         }
@@ -244,5 +332,29 @@ impl Gap {
                 self.command(config, is_stored)
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unverified_period_is_extended_until_it_expires() {
+        let gap = |id: u32| Gap {
+            id: id.into(),
+            until_xid: id,
+            routing: Some(id),
+            is_tentative: true,
+            ..Gap::default()
+        };
+        let mut period = gap(2).to_unverified(Some(gap(1).to_unverified(None, "")), "");
+        assert_eq!(
+            (period.id, period.until_xid, period.routing),
+            (1, 2, Some(0))
+        );
+        assert!(!period.has_expired());
+        period.expires_at = Some(1);
+        assert_eq!(gap(3).to_unverified(Some(period), "").id, 3);
     }
 }

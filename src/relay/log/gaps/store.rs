@@ -38,6 +38,9 @@ pub(crate) struct Stored {
 pub(crate) struct StoredGaps {
     pub(super) checkpoint: Option<Checkpoint>,
     pub(crate) open: Vec<Gap>,
+    /// The tentative gaps that were left to a manual audit, as one period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unverified: Option<Gap>,
     pub(crate) dismissed: Vec<Dismissal>,
     /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -51,6 +54,9 @@ pub(super) struct Checkpoint {
     pub(super) writer: u32,
     /// A hash of the brokers and topics that this process sent to.
     pub(super) destination: u32,
+    /// See [`routing_hash`](super::gap::routing_hash). Earlier releases store only `destination`.
+    #[serde(default)]
+    pub(super) routing: Option<u32>,
     pub(super) fingerprint: Option<Fingerprint>,
     pub(super) mark: Mark,
     #[serde(default)]
@@ -87,7 +93,11 @@ impl StoredGaps {
 
     /// Closes a gap without proof, and returns whether it was open.
     pub(crate) fn dismiss(&mut self, dismissal: Dismissal) -> bool {
-        let was_open = self.close(dismissal.id);
+        let was_open = self.close(dismissal.id)
+            || self
+                .unverified
+                .take_if(|it| it.id == dismissal.id)
+                .is_some();
         self.dismissed.extend(was_open.then_some(dismissal));
         let excess = self.dismissed.len().saturating_sub(MAX_DISMISSALS);
         self.dismissed.drain(..excess);

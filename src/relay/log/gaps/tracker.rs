@@ -39,6 +39,8 @@ pub(super) struct Settings {
     pub(super) writer: u32,
     /// A hash of the brokers and topics that this process sends to.
     pub(super) destination: u32,
+    /// See [`routing_hash`](super::gap::routing_hash).
+    pub(super) routing: u32,
     /// Whether the slot is dropped at every shutdown, so that a new one is expected.
     pub(super) drops_slot: bool,
 }
@@ -58,6 +60,8 @@ pub(super) struct Tracker {
     pub(super) stored: Stored,
     /// Gaps that are not in the comment.
     pub(super) unstored: Vec<Gap>,
+    /// The unverified period, if the role cannot store it.
+    pub(super) unverified: Option<Gap>,
     pub(super) streamed: Streamed,
     /// The server process of the current or last stream.
     backend_pid: Option<i32>,
@@ -309,6 +313,7 @@ impl Tracker {
             },
             is_tentative,
             skipped,
+            routing: checkpoint.and_then(|old| old.routing),
             ..Gap::default()
         })
     }
@@ -360,7 +365,11 @@ impl Tracker {
 
     /// Returns an unused id for a gap that is detected at this time, in Unix milliseconds.
     pub(super) fn allocate_id(&mut self, time: i64) -> u64 {
-        let highest = self.gaps().map(|gap| gap.id).fold(self.last_id, u64::max);
+        let highest = self
+            .gaps()
+            .chain(&self.stored.gaps.unverified)
+            .map(|gap| gap.id)
+            .fold(self.last_id, u64::max);
         self.last_id = (highest + 1).max(time.unsigned_abs() / 1000);
         self.last_id
     }

@@ -22,6 +22,8 @@ pub(in crate::sink::kafka) enum ReadError {
     Truncated,
     #[error("the Kafka client is not authorised to read topic {}", .0.join(", "))]
     Denied(Vec<String>),
+    #[error("topic {0} is larger than the limit for this read")]
+    TooLarge(String),
     #[error("the read was cancelled")]
     Cancelled,
 }
@@ -40,7 +42,7 @@ impl ReadError {
     }
 }
 
-fn refusal(error: impl std::fmt::Display) -> BrokerError {
+pub(super) fn refusal(error: impl std::fmt::Display) -> BrokerError {
     BrokerError {
         kind: BrokerErrorKind::Refused,
         reasons: error.to_string(),

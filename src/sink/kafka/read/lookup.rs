@@ -13,7 +13,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::cursor::{Cursor, Partition};
 use super::error::ReadError;
-use super::{Span, TimeWindow};
+use super::{ReadLimits, Span, TimeWindow};
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
 
 /// The timeout of a request's first attempt. It doubles up to [`MAX_ATTEMPT_TIMEOUT`], so that a
@@ -38,6 +38,13 @@ pub(super) struct Consumers {
 
 impl Consumers {
     pub(super) fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
+        Self::open_with(settings, None)
+    }
+
+    pub(super) fn open_with(
+        settings: &KafkaClientSettings,
+        limits: Option<ReadLimits>,
+    ) -> Result<Self, KafkaError> {
         let mut config = settings.config.clone();
         config.set("isolation.level", "read_uncommitted");
         let uncommitted = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
@@ -56,6 +63,21 @@ impl Consumers {
             ("fetch.wait.max.ms", "10"),
         ] {
             config.set(name, value);
+        }
+        if let Some(limits) = limits {
+            // A response expands when it is decompressed and split into records. Brokers return a
+            // larger batch regardless of the limit.
+            let fetch_bytes = (limits.buffer_bytes / 16).clamp(16 << 10, 1 << 20);
+            for (name, value) in [
+                ("fetch.max.bytes", fetch_bytes),
+                // The client requires this to be no larger.
+                ("message.max.bytes", fetch_bytes),
+                ("queued.max.messages.kbytes", fetch_bytes / 256),
+                ("queued.min.messages", fetch_bytes / 64),
+                ("fetch.queue.backoff.ms", 1),
+            ] {
+                config.set(name, value.to_string());
+            }
         }
         let committed = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
         Ok(Self {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
-use super::{ConsumedRecord, Span, TopicState};
+use super::{ConsumedRecord, ReadLimits, Span, TopicState};
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
@@ -24,6 +25,8 @@ pub(crate) struct TopicReader(Arc<Clients>);
 struct Clients {
     settings: KafkaClientSettings,
     timeout: Duration,
+    limits: Option<ReadLimits>,
+    bytes_read: AtomicU64,
     /// `None` before the first read and after a failed one: a consumer reports some errors only
     /// once, so it is not used again.
     consumers: Mutex<Option<Consumers>>,
@@ -50,6 +53,16 @@ impl TopicReader {
         options: &KafkaOptions,
         timeout: Duration,
     ) -> Result<Self, BrokerError> {
+        Self::open_with(options, timeout, None).await
+    }
+
+    /// Like [`Self::open`]. With limits, a read is complete only if the reader is not
+    /// [exhausted](Self::is_exhausted) afterwards.
+    pub(crate) async fn open_with(
+        options: &KafkaOptions,
+        timeout: Duration,
+        limits: Option<ReadLimits>,
+    ) -> Result<Self, BrokerError> {
         let settings = KafkaClientSettings::load(options);
         wait_for_token(&settings).await?;
         run_blocking(move |is_cancelled| {
@@ -67,6 +80,8 @@ impl TopicReader {
                 consumers: Mutex::new(None),
                 settings,
                 timeout,
+                limits,
+                bytes_read: AtomicU64::new(0),
             })))
         })
         .await?
@@ -87,10 +102,20 @@ impl TopicReader {
         if spans.is_empty() {
             return Ok((state, topics));
         }
+        let reader = self.clone();
         let read = self.run(move |operation| {
             let mut cursors = operation.plan(&spans.into_iter().collect())?;
             fetch(operation, &mut cursors, &mut |record| {
-                visit(&mut state, record)
+                if reader.0.limits.is_some() {
+                    reader
+                        .0
+                        .bytes_read
+                        .fetch_add(record.size() as u64, Ordering::Relaxed);
+                }
+                match reader.is_exhausted() {
+                    true => ControlFlow::Break(()),
+                    false => visit(&mut state, record),
+                }
             })?;
             Ok((state, cursors))
         });
@@ -110,6 +135,18 @@ impl TopicReader {
             };
         }
         Ok((state, topics))
+    }
+
+    /// Returns the size of the records that have counted towards the limit.
+    pub(crate) fn bytes_read(&self) -> u64 {
+        self.0.bytes_read.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a read has ended early because of the limit.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.0
+            .limits
+            .is_some_and(|limits| self.bytes_read() > limits.max_bytes)
     }
 
     /// Returns whether the client has the permission to read a topic that exists.
@@ -167,7 +204,7 @@ impl TopicReader {
             let mut slot = slot.unwrap_or_else(PoisonError::into_inner);
             let consumers = match slot.take() {
                 Some(consumers) => consumers,
-                None => Consumers::open(&clients.settings)?,
+                None => Consumers::open_with(&clients.settings, clients.limits)?,
             };
             let result = call(&Operation {
                 consumers: &consumers,

@@ -9,7 +9,7 @@ use crate::model::{RelationId, Xid};
 use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError, SourceOptions};
 
 /// Expands `$1` to the tables and their partitions.
-const PARTITIONS: &str = "
+pub(super) const PARTITIONS: &str = "
 WITH RECURSIVE partitions (outbox, rel) AS (
     SELECT t, t FROM unnest($1::oid[]) t
   UNION ALL
@@ -100,7 +100,7 @@ END",
     }
 }
 
-fn oids(tables: &[RelationId]) -> Vec<u32> {
+pub(super) fn oids(tables: &[RelationId]) -> Vec<u32> {
     tables.iter().map(|table| table.0).collect()
 }
 

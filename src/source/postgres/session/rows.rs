@@ -7,6 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio::sync::Mutex;
 
+use super::pages::PageSummary;
 use super::row_order::sort_expression;
 use crate::model::{Column, ColumnType, TypeOid, canonical_uuid};
 use crate::source::DatabaseError;
@@ -105,6 +106,27 @@ impl RowReader {
         let row = session.query_one(OPERATION, &count, &[]).await;
         let row = row.map_err(|error| row_security.explain(error, table.name()))?;
         Ok(u64::try_from(row.get::<_, i64>(0)).unwrap_or_default())
+    }
+
+    /// Passes a summary of each page that has selected rows to the callback. Only rows that match
+    /// `wanted` are measured. The server reads no value that is stored out of line.
+    pub(crate) async fn for_each_page(
+        &self,
+        (table, selection): (&Table, &RowSelection),
+        wanted: Option<&RowCondition>,
+        mut on_page: impl FnMut(PageSummary),
+    ) -> Result<(), SourceError> {
+        let columns = typed_columns(table);
+        let wanted = wanted.map_or("true".to_owned(), |it| it.sql(&columns));
+        let sql = PageSummary::query(table, &selection.where_clause(&columns), &wanted);
+        let session = self.idle_session().await?;
+        let row_security = session.require_all_rows_visible(table.relation.id).await?;
+        let mut rows = session.stream_text_rows(OPERATION, &sql).await?;
+        let explain = |error| row_security.explain(error, table.name());
+        while let Some(row) = rows.try_next().await.map_err(explain)? {
+            on_page(PageSummary::parse(&row)?);
+        }
+        Ok(())
     }
 
     /// Starts a scan.

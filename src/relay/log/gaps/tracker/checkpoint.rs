@@ -87,6 +87,7 @@ impl Tracker {
         let checkpoint = Checkpoint {
             writer: self.settings.writer,
             destination: self.settings.destination,
+            routing: Some(self.settings.routing),
             fingerprint: self.fingerprint.clone(),
             mark,
             tables: self.outboxes.known.clone(),
