@@ -104,9 +104,10 @@ impl GapAudit {
             // The broker has acknowledged every row that still existed.
             rows.tables.clear();
         }
-        let omitted_rows = match limits {
-            Some(limits) => {
-                restrict_to_limits(database, &mut rows, &gap, may_be_older, limits).await?
+        let omitted_rows = match stream.zip(limits) {
+            Some((stream, limits)) => {
+                let end = stream.estimate_end(&gap);
+                restrict_to_limits(database, &mut rows, &gap, end, may_be_older, limits).await?
             }
             None => {
                 drop(database);

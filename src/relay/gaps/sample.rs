@@ -1,12 +1,12 @@
 //! Restricts an automatic audit to the rows that fit its limits.
 //!
-//! The newest rows are preferred, because a slot that is advanced after a kill skips those. Such a
-//! sample can show a loss, but never proves a gap.
+//! The last rows before the stream resumed are preferred, because an advanced slot has skipped
+//! those. Such a sample can show a loss, but never proves a gap.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
-use crate::model::{RelationId, TypeOid};
+use crate::model::{RelationId, TypeOid, Xid};
 use crate::relay::audit::{CLOCK_SKEW_MS, Limits, Omission, TIME_ZONE_MS};
 use crate::relay::error::RelayError;
 use crate::relay::log::gaps::Gap;
@@ -75,10 +75,12 @@ fn recent_rows(table: &SelectedRows, gap: &Gap) -> Option<RowCondition> {
 
 /// Restricts the selected rows to the limits, and returns the reason if any may be left out. The
 /// rows are then read through `database`, from the snapshot in which they were measured.
+/// Those just before transaction `end` are preferred.
 pub(super) async fn restrict_to_limits(
     database: Database,
     rows: &mut Replay,
     gap: &Gap,
+    end: Xid,
     may_be_older: bool,
     limits: Limits,
 ) -> Result<Option<Omission>, RelayError> {
@@ -105,7 +107,7 @@ pub(super) async fn restrict_to_limits(
             let wanted = wanted(table, skips_older);
             let add = |page| sample.add(table.table.relation.id, page, limits);
             reader
-                .for_each_page((&table.table, &table.selection), wanted.as_ref(), add)
+                .for_each_page((&table.table, &table.selection), wanted.as_ref(), end, add)
                 .await?;
         }
         omission = omission.or(sample.overflow);
@@ -143,7 +145,7 @@ pub(super) async fn restrict_to_limits(
     Ok(omission.or(sample.has_older_rows.then_some(Omission::OlderRows)))
 }
 
-/// The pages with the newest rows.
+/// The pages with the lowest [`PageSummary::age`].
 #[derive(Default)]
 struct Sample {
     /// The age, summary and table of each page. The oldest is removed first.

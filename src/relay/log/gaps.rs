@@ -29,7 +29,7 @@ pub(in crate::relay) use store::{Dismissal, Stored, decode};
 pub(super) use tracker::{Exclusion, Occasion};
 
 use crate::config::Config;
-use crate::model::{ErrorChain, Lsn, RelationId, TableName};
+use crate::model::{Begin, ErrorChain, Lsn, RelationId, TableName, Xid};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::source::postgres::{
@@ -338,9 +338,23 @@ impl Gaps {
         self.0.proven.send_replace(None);
     }
 
-    /// Records a streamed event, with the commit position of its transaction.
-    pub(super) fn on_event(&self, commit: Lsn, event: IdHash) {
-        self.tracker().streamed.push(commit, event);
+    /// Records a streamed event of this transaction.
+    pub(super) fn on_event(&self, transaction: Begin, event: IdHash) {
+        let mut tracker = self.tracker();
+        tracker.streamed.push(transaction.final_lsn, event);
+        if transaction.xid != Xid::NONE {
+            tracker.first_xid.get_or_insert(transaction.xid);
+        }
+    }
+
+    /// Estimates the first transaction after the events that a gap has skipped. A slot can have been
+    /// moved long before that was detected.
+    pub(in crate::relay) fn estimate_end(&self, gap: &Gap) -> Xid {
+        let detected = Xid(gap.until_xid);
+        let first = self.tracker().first_xid;
+        first
+            .filter(|xid| gap.moved_to.is_some() && detected.follows(*xid))
+            .unwrap_or(detected)
     }
 
     /// Records that an earlier stream has delivered every transaction between these positions.

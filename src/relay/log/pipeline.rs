@@ -322,7 +322,7 @@ impl Pipeline<'_> {
                 && let Some(event) = events::event_from_message(message)
                 && let Some(hash) = IdHash::of_row(&self.translator, &event)
             {
-                self.gaps.on_event(self.position()?.commit_lsn(), hash);
+                self.gaps.on_event(self.position()?.begin, hash);
             }
         } else if let Some(event) = self.extract_event(message)? {
             if let Some(relation) = self.translator.request_defaults(&event) {
@@ -444,7 +444,7 @@ impl Pipeline<'_> {
             return Ok(());
         }
         if let Some(hash) = IdHash::of_row(&self.translator, event) {
-            self.gaps.on_event(position.commit_lsn(), hash);
+            self.gaps.on_event(position.begin, hash);
         }
         let mut sender = EventSender {
             delivery: self.delivery,

@@ -63,6 +63,8 @@ pub(super) struct Tracker {
     /// The unverified period, if the role cannot store it.
     pub(super) unverified: Option<Gap>,
     pub(super) streamed: Streamed,
+    /// The first transaction whose events were streamed since the slot last moved.
+    pub(super) first_xid: Option<Xid>,
     /// The server process of the current or last stream.
     backend_pid: Option<i32>,
     phase: Phase,
@@ -298,6 +300,7 @@ impl Tracker {
             Suspicion::Tentative => true,
             Suspicion::Definite => skipped.is_some(),
         };
+        self.first_xid = None;
         let (name, from, to) = (&self.settings.slot, known.confirmed, slot.confirmed);
         Some(Gap {
             cause: format!(

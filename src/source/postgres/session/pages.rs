@@ -6,7 +6,7 @@ use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::SimpleQueryRow;
 
 use super::gap::{PARTITIONS, oids};
-use crate::model::RelationId;
+use crate::model::{RelationId, Xid};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{DeliveredRows, RowCondition, Table};
 
@@ -27,7 +27,8 @@ pub(crate) struct TableSize {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PageSummary {
     pub(crate) number: u32,
-    /// The age of the newest row, in transactions.
+    /// The lowest number of transactions between a row and a given end. Rows from the end onwards
+    /// count as the oldest.
     pub(crate) age: u32,
     pub(crate) rows: u32,
     /// The number of further rows, which are not wanted.
@@ -37,7 +38,7 @@ pub(crate) struct PageSummary {
 }
 
 impl PageSummary {
-    pub(super) fn query(table: &Table, where_clause: &str, wanted: &str) -> String {
+    pub(super) fn query(table: &Table, where_clause: &str, wanted: &str, Xid(end): Xid) -> String {
         let columns = table
             .relation
             .columns
@@ -47,7 +48,8 @@ impl PageSummary {
             .map(|name| format!(" + coalesce(pg_catalog.pg_column_size({name}), 0)"))
             .collect();
         format!(
-            "SELECT {PAGE_NUMBER}, min(pg_catalog.age(xmin)::int8 & 4294967295),
+            "SELECT {PAGE_NUMBER},
+                    min((pg_catalog.age(xmin)::int8 - pg_catalog.age('{end}'::pg_catalog.xid) - 1) & 4294967295),
                     count(*) FILTER (WHERE {wanted}), count(*) FILTER (WHERE ({wanted}) IS NOT TRUE),
                     coalesce(sum(0::int8{size}) FILTER (WHERE {wanted}), 0)
              FROM {}{where_clause} GROUP BY 1",

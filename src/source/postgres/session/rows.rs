@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 use super::pages::PageSummary;
 use super::row_order::sort_expression;
-use crate::model::{Column, ColumnType, TypeOid, canonical_uuid};
+use crate::model::{Column, ColumnType, TypeOid, Xid, canonical_uuid};
 use crate::source::DatabaseError;
 use crate::source::postgres::database::TextRows;
 use crate::source::postgres::settings::{NO_TIMEOUTS, TEXT_FORMAT};
@@ -110,15 +110,17 @@ impl RowReader {
 
     /// Passes a summary of each page that has selected rows to the callback. Only rows that match
     /// `wanted` are measured. The server reads no value that is stored out of line.
+    /// Ages are counted back from `end`.
     pub(crate) async fn for_each_page(
         &self,
         (table, selection): (&Table, &RowSelection),
         wanted: Option<&RowCondition>,
+        end: Xid,
         mut on_page: impl FnMut(PageSummary),
     ) -> Result<(), SourceError> {
         let columns = typed_columns(table);
         let wanted = wanted.map_or("true".to_owned(), |it| it.sql(&columns));
-        let sql = PageSummary::query(table, &selection.where_clause(&columns), &wanted);
+        let sql = PageSummary::query(table, &selection.where_clause(&columns), &wanted, end);
         let session = self.idle_session().await?;
         let row_security = session.require_all_rows_visible(table.relation.id).await?;
         let mut rows = session.stream_text_rows(OPERATION, &sql).await?;

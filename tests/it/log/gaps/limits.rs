@@ -162,6 +162,8 @@ async fn command_repairs_a_loss_that_exceeds_the_memory_limit() {
     .await;
     kill_after(&fixture, "").await;
     skip_events(&fixture, 1000).await;
+    // This backlog must not displace the skipped rows from the sample.
+    fixture.database.execute(&insert("pending", 1000)).await;
     let outboxd = fixture.setup.start().await;
     let gap = wait_for_open_gap(&outboxd, "missing").await;
     assert!(
