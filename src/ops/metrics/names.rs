@@ -117,7 +117,7 @@ metrics! {
     SLOT_OBSERVED = gauge("outboxd_slot_observed_timestamp_seconds", Unit::Seconds, "Unix time at which the slot metrics were last refreshed");
 
     // Gaps in the stream.
-    OPEN_GAPS = gauge("outboxd_open_gaps", Unit::Count, "Open gaps in the stream, by state: checking, missing, unknown");
+    OPEN_GAPS = gauge("outboxd_open_gaps", Unit::Count, "Open gaps in the stream, by state: checking, missing, unknown, unverified");
     MISSING_EVENTS = gauge("outboxd_missing_events", Unit::Count, "Events that are known to be missing in open gaps");
     GAPS_STORED = gauge("outboxd_gaps_stored", Unit::Count, "1 if gaps are stored in the database, 0 if they are lost at a restart");
     CHECK_FAILING = gauge("outboxd_check_failing", Unit::Count, "1 while the periodic check of the slot, the publication and the tables fails or times out");
