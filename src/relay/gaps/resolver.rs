@@ -153,9 +153,19 @@ impl Resolver {
         failpoint::maybe_crash(CrashPoint::DuringAudit);
         let mut on_missing = drop;
         let audit = GapAudit::run_with(&self.config, gap, Some(&self.gaps), &mut on_missing);
-        Ok(schedule
+        let outcome = schedule
             .run_audit(gap, gap.is_rerouted(&self.config), Box::pin(audit))
-            .await)
+            .await;
+        if schedule.has_open_attempt {
+            // An outage does not count. If the database is unavailable, the attempt is reused instead.
+            let refunded = Gap {
+                attempts: gap.attempts.saturating_sub(1),
+                ..gap.clone()
+            };
+            let result = self.gaps.replace(gap, Some(&refunded)).await;
+            schedule.has_open_attempt = !matches!(result, Ok(true));
+        }
+        Ok(outcome)
     }
 
     /// Returns the reason that a gap must not be audited automatically.

@@ -300,7 +300,8 @@ impl Gap {
                 state: GapState::Unverified,
                 missing: 0,
                 description: format!(
-                    "No bypass was observed, but {} are unverified: {}. See `outboxd runbook gap`. {purpose}, run: {command}",
+                    "No bypass was observed, but {} are unverified: {}. See `outboxd runbook gap`. \
+                     {purpose}, run: {command}",
                     self.subject(),
                     result.summary
                 ),

@@ -1,6 +1,7 @@
 //! Changes that lose no event log no error and leave no gap open.
 
 use super::fixture::{Fixture, Role, insert, keys, pause};
+use crate::log::gap_matrix::comment;
 use crate::support::database::{OUTBOX_DDL, execute};
 use crate::support::eventually;
 use crate::support::missing_events::{
@@ -90,6 +91,10 @@ async fn audit_waits_for_unavailable_brokers() {
         let log = outboxd.log();
         assert!(!reports_loss(&log), "{log}");
         log.contains(waiting).then_some(())
+    })
+    .await;
+    eventually("the outage has used up no attempt", async || {
+        (comment::read(&fixture.database).await?["open"][0]["attempts"] == 0).then_some(())
     })
     .await;
     let gap = wait_for_open_gap(&outboxd, "checking").await;
