@@ -5,8 +5,6 @@
 pub(crate) struct GapAuditOptions {
     /// The amount that an audit reads from the tables, and again from the topics. 0 disables it.
     pub(crate) max_bytes: u64,
-    /// A hash of the settings that decide whether a row is sent, and to which topic.
-    pub(crate) routing: u32,
 }
 
 impl GapAuditOptions {
@@ -15,10 +13,7 @@ impl GapAuditOptions {
 
 impl Default for GapAuditOptions {
     fn default() -> Self {
-        Self {
-            max_bytes: 2 << 30,
-            routing: 0,
-        }
+        Self { max_bytes: 2 << 30 }
     }
 }
 

@@ -1,13 +1,12 @@
 //! A gap, in the form in which it is stored.
 
-use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Common, Config};
-use crate::model::{GapState, GapView, Lsn, TableName, Xid};
+use crate::config::{Common, Config, PoisonPolicy};
+use crate::model::{GapState, GapView, Lsn, TableName, Xid, short_digest};
 use crate::relay::recovery_command;
 use crate::source::postgres::{Observation, TableActivity};
 
@@ -143,8 +142,17 @@ pub(crate) struct AuditResult {
 
 /// Returns a hash of everything that decides whether and where a row is sent.
 pub(super) fn routing_hash(config: &Config) -> u32 {
-    let settings = config.source.tables.mapping().gap_audit.routing;
-    foldhash::quality::FixedState::default().hash_one((config.destination(), settings)) as u32
+    let dead_letters = match &config.poison {
+        PoisonPolicy::DeadLetter(topic) => topic.as_str(),
+        PoisonPolicy::Stop => "",
+    };
+    let (tables, destination) = (
+        config.source.tables.signature(),
+        config.destination_signature(),
+    );
+    // Predicates before the router see the prefix.
+    let parts: [&str; 4] = [&tables, &destination, &config.topic_prefix, dead_letters];
+    u32::from_be_bytes(short_digest(&parts.join("\n")))
 }
 
 impl Gap {
