@@ -7,7 +7,7 @@ use crate::cli::{Exit, print_error};
 use crate::config::Config;
 use crate::model::{GapView, format_size, quantity};
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
-use crate::relay::{GapList, check_standby_lag, inspect_server};
+use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server};
 use crate::source::postgres::{
     Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
 };
@@ -40,9 +40,10 @@ async fn fetch_status(config: &Config) -> Result<SlotStatus, SourceError> {
     };
     let pending = pending.unwrap_or_else(|error| Pending::Unknown(error.to_string()));
     let mut status = SlotStatus::new(&facts, pending, config);
-    status
-        .problems
-        .extend(standby_finding.map(|finding| finding.to_string()));
+    let owner = database.slot_owner(source).await?;
+    let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
+    let problems = refusal.iter().chain(&standby_finding);
+    status.problems.extend(problems.map(Finding::to_string));
     Ok(status)
 }
 

@@ -48,6 +48,7 @@ async fn copied_file_is_refused_even_by_a_role_that_owns_nothing() {
     database.execute(&sql).await;
     copy.set("database.user", &format!("{name}_copy"));
     copy.run_command("check", &[]).assert_exit(3, &cause);
+    copy.run_command("status", &[]).assert_exit(1, &cause);
     let rival = copy.spawn();
     assert_refused(&rival).await;
     assert_eq!(owner.stop().await, 0);
