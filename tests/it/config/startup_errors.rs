@@ -122,7 +122,6 @@ async fn unreachable_database_is_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_broker_is_retried() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
     for (servers, finding, fragments) in [
         (
             "no-such-host.invalid:9092",
@@ -141,6 +140,7 @@ async fn unreachable_broker_is_retried() {
             ],
         ),
     ] {
+        let database = TestDatabase::with_outbox(Services::shared()).await;
         let mut setup = Setup::new(&database);
         setup.arguments = vec!["--set".to_owned(), format!("bootstrap.servers={servers}")];
         setup

@@ -84,11 +84,9 @@ async fn event_is_delivered_to_topic_and_partitioned_session_queue() {
         let messages: Vec<Value> = messages.into_iter().map(without_number).collect();
         assert_eq!(messages, [expected(id)]);
         assert_eq!(outboxd.stop().await, 0);
-        assert!(
-            outboxd.warnings_and_errors().is_empty(),
-            "{:?}",
-            outboxd.warnings_and_errors()
-        );
+        // The second run reports that the slot's destination has changed.
+        let warnings = outboxd.warnings_and_errors();
+        assert_eq!(warnings.len(), fixed_entity.iter().count(), "{warnings:?}");
         assert!(
             !outboxd.log().contains("SAS_KEY_VALUE"),
             "{}",
