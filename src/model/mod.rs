@@ -22,6 +22,7 @@ pub(crate) mod name_adjustment;
 mod name_list;
 mod outbox;
 mod pattern_list;
+mod problem;
 mod quantity;
 mod rate_limit;
 mod record;
@@ -74,6 +75,7 @@ pub use name::{
 pub(crate) use name_list::{MAX_LISTED_NAMES, list_names};
 pub use outbox::Outbox;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
+pub(crate) use problem::{Cause, Problem};
 pub(crate) use quantity::quantity;
 pub(crate) use rate_limit::{RateLimit, RepeatLimiter};
 pub(crate) use record::MESSAGE_ID_HEADER;
