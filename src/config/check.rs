@@ -8,6 +8,7 @@ use super::forms::text::{describe_invisible, is_invisible};
 use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, Section, Status};
 use super::origin::Layer;
 use super::raw::RawConfig;
+use super::raw::effect::effect_of;
 use super::raw::entry::Entry;
 use super::report::ConfigReport;
 use super::transforms::Transforms;
@@ -41,7 +42,7 @@ fn check_known_option(
     option: &OptionRow,
     report: &mut ConfigReport,
 ) {
-    let effect = option.effect_in(raw, key);
+    let effect = effect_of(raw, option, key);
     let key = &raw.display_key(key);
     let is_set = !entry.text().trim().is_empty();
     let is_non_default = is_set && !option.is_default(entry.text());
@@ -150,7 +151,7 @@ fn report_unknown_key(
             None => format!("did you mean {}?", raw.dialect().spell_key(&suggestion)),
         };
         let status = options::find(&suggestion, layer, alias).map(|option| {
-            match option.effect_in(raw, &suggestion) {
+            match effect_of(raw, option, &suggestion) {
                 Effect::Ignored { .. } if option.is_avro() => Status::NoEffect(""),
                 _ => option.status,
             }

@@ -14,6 +14,7 @@ use super::options::{
     self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Status, exactly_once,
 };
 use super::raw::RawConfig;
+use super::raw::effect::effect_of;
 use super::raw::entry::Entry;
 use super::reader::ConfigReader;
 use super::report::{ConfigFinding, ConfigReport};
@@ -197,12 +198,12 @@ fn explain_entry(
             (PropertyStatus::NoEffect, "this key is a comment".to_owned())
         }
         (None, None) => (PropertyStatus::Unknown, "this option is ignored".to_owned()),
-        (None, Some(row)) => match (row.effect_in(raw, key), overriding) {
+        (None, Some(row)) => match (effect_of(raw, row, key), overriding) {
             (_, Some(option)) => (PropertyStatus::NoEffect, format!("{option} is set")),
             (effect, None) if is_supported_default(row, &effect, entry) => {
                 (PropertyStatus::Honoured, String::new())
             }
-            (effect, None) => classify_effect(&effect),
+            (effect, None) => effect.classify(),
         },
     };
     let meaning = match row {
@@ -234,29 +235,6 @@ fn needs_transactions(key: &str, entry: &Entry) -> bool {
 /// Returns whether an option with status `Instead` has its default value, which outboxd honours.
 fn is_supported_default(row: &OptionRow, effect: &Effect, entry: &Entry) -> bool {
     matches!(effect, Effect::Status(Status::Instead(..))) && row.is_default(entry.text())
-}
-
-/// Returns the status and reason for a property whose value was not rejected.
-fn classify_effect(effect: &Effect) -> (PropertyStatus, String) {
-    let status = match effect {
-        Effect::Status(status) => *status,
-        Effect::Ignored { reason, .. } => return (PropertyStatus::NoEffect, reason.to_string()),
-    };
-    match status {
-        Status::Honoured | Status::OnlyDefault(_) => (PropertyStatus::Honoured, String::new()),
-        Status::Better(reason) => (PropertyStatus::Better, reason.to_owned()),
-        Status::NoEffect(reason) | Status::Overruled(reason) => {
-            (PropertyStatus::NoEffect, reason.to_owned())
-        }
-        Status::Instead(message, remedy) => {
-            (PropertyStatus::NoEffect, format!("{message}; {remedy}"))
-        }
-        Status::Renamed(new_key) => (
-            PropertyStatus::NoEffect,
-            format!("renamed to {new_key} in Debezium 2"),
-        ),
-        Status::Refused(reason) => (PropertyStatus::Refused, reason.to_owned()),
-    }
 }
 
 fn sorted_messages(findings: &[ConfigFinding]) -> Vec<String> {

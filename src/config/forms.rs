@@ -5,6 +5,7 @@
 //! does not depend on the source format.
 
 mod choice;
+mod container;
 mod document;
 mod env_file;
 mod excerpt;
@@ -33,7 +34,7 @@ use super::origin::{Layer, Origin};
 use super::raw::entry::{Entries, Entry};
 use super::report::ConfigReport;
 use document::Input;
-use file::File;
+use file::{File, WorkerInput};
 use readers::parse_document;
 pub(super) use server::Dialect;
 
@@ -52,18 +53,11 @@ pub(super) struct ConnectorInput {
     pub(super) worker_description: Option<String>,
 }
 
-/// The properties read from a worker file.
-pub(super) struct WorkerInput {
-    entries: Entries,
-    /// The service, container or resource that is the worker, and its location.
-    description: Option<String>,
-}
-
 impl ConnectorInput {
     /// Adds the `--worker` file, which takes precedence over a worker in the connector's file.
     pub(super) fn add_worker(&mut self, worker: WorkerInput) {
         let entries = self.worker.get_or_insert_default();
-        entries.retain(|(_, entry)| !entry.is_unknown());
+        entries.retain(|(_, entry)| !entry.is_uncertain());
         entries.extend(worker.entries);
         self.worker_description = worker.description.or(self.worker_description.take());
     }
@@ -138,7 +132,7 @@ pub(super) fn connector(
         Dialect::Connect => {
             // Another container in the connector's file may well be an application.
             for worker in document.workers.iter_mut().filter(|it| it.is_doubtful) {
-                worker.settings.retain(|_, it| !it.value.is_unknown());
+                worker.settings.retain(|_, it| !it.value.is_uncertain());
             }
             let worker = file.as_worker_file().select_worker(&mut document, report);
             let worker = worker.map_err(|error| file.report_error(error, report));

@@ -20,6 +20,7 @@ use super::environment::Environment;
 use super::forms::Dialect;
 use super::options::{self, Section, Status};
 use super::raw::RawConfig;
+use super::raw::effect::is_unused_avro_option;
 use super::raw::entry::Entry;
 use super::report::ConfigReport;
 use placeholder::Placeholder;
@@ -41,7 +42,7 @@ pub(super) fn resolve(raw: &mut RawConfig, environment: &Environment, report: &m
     // Debezium Server expressions are already expanded, so any remaining ones are literal.
     let has_variables = raw.dialect() == Dialect::Connect;
     let unused_keys: Vec<String> = (raw.iter().filter(|(_, entry)| entry.text().contains('$')))
-        .filter(|(key, _)| options::avro::is_unused_option(raw, key))
+        .filter(|(key, _)| is_unused_avro_option(raw, key))
         .map(|(key, _)| key.to_owned())
         .collect();
     for (key, entry) in raw.iter_mut().filter(|(_, entry)| entry.is_usable()) {

@@ -1,5 +1,6 @@
 //! The first loading stage: every key with its unparsed value and origin.
 
+pub(super) mod effect;
 pub(super) mod entry;
 pub(super) mod old_names;
 
@@ -77,7 +78,8 @@ impl RawConfig {
             ignore(worker_entry, PropertyStatus::NoEffect, reason.to_owned());
         }
         let is_replaced = |(key, entry): &mut (String, Entry)| {
-            entry.is_unknown() && is_client_option_replaced(key, connector.iter().chain(&overrides))
+            entry.is_uncertain()
+                && is_client_option_replaced(key, connector.iter().chain(&overrides))
         };
         for unknown_entry in worker.extract_if(.., is_replaced) {
             let reason = "the connector does not use the worker's value".to_owned();
@@ -138,9 +140,9 @@ impl RawConfig {
         for (key, entry) in &self.entries {
             let is_needed = || {
                 options::is_essential(key, entry.origin().layer())
-                    && !options::avro::is_unused_option(self, key)
+                    && !effect::is_unused_avro_option(self, key)
             };
-            if entry.is_unknown() && !key.starts_with("outboxd.") && !is_needed() {
+            if entry.is_uncertain() && !key.starts_with("outboxd.") && !is_needed() {
                 continue;
             }
             if let Some((message, remedy)) = &entry.error {

@@ -1,10 +1,12 @@
 //! Parses the connector's transform chain.
 
+pub(super) mod aliases;
 mod conditions;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use aliases::read_aliases;
 use conditions::{predicates, read_condition, read_flag, read_topic_regex};
 
 use super::forms::text::is_quoted;
@@ -290,30 +292,6 @@ fn router_advice(reader: &ConfigReader<'_>, aliases: &[String]) -> String {
         Some(_) => format!("set transforms={list}"),
         None => format!("set transforms={list} and transforms.outbox.type={EVENT_ROUTER}"),
     }
-}
-
-/// Returns the aliases in a comma-separated list.
-pub(super) fn read_aliases(reader: &mut ConfigReader<'_>, key: &str) -> Vec<String> {
-    let text = match reader.text(key) {
-        Some(_) if reader.is_hidden(key) => {
-            reader.problem(
-                key,
-                "the value cannot come from a config provider",
-                "specify the aliases literally, because they are part of other option names",
-            );
-            ""
-        }
-        Some(text) if is_quoted(text) => {
-            reader.problem(key, "this is not a list of aliases", "remove the quotes");
-            ""
-        }
-        text => text.unwrap_or_default(),
-    };
-    let aliases = text
-        .split(',')
-        .map(str::trim)
-        .filter(|alias| !alias.is_empty());
-    aliases.map(str::to_owned).collect()
 }
 
 /// Checks that messages are decoded only once, and before the router.

@@ -1,6 +1,5 @@
 //! Renders the option table as the manual page `docs/options.md`.
 
-use super::classify_effect;
 use crate::config::options::{Effect, OptionRow, ROWS, Section, Status, source_names};
 use crate::model::SourceKind;
 
@@ -106,7 +105,7 @@ fn describe_effect(effect: &Effect) -> String {
             ..
         } => format!("ignored, with a warning for any value: {reason}"),
         Effect::Ignored { reason, .. } => format!("ignored with a warning: {reason}"),
-        Effect::Status(_) => match classify_effect(effect) {
+        Effect::Status(_) => match effect.classify() {
             (status, reason) if reason.is_empty() => status.label().to_owned(),
             (status, reason) => format!("{}: {reason}", status.label()),
         },

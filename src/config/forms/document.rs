@@ -5,7 +5,6 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::worker::Worker;
 use crate::config::environment::Environment;
 use crate::config::limits::Limit;
 
@@ -44,6 +43,9 @@ impl<'a> Input<'a> {
 /// A format reader. Returns `None` if the input is in a different format.
 pub(super) type FormatReader = fn(&Input<'_>) -> Option<Result<Document, Diagnostic>>;
 
+/// Parses a file that is embedded in another, and may be in any format.
+pub(super) type EmbeddedReader = fn(&Input<'_>) -> Result<Document, Diagnostic>;
+
 /// A parsed configuration file.
 #[derive(Debug, Default)]
 pub(super) struct Document {
@@ -59,6 +61,32 @@ pub(super) struct Document {
     pub(super) workers: Vec<Worker>,
     /// Warnings about content that has no effect.
     pub(super) warnings: Vec<Diagnostic>,
+}
+
+/// A worker's properties by key.
+pub(super) type Settings = BTreeMap<String, RawProperty>;
+
+/// A service, container or resource that may be the Connect worker.
+#[derive(Debug, Default)]
+pub(super) struct Worker {
+    /// What the file calls it, such as "service".
+    pub(super) kind: &'static str,
+    /// The name that selects it, as in `compose.yml#connect`.
+    pub(super) name: String,
+    pub(super) line: usize,
+    /// Whether it may be something else, such as an application, or may not be running.
+    pub(super) is_doubtful: bool,
+    pub(super) settings: Settings,
+    /// Warnings that apply only if this worker is selected.
+    pub(super) warnings: Vec<Diagnostic>,
+    /// An error that applies only if this worker is selected.
+    pub(super) error: Option<Diagnostic>,
+}
+
+impl Worker {
+    pub(super) fn describe(&self) -> String {
+        format!("{} {}", self.kind, self.name)
+    }
 }
 
 /// A key-value pair and its location.
@@ -190,7 +218,7 @@ impl Value {
     }
 
     /// Returns whether the value is unknown or only assumed.
-    pub(super) fn is_unknown(&self) -> bool {
+    pub(super) fn is_uncertain(&self) -> bool {
         matches!(self, Self::Unknown { .. } | Self::Assumed { .. })
     }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::container::{Container, ContainerVariable};
 use super::document::{Diagnostic, Document, Input, RawProperty, Value};
-use super::variables::{self, Container, ContainerVariable};
+use super::variables;
 use crate::config::environment::Environment;
 use crate::config::environment::file::{self, EnvLine, LineError};
 

@@ -4,13 +4,20 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::document::{Diagnostic, Document, Input, RawProperty, Value};
-use super::worker::{self, Worker};
-use super::{WorkerInput, choice, parse_document, size, text};
+use super::document::{Diagnostic, Document, Input, RawProperty, Value, Worker};
+use super::readers::parse_document;
+use super::{choice, size, text, worker};
 use crate::config::environment::Environment;
 use crate::config::origin::{Layer, Origin};
 use crate::config::raw::entry::{Entries, Entry};
 use crate::config::report::ConfigReport;
+
+/// The properties read from a worker file.
+pub(in crate::config) struct WorkerInput {
+    pub(super) entries: Entries,
+    /// The service, container or resource that is the worker, and its location.
+    pub(super) description: Option<String>,
+}
 
 /// A user-specified file, with an optional selector (`connectors.json#orders`).
 pub(super) struct File {

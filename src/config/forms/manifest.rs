@@ -9,13 +9,16 @@ mod strimzi;
 mod template;
 mod values;
 
-use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::document::{Diagnostic, Document, EmbeddedReader, Input, RawProperty, Value};
 use super::text::describe_invisible;
 use super::yaml::{self, Content, Node, Pair, YamlError, YamlSchema};
 use crate::config::limits::Expansions;
 
 /// Reads the input if it has a YAML extension or looks like YAML.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read(
+    input: &Input<'_>,
+    read_embedded: EmbeddedReader,
+) -> Option<Result<Document, Diagnostic>> {
     let text = input.text;
     let starts_with = |marker| text.trim_start().starts_with(marker);
     let is_template = starts_with("{{");
@@ -36,7 +39,9 @@ pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
         return None;
     }
     Some(match parsed {
-        Ok(documents) => read_documents(&documents, input).and_then(reject_unrendered),
+        Ok(documents) => {
+            read_documents(&documents, input, read_embedded).and_then(reject_unrendered)
+        }
         Err(error) => Err(to_diagnostic(text, error)),
     })
 }
@@ -108,12 +113,23 @@ fn reject_unrendered(document: Document) -> Result<Document, Diagnostic> {
 }
 
 /// Reads and merges all YAML documents in a file.
-fn read_documents(documents: &[Node], input: &Input<'_>) -> Result<Document, Diagnostic> {
+fn read_documents(
+    documents: &[Node],
+    input: &Input<'_>,
+    read_embedded: EmbeddedReader,
+) -> Result<Document, Diagnostic> {
     let mut merged = Document::default();
     let mut skipped = Vec::new();
     let expansions = Expansions::default();
     for document in documents {
-        read_document(document, input, &expansions, &mut merged, &mut skipped)?;
+        read_document(
+            document,
+            input,
+            read_embedded,
+            &expansions,
+            &mut merged,
+            &mut skipped,
+        )?;
     }
     if merged.has_config() {
         return Ok(merged);
@@ -129,10 +145,11 @@ fn read_documents(documents: &[Node], input: &Input<'_>) -> Result<Document, Dia
     Err(Diagnostic::new(0, message, fix))
 }
 
-/// Merges one YAML document, or adds its description to `others` if it has no configuration.
+/// Merges one YAML document, or adds its description to `skipped` if it has no configuration.
 fn read_document(
     root: &Node,
     input: &Input<'_>,
+    read_embedded: EmbeddedReader,
     expansions: &Expansions,
     merged: &mut Document,
     skipped: &mut Vec<String>,
@@ -157,17 +174,17 @@ fn read_document(
         "KafkaConnector" => strimzi::read_connector(root),
         "KafkaConnect" => strimzi::read_worker(root),
         "DebeziumServer" => debezium_operator::read(root)?,
-        "ConfigMap" | "Secret" => config_map::read(root, input)?,
+        "ConfigMap" | "Secret" => config_map::read(root, input, read_embedded)?,
         "HelmRelease" => values::read(root),
         "List" => {
             for item in root.get("items").map(Node::items).unwrap_or_default() {
-                read_document(item, input, expansions, merged, skipped)?;
+                read_document(item, input, read_embedded, expansions, merged, skipped)?;
             }
             return Ok(());
         }
         "Template" => {
             for item in template::objects(root, input.environment, expansions)? {
-                read_document(&item, input, expansions, merged, skipped)?;
+                read_document(&item, input, read_embedded, expansions, merged, skipped)?;
             }
             return Ok(());
         }

@@ -20,7 +20,7 @@ struct Reader {
 const READERS: [Reader; 9] = [
     reader(script::read_markdown, always, always),
     reader(unsupported::read_wrapper, always, always),
-    reader(manifest::read, starts_like_yaml, always),
+    reader(read_manifest, starts_like_yaml, always),
     reader(script::read, always, is_not_manifest),
     reader(json::read, starts_like_json, always),
     reader(env_file::read, never, always),
@@ -70,6 +70,10 @@ pub(super) fn parse_document(input: &Input<'_>) -> Result<Document, Diagnostic> 
         Some((error, _)) if !is_properties(input) => check_encoding(input).and(Err(error)),
         _ => properties::read(input),
     }
+}
+
+fn read_manifest(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+    manifest::read(input, parse_document)
 }
 
 fn check_encoding(input: &Input<'_>) -> Result<(), Diagnostic> {

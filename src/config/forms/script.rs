@@ -7,9 +7,10 @@ mod loaded;
 
 use std::collections::HashMap;
 
+use super::container::ContainerVariable;
 use super::document::{Diagnostic, Document, Input, RawProperty};
 use super::excerpt::Excerpt;
-use super::variables::{self, ContainerVariable};
+use super::variables;
 use super::{json, shell};
 use crate::config::environment::Environment;
 use crate::config::limits::{Limit, MAX_VALUE_BYTES};

@@ -8,6 +8,7 @@
 mod command;
 mod expansion;
 mod flow;
+mod name;
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -18,6 +19,7 @@ use super::excerpt::Excerpt;
 use crate::config::environment::Environment;
 use command::Command;
 use flow::{BlockKind, Flow};
+use name::{is_name, is_name_char};
 
 /// One word of a command.
 pub(super) struct Word {
@@ -340,16 +342,6 @@ impl Shell<'_> {
             line = self.line;
         }
     }
-}
-
-fn is_name_char(c: char) -> bool {
-    c.is_ascii_alphanumeric() || c == '_'
-}
-
-fn is_name(text: &str) -> bool {
-    !text.is_empty()
-        && text.chars().all(is_name_char)
-        && !text.starts_with(|c: char| c.is_ascii_digit())
 }
 
 #[cfg(test)]

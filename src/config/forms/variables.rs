@@ -2,55 +2,10 @@
 
 pub(super) mod image;
 
-use std::sync::Arc;
-
-use super::document::{Diagnostic, Document, RawProperty, Value};
-use super::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER, Settings, Worker};
+use super::container::{Container, ContainerVariable, UnreadEffect};
+use super::document::{Diagnostic, Document, RawProperty, Settings, Worker};
+use super::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER};
 use image::Family;
-
-/// An environment variable and the location of its definition.
-#[derive(Debug, Clone)]
-pub(super) struct ContainerVariable {
-    pub(super) name: String,
-    pub(super) value: Value,
-    pub(super) line: usize,
-    /// The source file, if it differs from the file being read.
-    pub(super) file: Option<Arc<str>>,
-}
-
-/// A container, or the variables in an env file, a script or the process.
-#[derive(Default)]
-pub(super) struct Container {
-    /// What the file calls it, such as "service". Empty if there are only variables.
-    pub(super) kind: &'static str,
-    pub(super) name: String,
-    pub(super) line: usize,
-    /// The image, or the image that it is built from.
-    pub(super) image: Option<String>,
-    pub(super) variables: Vec<ContainerVariable>,
-    /// The properties of a mounted configuration file, which the variables override.
-    pub(super) mounted: Vec<RawProperty>,
-    /// Whether the command starts Kafka Connect.
-    pub(super) runs_connect: bool,
-    /// Whether the image's entry point is bypassed, so that its defaults do not apply.
-    pub(super) is_file_only: bool,
-    /// The reason that the container may have settings that cannot be read.
-    pub(super) unread: Option<Diagnostic>,
-    pub(super) unread_effect: UnreadEffect,
-    pub(super) warnings: Vec<Diagnostic>,
-}
-
-/// What the settings that cannot be read do to those that can.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum UnreadEffect {
-    /// They may add to them, so the defaults are assumed.
-    #[default]
-    MayAdd,
-    /// They may replace them, so those that can be read are assumed too.
-    MayReplace,
-    /// They are known to configure the converters, so nothing is assumed.
-    SetsConverters,
-}
 
 /// The key prefixes of Debezium Server, as opposed to variables such as `DEBEZIUM_VERSION`.
 const SERVER_PREFIXES: [&str; 4] = [
@@ -78,7 +33,7 @@ pub(super) fn shapes_records(name: &str) -> bool {
 
 /// Returns the Debezium Server key for a variable (`DebeziumServer.configToProperties`): the name
 /// in lowercase with dots, or unchanged if it already contains dots.
-pub(in crate::config) fn server_key(name: &str) -> Option<String> {
+pub(super) fn server_key(name: &str) -> Option<String> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let key = match name.contains('_') && name.chars().all(is_word) {
         true => name.to_lowercase().replace('_', "."),
@@ -115,31 +70,12 @@ pub(super) fn document(variables: Vec<ContainerVariable>) -> Document {
 }
 
 impl Container {
-    pub(super) fn from_variables(variables: Vec<ContainerVariable>) -> Self {
-        Self {
-            variables,
-            ..Self::default()
-        }
-    }
-
-    fn find(&self, name: &str) -> Option<&ContainerVariable> {
-        self.variables.iter().rfind(|it| it.name == name)
-    }
-
-    fn defines(&self, name: &str) -> bool {
-        self.find(name).is_some()
-    }
-
     /// Records that the container's variables and files do not show the settings that it uses.
     pub(super) fn discard_settings(&mut self, cause: Diagnostic) {
         self.runs_connect |= self.has_worker_variables();
         self.variables.retain(|it| server_key(&it.name).is_some());
         self.mounted.clear();
         self.set_unread(cause, UnreadEffect::SetsConverters);
-    }
-
-    pub(super) fn set_unread(&mut self, cause: Diagnostic, effect: UnreadEffect) {
-        (self.unread, self.unread_effect) = (Some(cause), effect);
     }
 
     /// Returns whether an entry point that outboxd does not know may read the worker's variables.
@@ -308,22 +244,12 @@ impl Container {
     }
 }
 
-impl ContainerVariable {
-    pub(super) fn to_property(&self, key: String) -> RawProperty {
-        RawProperty {
-            key,
-            value: self.value.clone(),
-            line: self.line,
-            file: self.file.clone(),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::config::forms::document::Value;
 
     /// Returns the worker properties and the number of variables that have no effect.
     fn worker_properties(names: &[(&str, &str)], image: &str) -> (BTreeMap<String, String>, usize) {

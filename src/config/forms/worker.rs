@@ -2,39 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Diagnostic, RawProperty, Value};
+use super::document::{Diagnostic, RawProperty, Settings, Value, Worker};
 use crate::config::options::{self, exactly_once::WORKER_SWITCH};
 use crate::config::origin::Layer;
 
 pub(super) const BROKERS: &str = "bootstrap.servers";
 pub(super) const CONVERTERS: [&str; 2] = ["key.converter", "value.converter"];
 pub(super) const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
-
-/// A worker's properties by key.
-pub(super) type Settings = BTreeMap<String, RawProperty>;
-
-/// A service, container or resource that may be the Connect worker.
-#[derive(Debug, Default)]
-pub(super) struct Worker {
-    /// What the file calls it, such as "service".
-    pub(super) kind: &'static str,
-    /// The name that selects it, as in `compose.yml#connect`.
-    pub(super) name: String,
-    pub(super) line: usize,
-    /// Whether it may be something else, such as an application, or may not be running.
-    pub(super) is_doubtful: bool,
-    pub(super) settings: Settings,
-    /// Warnings that apply only if this worker is selected.
-    pub(super) warnings: Vec<Diagnostic>,
-    /// An error that applies only if this worker is selected.
-    pub(super) error: Option<Diagnostic>,
-}
-
-impl Worker {
-    pub(super) fn describe(&self) -> String {
-        format!("{} {}", self.kind, self.name)
-    }
-}
 
 /// Returns the requested worker or, if none is requested, the only one. Several workers count as
 /// one, and each setting on which they disagree is unknown.
@@ -154,7 +128,7 @@ pub(super) fn assume_absent(settings: &mut Settings, converter: Option<&str>, ca
 /// Marks the brokers and converters in `settings` as assumed.
 pub(super) fn assume_present(settings: &mut Settings, cause: &Diagnostic) {
     for key in CONVERTERS.into_iter().chain([BROKERS]) {
-        if let Some(property) = settings.get_mut(key).filter(|it| !it.value.is_unknown()) {
+        if let Some(property) = settings.get_mut(key).filter(|it| !it.value.is_uncertain()) {
             property.value = Value::assumed(Some(property.value.clone()), &explain_unknown(cause));
         }
     }
@@ -211,7 +185,7 @@ pub(super) fn by_key(properties: impl IntoIterator<Item = RawProperty>) -> Setti
 /// Adds a worker's settings to those found elsewhere in its file, such as in a `ConfigMap`.
 pub(super) fn combine(mut elsewhere: Vec<RawProperty>, settings: Settings) -> Vec<RawProperty> {
     let known: BTreeSet<String> = elsewhere.iter().map(|it| it.key.clone()).collect();
-    let is_relevant = |it: &RawProperty| !it.value.is_unknown() || !known.contains(&it.key);
+    let is_relevant = |it: &RawProperty| !it.value.is_uncertain() || !known.contains(&it.key);
     elsewhere.extend(settings.into_values().filter(is_relevant));
     elsewhere
 }

@@ -1,6 +1,6 @@
 //! The names of Kafka Connect's options for exactly-once delivery.
 
-use super::client_name;
+use super::lookup::{client_name, has_effect};
 use crate::config::origin::Layer;
 
 pub(in crate::config) const CONNECTOR_SWITCH: &str = "exactly.once.support";
@@ -25,8 +25,8 @@ pub(in crate::config) fn is_dependent(key: &str, layer: Layer) -> bool {
     key == GROUP_ID || OFFSETS_TOPICS.contains(&key) || client_name(key, layer) == Some(TIMEOUT)
 }
 
-/// Returns whether the connector starts even if the key's value cannot be determined, because it
-/// can deliver at least once without it.
-pub(super) fn is_dispensable(key: &str, layer: Layer) -> bool {
-    is_switch(key) || is_dependent(key, layer)
+/// Returns whether the connector cannot start unless the key's value can be determined. It can
+/// deliver at least once without these options.
+pub(in crate::config) fn is_essential(key: &str, layer: Layer) -> bool {
+    has_effect(key, layer) && !is_switch(key) && !is_dependent(key, layer)
 }

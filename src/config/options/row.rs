@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::ops::Deref;
 
-use super::{KnownOption, Status};
+use super::known::{KnownOption, PropertyStatus, Status};
 use crate::model::SourceKind;
 
 /// The default fix for a key that has no effect.
-pub(super) const REMOVE_OPTION: &str = "remove this option";
+pub(in crate::config) const REMOVE_OPTION: &str = "remove this option";
 
 pub(super) type SourceSet = &'static [SourceKind];
 
@@ -39,6 +39,31 @@ pub(in crate::config) enum Effect {
         /// Whether the default value also causes a warning, because it is misleading.
         warns_at_default: bool,
     },
+}
+
+impl Effect {
+    /// Returns the status and reason for a property whose value was not rejected.
+    pub(in crate::config) fn classify(&self) -> (PropertyStatus, String) {
+        let status = match self {
+            Self::Status(status) => *status,
+            Self::Ignored { reason, .. } => return (PropertyStatus::NoEffect, reason.to_string()),
+        };
+        match status {
+            Status::Honoured | Status::OnlyDefault(_) => (PropertyStatus::Honoured, String::new()),
+            Status::Better(reason) => (PropertyStatus::Better, reason.to_owned()),
+            Status::NoEffect(reason) | Status::Overruled(reason) => {
+                (PropertyStatus::NoEffect, reason.to_owned())
+            }
+            Status::Instead(message, remedy) => {
+                (PropertyStatus::NoEffect, format!("{message}; {remedy}"))
+            }
+            Status::Renamed(new_key) => (
+                PropertyStatus::NoEffect,
+                format!("renamed to {new_key} in Debezium 2"),
+            ),
+            Status::Refused(reason) => (PropertyStatus::Refused, reason.to_owned()),
+        }
+    }
 }
 
 impl OptionRow {

@@ -1,6 +1,8 @@
 //! Joins the option tables at compile time.
 
-use super::{OptionRow, avro, table};
+use super::known::KnownOption;
+use super::row::OptionRow;
+use super::{avro, table};
 
 const TABLES: [&[OptionRow]; 4] = [
     table::GENERAL_ROWS,
@@ -23,4 +25,17 @@ pub(in crate::config) static ROWS: &[OptionRow] = &{
         index += 1;
     }
     rows
+};
+
+/// All known options. Names and defaults follow Debezium 3.6 (`PostgresConnector.config()`,
+/// `EventRouterConfigDefinition`), Kafka Connect 4.4 and librdkafka 2.12.
+#[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
+pub static OPTIONS: &[KnownOption] = &{
+    let mut options = [ROWS[0].option; ROWS.len()];
+    let mut index = 1;
+    while index < ROWS.len() {
+        options[index] = ROWS[index].option;
+        index += 1;
+    }
+    options
 };

@@ -196,7 +196,7 @@ impl Entry {
     }
 
     /// Returns whether the value is unknown or only assumed.
-    pub(in crate::config) fn is_unknown(&self) -> bool {
+    pub(in crate::config) fn is_uncertain(&self) -> bool {
         self.visibility == Visibility::Unknown || self.assumption.is_some()
     }
 

@@ -1,7 +1,7 @@
 //! Resolves the key, value and header converters and the type handling modes.
 
 use super::{ConfigReader, avro};
-use crate::config::options::avro::Vendor;
+use crate::config::raw::effect::avro_vendor;
 use crate::convert::{
     BinaryMode, Converter, ConverterError, DecimalFormat, DecimalMode, HstoreMode, IntervalMode,
     Modes, Options, Role, TimeMode,
@@ -107,7 +107,7 @@ fn converter(
         class => class,
     };
     let class_key = avro::effective_key(reader, key);
-    if Vendor::of_converter(reader.raw(), &class_key).is_some() {
+    if avro_vendor(reader.raw(), &class_key).is_some() {
         return Some(match class_key == key {
             true => AVRO_STAND_IN,
             false => Converter::BinaryData {

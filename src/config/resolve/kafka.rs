@@ -1,5 +1,6 @@
 //! Resolves the Kafka producer settings.
 //!
+//! - `settings` collects the client settings.
 //! - `values`, `java` and `ciphers` translate Java client settings for librdkafka.
 //! - `stores`, `jaas`, `auth` and `oauth` handle authentication.
 //! - `namespace` applies the Event Hubs defaults and limits.
@@ -10,32 +11,24 @@ mod jaas;
 mod java;
 mod namespace;
 mod oauth;
+mod settings;
 pub(super) mod stores;
 #[cfg(test)]
 mod tests;
 mod values;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::tokens::{self, TokenTarget};
 use super::{ConfigReader, eventhubs, topics};
-use crate::config::options::{self, Section, Status};
-use crate::config::origin::Layer;
+use crate::config::options;
 use crate::config::reload::ReloadableConfig;
 use crate::model::Renewal;
 use crate::sink::KafkaOptions;
 use crate::token::{AwsService, Provider, Tokens};
+use settings::client_settings;
 
 const BOOTSTRAP: &str = "bootstrap.servers";
-
-/// A client setting and the key that specifies it.
-struct ClientSetting<'a> {
-    /// The precedence. If several keys specify the same setting, the highest rank wins.
-    rank: (bool, bool, usize),
-    key: &'a str,
-    text: &'a str,
-}
 
 /// Resolves the broker connection and topic creation options. Explicit client settings override
 /// those derived from the Event Hubs sink (`hubs`).
@@ -106,44 +99,6 @@ struct ResolvedClient {
     /// The access token provider, if the client authenticates with tokens.
     tokens: Option<Provider>,
     is_event_hubs: bool,
-}
-
-/// Returns the client settings that have an effect, by name.
-///
-/// From highest to lowest precedence: `--set`, the connector (`producer.override.`), the worker's
-/// producers (`producer.`), and the worker's own TLS and SASL settings. This matches Connect
-/// (`Worker.baseProducerConfigs`), except that Connect does not pass a worker's TLS and SASL
-/// settings to its producers.
-fn client_settings<'a>(reader: &ConfigReader<'a>) -> java::ClientSettingMap<'a> {
-    let mut settings: BTreeMap<&str, ClientSetting<'_>> = BTreeMap::new();
-    for (key, entry) in reader.raw().iter() {
-        let layer = entry.origin().layer();
-        let Some(name) = options::client_name(key, layer) else {
-            continue;
-        };
-        let option = options::find(key, layer, None);
-        if !option.is_some_and(|option| {
-            option.section == Section::Client && option.status == Status::Honoured
-        }) {
-            continue;
-        }
-        // A longer prefix is more specific to this connector.
-        let rank = (
-            layer == Layer::Set,
-            entry.origin().is_argument(),
-            key.len() - name.len(),
-        );
-        let text = if options::is_secret(name) {
-            reader.untrimmed(key)
-        } else {
-            reader.configured_value(key)
-        };
-        let Some(text) = text else { continue };
-        if settings.get(name).is_none_or(|other| rank > other.rank) {
-            settings.insert(name, ClientSetting { rank, key, text });
-        }
-    }
-    settings
 }
 
 /// Returns the key that specifies a client setting, and its value.
@@ -234,19 +189,6 @@ fn is_event_hubs(
     let configured_value = reader.choice("outboxd.kafka.preset", &presets)?;
     let is_detected = is_event_hubs_sink || bootstrap_servers.is_some_and(namespace::is_event_hubs);
     Some(configured_value.unwrap_or(is_detected))
-}
-
-/// Returns the key that specifies a client setting, or the key to use if it is unset.
-fn configured_key(reader: &ConfigReader<'_>, name: &str) -> String {
-    let entries = reader.raw().iter();
-    let entries = entries
-        .filter(|(key, entry)| options::client_name(key, entry.origin().layer()) == Some(name));
-    // A longer prefix is more specific to this connector.
-    let most_specific_entry = entries.max_by_key(|(key, _)| key.len());
-    most_specific_entry.map_or_else(
-        || format!("producer.override.{name}"),
-        |(key, _)| key.clone(),
-    )
 }
 
 /// Extracts the region from the host name of an Amazon MSK broker.

@@ -14,11 +14,8 @@ use crate::model::{Renewal, SourceTopics, TableSelection};
 use crate::source::sqlserver::{SqlServerLogin, SqlServerOptions};
 use crate::token::Tokens;
 use login::{SqlServerAuth, login, resolve_auth};
-use properties::ConnectionProperties;
+use properties::{ConnectionProperties, DRIVER};
 use server::{FailoverPartner, server};
-
-const CONNECTION: &str = "outboxd.database.connection.string";
-const DRIVER: &str = "driver.";
 
 /// Resolves the connection settings, credentials and captured tables.
 pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<SqlServerOptions> {

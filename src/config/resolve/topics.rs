@@ -2,7 +2,7 @@
 
 use super::ConfigReader;
 use crate::config::raw::entry::Entry;
-use crate::config::transforms::read_aliases;
+use crate::config::transforms::aliases::read_aliases;
 use crate::model::{Case, JavaPattern};
 use crate::sink::{TopicCreation, TopicGroup, TopicSettings};
 

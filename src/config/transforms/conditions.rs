@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::read_aliases;
+use super::aliases::read_aliases;
 use crate::config::reader::ConfigReader;
 use crate::model::{Case, JavaPattern};
 use crate::router::{Condition, Predicate};

@@ -8,8 +8,8 @@ mod service;
 use std::path::Path;
 
 use crate::config::environment::file;
+use crate::config::forms::container::Container;
 use crate::config::forms::document::{Diagnostic, Document, Input};
-use crate::config::forms::variables::Container;
 use crate::config::forms::yaml::Node;
 use crate::config::limits::Expansions;
 use environment::ServiceEnvironment;

@@ -7,8 +7,7 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::config::forms::document::{Diagnostic, Document, Input, RawProperty};
-use crate::config::forms::parse_document;
+use crate::config::forms::document::{Diagnostic, Document, EmbeddedReader, Input, RawProperty};
 use crate::config::forms::yaml::{Node, Pair, YamlScalar};
 
 /// Key prefixes that identify a connector or Debezium Server configuration.
@@ -18,7 +17,11 @@ const CLASS: &str = "connector.class";
 const WORKER_MARKERS: [&str; 2] = ["key.converter", "config.storage.topic"];
 
 /// Reads and merges the embedded files.
-pub(super) fn read(resource: &Node, input: &Input<'_>) -> Result<Document, Diagnostic> {
+pub(super) fn read(
+    resource: &Node,
+    input: &Input<'_>,
+    read_embedded: EmbeddedReader,
+) -> Result<Document, Diagnostic> {
     let is_secret = resource.get("kind").and_then(Node::text) == Some("Secret");
     let pairs = |key: &str| resource.get(key).map(Node::pairs).unwrap_or_default();
     let plaintext_files = pairs("stringData").iter();
@@ -36,7 +39,7 @@ pub(super) fn read(resource: &Node, input: &Input<'_>) -> Result<Document, Diagn
                 true => pair.line + 1,
                 false => pair.node.line,
             };
-            let mut embedded = file(pair, text, first_line, input)?;
+            let mut embedded = file(pair, text, first_line, input, read_embedded)?;
             embedded.form = document.form;
             document.add(embedded);
         }
@@ -45,7 +48,7 @@ pub(super) fn read(resource: &Node, input: &Input<'_>) -> Result<Document, Diagn
         let text = pair.node.text().unwrap_or_default();
         let bytes = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
         if let Some(text) = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
-            let mut embedded = file(pair, &text, pair.line, input)?;
+            let mut embedded = file(pair, &text, pair.line, input, read_embedded)?;
             // Line numbers in the decoded text do not correspond to lines of the manifest.
             embedded.renumber(|_| pair.line);
             embedded.form = document.form;
@@ -61,6 +64,7 @@ fn file(
     text: &str,
     first_line: usize,
     input: &Input<'_>,
+    read_embedded: EmbeddedReader,
 ) -> Result<Document, Diagnostic> {
     // A nested resource is never mounted as a configuration, and could recurse without a bound.
     let is_resource = |line: &str| matches!(line.trim(), "kind: ConfigMap" | "kind: Secret");
@@ -74,7 +78,7 @@ fn file(
         path: Path::new(pair.key.text()),
         environment: input.environment,
     };
-    let mut embedded = match parse_document(&file) {
+    let mut embedded = match read_embedded(&file) {
         Ok(embedded) => embedded,
         // Metrics rules also mention Debezium, so only report errors in connector files.
         Err(mut error) if text.contains(CLASS) => {
@@ -102,6 +106,7 @@ fn file(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::forms::readers::parse_document;
     use crate::config::forms::yaml;
 
     #[test]
@@ -115,6 +120,10 @@ mod tests {
             path: Path::new("all.yaml"),
             environment: &environment,
         };
-        assert!(!read(&documents[0], &input).unwrap().has_config());
+        assert!(
+            !read(&documents[0], &input, parse_document)
+                .unwrap()
+                .has_config()
+        );
     }
 }

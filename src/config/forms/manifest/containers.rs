@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
+use crate::config::forms::container::{Container, ContainerVariable};
 use crate::config::forms::document::{Diagnostic, Document, Input, Value};
 use crate::config::forms::expression;
-use crate::config::forms::variables::{self, Container, ContainerVariable};
+use crate::config::forms::variables;
 use crate::config::forms::yaml::{Node, YamlSchema};
 use crate::config::limits::{Expansions, Limit};
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::config::forms::document::{Diagnostic, Document, RawProperty};
-use crate::config::forms::worker::{self, CONVERTERS, JSON_CONVERTER, Worker};
+use crate::config::forms::document::{Diagnostic, Document, RawProperty, Worker};
+use crate::config::forms::worker::{self, CONVERTERS, JSON_CONVERTER};
 use crate::config::forms::yaml::{Node, YamlSchema};
 
 /// Reads a `KafkaConnector` resource (`AbstractConnectOperator.asJson`).

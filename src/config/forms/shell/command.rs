@@ -1,7 +1,7 @@
 //! Interprets keywords, operators and assignments, and reports their effects to [`Flow`].
 
 use super::flow::{BlockKind, Flow};
-use super::is_name;
+use super::name::is_name;
 use crate::config::forms::excerpt::Excerpt;
 
 /// Commands whose arguments can be assignments.

@@ -2,7 +2,8 @@
 
 use super::command::Command;
 use super::flow::{BlockKind, UNKNOWN_VALUE_FIX};
-use super::{MAX_DEPTH, Shell, is_name_char};
+use super::name::is_name_char;
+use super::{MAX_DEPTH, Shell};
 use crate::config::forms::document::Diagnostic;
 use crate::config::forms::excerpt::Excerpt;
 use crate::config::limits::{Limit, MAX_VALUE_BYTES};

@@ -1,9 +1,9 @@
 //! Derives a Connect worker's settings from its variables, as the image's entry point does.
 
-use super::{Container, ContainerVariable};
-use crate::config::forms::document::{Diagnostic, RawProperty, Value};
+use crate::config::forms::container::{Container, ContainerVariable};
+use crate::config::forms::document::{Diagnostic, RawProperty, Settings, Value};
 use crate::config::forms::properties;
-use crate::config::forms::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER, Settings};
+use crate::config::forms::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER};
 use crate::config::options::exactly_once::{GROUP_ID, WORKER_SWITCH};
 use crate::model::AvroConverter;
 

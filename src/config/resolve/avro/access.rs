@@ -8,7 +8,7 @@ use openssl::pkey::PKey;
 use secrecy::{ExposeSecret, SecretString};
 use ureq::http::{HeaderName, HeaderValue, Uri};
 
-use super::ConverterReader;
+use super::reader::ConverterReader;
 use crate::config::resolve::kafka::stores::{self, Store, StoreError};
 use crate::model::ClientIdentity;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use super::ConverterReader;
 use super::access::{RegistryUrl, TlsOptions, basic_authorization};
+use super::reader::ConverterReader;
 use crate::model::{
     AvroConverter, Framing, RegistryApi, RegistryOptions, SchemaSelection, SubjectNaming,
     SubjectStrategy,

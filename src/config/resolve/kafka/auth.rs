@@ -1,8 +1,8 @@
 //! Translates the Java client's SASL settings: JAAS login modules and callback handlers.
 
+use super::ConfigReader;
 use super::jaas::JaasConfig;
-use super::java::ClientSettingMap;
-use super::{ConfigReader, configured_key};
+use super::settings::{ClientSettingMap, configured_key};
 
 /// A list of librdkafka properties.
 type Properties = Vec<(String, String)>;

@@ -1,14 +1,11 @@
 //! Translates Java client settings to librdkafka properties.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::settings::{ClientSetting, ClientSettingMap};
 use super::stores::{self, Store, StoreError};
-use super::{ClientSetting, ConfigReader, auth, oauth, values};
+use super::{ConfigReader, auth, oauth, values};
 use crate::sink::{self, SettingValidity};
-
-/// The client settings by name.
-pub(super) type ClientSettingMap<'a> = BTreeMap<&'a str, ClientSetting<'a>>;
 
 /// Returns the librdkafka properties for all settings, or `None` if a problem was reported.
 pub(super) fn properties(

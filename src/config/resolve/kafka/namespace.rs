@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::super::ConfigReader;
-use super::ClientSetting;
+use super::settings::ClientSetting;
 
 /// The DNS suffixes of namespaces in each Azure cloud.
 const DOMAINS: [&str; 4] = [

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use super::super::ConfigReader;
-use super::configured_key;
+use super::settings::configured_key;
 use crate::token::{ClientCredentials, Provider};
 
 const PREFIX: &str = "sasl.oauthbearer.";

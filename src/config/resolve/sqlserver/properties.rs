@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::ConfigReader;
 use super::connection_string::{ConnectionProperty, SqlServerConnectionString};
-use super::{CONNECTION, ConfigReader, DRIVER};
 
+pub(super) const CONNECTION: &str = "outboxd.database.connection.string";
+pub(super) const DRIVER: &str = "driver.";
 pub(super) const DATABASE_NAMES: &str = "database.names";
 /// The name of the database option in Debezium 1.x.
 const OLD_NAME: &str = "database.dbname";

@@ -4,9 +4,9 @@ use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::ConfigReader;
 use super::connection_string::{ConnectionProperty, SqlServerConnectionString};
-use super::properties::{ConnectionProperties, DATABASE_NAMES, PropertyValue};
-use super::{CONNECTION, ConfigReader};
+use super::properties::{CONNECTION, ConnectionProperties, DATABASE_NAMES, PropertyValue};
 use crate::model::TableSelection;
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions,

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::interpolation::Interpolation;
 use super::service::{AVAILABLE_FIX, ComposeFile, Service, read_text};
 use crate::config::environment::file;
+use crate::config::forms::container::ContainerVariable;
 use crate::config::forms::document::{Diagnostic, Value};
 use crate::config::forms::env_file::to_diagnostic;
-use crate::config::forms::variables::{self, ContainerVariable, shapes_records};
+use crate::config::forms::variables::{self, shapes_records};
 use crate::config::forms::yaml::{Node, YamlSchema};
 use crate::config::options;
 

@@ -9,10 +9,10 @@ use fancy_regex::Regex;
 
 use super::interpolation::Interpolation;
 use super::service::{AVAILABLE_FIX, ComposeFile, Service, read_text};
+use crate::config::forms::container::{Container, UnreadEffect};
 use crate::config::forms::document::{Diagnostic, RawProperty};
 use crate::config::forms::properties;
 use crate::config::forms::variables::image::{self, Family};
-use crate::config::forms::variables::{Container, UnreadEffect};
 use crate::config::forms::yaml::Node;
 
 /// The file to which the entry point of Debezium's Connect image adds the variables.

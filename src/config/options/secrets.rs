@@ -1,0 +1,71 @@
+//! Recognises keys and values that may hold a secret.
+
+/// Returns whether the key's value may be a secret, such as a password, token or key material.
+pub(in crate::config) fn is_secret(key: &str) -> bool {
+    const SECRET_MARKERS: [&str; 17] = [
+        "pass",
+        "pwd",
+        "secret",
+        "jaas",
+        "token",
+        "credential",
+        "connectionstring",
+        "connection.string",
+        "key.pem",
+        "keystore.key",
+        "account.key",
+        "master.key",
+        "oauthbearer.config",
+        "user.info",
+        "login.command",
+        "request.header",
+        "client-key",
+    ];
+    let key = key.to_ascii_lowercase();
+    SECRET_MARKERS.iter().any(|marker| key.contains(marker))
+}
+
+/// Returns whether an environment variable's name suggests that it holds a secret.
+pub(in crate::config) fn is_secret_variable(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace('_', ".");
+    let key_names = ["access.key", "api.key", "apikey", "private.key"];
+    is_secret(&name) || key_names.iter().any(|key| name.contains(key))
+}
+
+/// Returns whether the value embeds a password, as a database URL can.
+pub(in crate::config) fn contains_password(value: &str) -> bool {
+    let is_in_url = value.split("://").skip(1).any(|rest| {
+        let authority = rest.split(['/', '?']).next().unwrap_or_default();
+        let user = authority.rsplit_once('@').map(|(user, _)| user);
+        user.is_some_and(|user| user.contains(':'))
+    });
+    let value = value.to_ascii_lowercase();
+    let secret_parameters = ["password=", "accountkey=", "sharedaccesskey="];
+    is_in_url || secret_parameters.iter().any(|name| value.contains(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn detects_secrets_by_key_name() {
+        for key in [
+            "database.password",
+            "producer.sasl.jaas.config",
+            "ssl.key.pem",
+            "x.SECRET",
+            "ssl.keystore.key",
+        ] {
+            assert!(is_secret(key), "{key}");
+        }
+        for key in [
+            "key.converter",
+            "database.user",
+            "slot.name",
+            "ssl.key.location",
+        ] {
+            assert!(!is_secret(key), "{key}");
+        }
+    }
+}
