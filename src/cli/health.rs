@@ -1,10 +1,12 @@
 //! `outboxd health`: queries the health endpoint of a running process.
 
 use clap::Args;
+use url::Url;
 
 use super::http_client::http_get;
 use super::{Exit, print_error, print_line};
 use crate::config::Environment;
+use crate::model::split_scheme;
 
 /// `outboxd health`
 #[derive(Debug, Args)]
@@ -34,10 +36,15 @@ impl HealthArgs {
 }
 
 fn with_default_path(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-    match rest.split_once('/') {
-        Some((_, path)) if !path.is_empty() => format!("{scheme}://{rest}"),
-        _ => format!("{scheme}://{}/health/ready", rest.trim_end_matches('/')),
+    let (scheme, rest) = split_scheme(url);
+    let url = format!("{}://{rest}", scheme.unwrap_or("http"));
+    match Url::parse(&url) {
+        Ok(mut url) if url.path() == "/" => {
+            url.set_path("/health/ready");
+            url.into()
+        }
+        // The request reports an invalid URL.
+        _ => url,
     }
 }
 
@@ -50,6 +57,8 @@ mod tests {
         for (url, expected) in [
             ("http://relay:8080", "http://relay:8080/health/ready"),
             ("http://relay:8080/", "http://relay:8080/health/ready"),
+            ("my_relay:8080", "http://my_relay:8080/health/ready"),
+            ("[::1]:8080", "http://[::1]:8080/health/ready"),
             ("relay:8080", "http://relay:8080/health/ready"),
             (
                 "http://relay:8080/health/live",

@@ -87,9 +87,8 @@ impl ConnectorIdentity {
 /// The stored form: the name, `#`, and the digests in hexadecimal.
 impl fmt::Display for ConnectorIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}#", self.label)?;
-        let mut bytes = self.digests.as_flattened().iter();
-        bytes.try_for_each(|byte| write!(f, "{byte:02x}"))
+        let digests = hex::encode(self.digests.as_flattened());
+        write!(f, "{}#{digests}", self.label)
     }
 }
 

@@ -1,6 +1,8 @@
 //! Types shared by all other modules, with no dependency on I/O, tokio or rdkafka.
 
+mod address;
 mod avro;
+mod backoff;
 pub(crate) mod bytea;
 mod capture;
 mod class;
@@ -42,11 +44,13 @@ mod type_oid;
 mod unsent;
 mod uuid_text;
 
+pub(crate) use address::{HostPort, parse_endpoint, split_scheme};
 pub(crate) use avro::{
     AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
     RegistryOptions, SchemaDefinition, SchemaRejection, SchemaRequest, SchemaSelection, Subject,
     SubjectNaming, SubjectStrategy,
 };
+pub(crate) use backoff::ExponentialBackoff;
 pub use capture::CaptureView;
 pub use class::ErrorClass;
 pub use client_statistics::{BrokerStatistics, ClientStatistics};

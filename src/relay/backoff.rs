@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use crate::model::{ConfirmedLsn, Lsn, scale_interval};
+use crate::model::{ConfirmedLsn, ExponentialBackoff, Lsn, scale_interval};
 use crate::sink::RetryDelay;
 
-/// Capped exponential backoff, with jitter so that many relays do not reconnect in lockstep.
+/// The delays between a relay's attempts.
 #[derive(Debug)]
-pub(in crate::relay) struct Backoff {
-    next: Duration,
-}
+pub(in crate::relay) struct Backoff(ExponentialBackoff);
 
 impl Backoff {
     /// Kept short because the server releases the slot within milliseconds of a client crash.
@@ -19,25 +17,22 @@ impl Backoff {
     const MIN_LONG_DELAY: Duration = Duration::from_secs(5);
 
     pub(in crate::relay) fn new() -> Self {
-        Self {
-            next: Self::INITIAL_DELAY,
-        }
+        let delays = ExponentialBackoff::new(Self::INITIAL_DELAY, scale_interval(Self::MAX_DELAY));
+        Self(delays.with_jitter(fastrand::Rng::new()))
     }
 
     /// Returns the next delay.
     pub(in crate::relay) fn next(&mut self, delay_kind: RetryDelay) -> Duration {
-        let delay = match delay_kind {
-            RetryDelay::Short => self.next,
-            RetryDelay::Long => self.next.max(scale_interval(Self::MIN_LONG_DELAY)),
-        };
-        self.next = (delay * 2).min(scale_interval(Self::MAX_DELAY));
-        // Jitter: use between 75% and 100% of the delay.
-        delay.mul_f64(0.75 + fastrand::f64() / 4.0)
+        match delay_kind {
+            RetryDelay::Short => {}
+            RetryDelay::Long => self.0.raise_to(scale_interval(Self::MIN_LONG_DELAY)),
+        }
+        self.0.next_delay()
     }
 
     /// Resets the delay after a success.
     pub(in crate::relay) fn reset(&mut self) {
-        self.next = Self::INITIAL_DELAY;
+        self.0.reset();
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 
 use super::{Provider, Token, TokenError};
-use crate::model::{Renewal, scale_interval};
+use crate::model::{ExponentialBackoff, Renewal, scale_interval};
 
 /// A cached token that is refreshed automatically.
 ///
@@ -229,7 +229,8 @@ fn refresh_loop(inner: &Weak<TokensInner>, requests: &mpsc::Receiver<()>) {
 
 /// Returns the backoff after a failed fetch, given the number of earlier consecutive failures.
 fn retry_backoff(failures: u32) -> Duration {
-    scale_interval(MAX_BACKOFF.min(INITIAL_BACKOFF * 2_u32.pow(failures.min(5))))
+    let delays = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+    scale_interval(delays.after(failures).peek())
 }
 
 /// Returns the refresh delay: 60% to 75% of the token's lifetime, with jitter so that processes do

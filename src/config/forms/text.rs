@@ -3,6 +3,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use encoding_rs::{UTF_16BE, UTF_16LE};
+
 use super::document::Diagnostic;
 use crate::config::limits::{self, Limit, check_lines};
 
@@ -149,21 +151,15 @@ pub(in crate::config) fn decode(bytes: Vec<u8>) -> Option<DecodedText> {
 /// Decodes UTF-16, detected by its byte order mark or by alternating zero bytes at the start, as in
 /// ASCII text. Returns `Some(None)` for invalid UTF-16.
 fn decode_utf16(bytes: &[u8]) -> Option<Option<String>> {
-    let (is_little_endian, content) = match bytes {
-        [0xff, 0xfe, content @ ..] => (true, content),
-        [0xfe, 0xff, content @ ..] => (false, content),
-        [a, 0, b, 0, ..] if *a > 0 && *b > 0 => (true, bytes),
-        [0, a, 0, b, ..] if *a > 0 && *b > 0 => (false, bytes),
+    let (encoding, content) = match bytes {
+        [0xff, 0xfe, content @ ..] => (UTF_16LE, content),
+        [0xfe, 0xff, content @ ..] => (UTF_16BE, content),
+        [a, 0, b, 0, ..] if *a > 0 && *b > 0 => (UTF_16LE, bytes),
+        [0, a, 0, b, ..] if *a > 0 && *b > 0 => (UTF_16BE, bytes),
         _ => return None,
     };
-    let (pairs, remainder) = content.as_chunks::<2>();
-    let unit = |pair: &[u8; 2]| match is_little_endian {
-        true => u16::from_le_bytes(*pair),
-        false => u16::from_be_bytes(*pair),
-    };
-    let units: Vec<u16> = pairs.iter().map(unit).collect();
-    let text = String::from_utf16(&units).ok();
-    Some(text.filter(|text| remainder.is_empty() && !text.contains('\0')))
+    let text = encoding.decode_without_bom_handling_and_without_replacement(content);
+    Some(text.filter(|text| !text.contains('\0')).map(String::from))
 }
 
 #[cfg(test)]

@@ -2,6 +2,10 @@
 //!
 //! See "Get connection string" in the Azure documentation.
 
+use url::ParseError;
+
+use crate::model::{parse_endpoint, split_scheme};
+
 pub(super) struct NamespaceConnectionString {
     pub(super) host: String,
     /// The port, if the endpoint specifies one.
@@ -50,27 +54,20 @@ impl NamespaceConnectionString {
             }
         }
         let endpoint = endpoint.ok_or("the connection string has no Endpoint")?;
-        let (_, rest) = endpoint
-            .split_once("://")
-            .ok_or("the connection string's Endpoint does not start with sb://")?;
-        let authority = rest.split('/').next().unwrap_or_default();
-        let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
-        if host.is_empty() {
-            return Err("the connection string's Endpoint has no host");
+        if split_scheme(endpoint).0.is_none() {
+            return Err("the connection string's Endpoint does not start with sb://");
         }
-        let port = match port {
-            "" => None,
-            port => Some(
-                port.parse()
-                    .map_err(|_| "the connection string's Endpoint has an invalid port")?,
-            ),
-        };
+        let url = parse_endpoint(endpoint).map_err(|error| match error {
+            ParseError::EmptyHost => "the connection string's Endpoint has no host",
+            ParseError::InvalidPort => "the connection string's Endpoint has an invalid port",
+            _ => "the connection string's Endpoint has an invalid host",
+        })?;
         if key.is_empty() {
             return Err("the connection string has no SharedAccessKey");
         }
         Ok(Self {
-            host: host.to_owned(),
-            port,
+            host: url.host_str().unwrap_or_default().to_owned(),
+            port: url.port(),
             policy: policy.to_owned(),
             key: key.to_owned(),
             entity: entity.filter(|entity| !entity.is_empty()),

@@ -6,7 +6,9 @@ use super::ConfigReader;
 use super::tokens;
 use crate::config::reload::ReloadableConfig;
 use crate::config::{OnRefusal, Polling};
-use crate::model::{MappingOptions, Renewal, TableSelection, TopicName};
+use crate::model::{
+    MappingOptions, Renewal, TableSelection, TopicName, parse_endpoint, split_scheme,
+};
 use crate::source::cosmos::{CosmosCredentials, CosmosOptions, EventTracker, OutboxOptions};
 use crate::source::postgres::{Keep, TableFilter};
 use crate::token::{Azure, AzureIdentity, Provider, Tokens};
@@ -105,10 +107,8 @@ fn endpoint(reader: &mut ConfigReader<'_>) -> Option<String> {
     let fix = "specify the account endpoint, such as https://shop.documents.azure.com:443/";
     let text = reader.required(ENDPOINT, fix)?;
     let text = part(text, "AccountEndpoint").unwrap_or(text);
-    let address = text
-        .strip_prefix("https://")
-        .or_else(|| text.strip_prefix("http://"));
-    if address.is_none_or(|address| address.trim_matches('/').is_empty()) {
+    let is_http = matches!(split_scheme(text).0, Some("http" | "https"));
+    if !is_http || parse_endpoint(text).is_err() {
         reader.problem(ENDPOINT, "the value is not a valid URL", fix);
         return None;
     }

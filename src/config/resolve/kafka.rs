@@ -23,7 +23,7 @@ use super::tokens::{self, TokenTarget};
 use super::{ConfigReader, eventhubs, topics};
 use crate::config::options;
 use crate::config::reload::ReloadableConfig;
-use crate::model::Renewal;
+use crate::model::{HostPort, Renewal};
 use crate::sink::KafkaOptions;
 use crate::token::{AwsService, Provider, Tokens};
 use settings::client_settings;
@@ -193,7 +193,7 @@ fn is_event_hubs(
 
 /// Extracts the region from the host name of an Amazon MSK broker.
 fn aws_region(bootstrap_servers: &str) -> Option<String> {
-    let (host, _) = bootstrap_servers.split(',').next()?.rsplit_once(':')?;
+    let host = HostPort::parse_brokers(bootstrap_servers).next()??.host;
     let (_, region) = host.split_once(".amazonaws.com")?.0.rsplit_once('.')?;
     Some(region.to_owned())
 }
@@ -206,11 +206,7 @@ fn is_plaintext(base: &KafkaOptions) -> bool {
 
 /// Returns the list unchanged if every broker has a host and a port.
 fn brokers<'a>(reader: &mut ConfigReader<'_>, key: &str, servers: &'a str) -> Option<&'a str> {
-    let is_broker = |broker: &str| {
-        let (host, port) = broker.trim().rsplit_once(':').unwrap_or_default();
-        !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
-    };
-    if servers.split(',').all(is_broker) {
+    if HostPort::parse_brokers(servers).all(|broker| broker.is_some()) {
         return Some(servers);
     }
     let message = format!("{} is not a valid broker list", reader.display_value(key));

@@ -4,7 +4,7 @@ use super::ConfigReader;
 use super::connection_string::NamespaceConnectionString;
 use super::tokens::{self, TokenTarget};
 use crate::config::reload::ReloadableConfig;
-use crate::model::{DatabaseKind, Naming, Renewal, TopicName};
+use crate::model::{DatabaseKind, HostPort, Naming, Renewal, TopicName, split_scheme};
 use crate::router::MessageId;
 use crate::sink::{ServiceBusCredential, ServiceBusOptions};
 use crate::token::{Provider, Tokens};
@@ -189,14 +189,7 @@ fn amqp_port(configured: &str, host: &str, port: u16) -> u16 {
 /// Resolves a namespace that uses token authentication. The name may omit the domain.
 fn namespace_from_name(reader: &mut ConfigReader<'_>) -> Option<NamespaceSettings> {
     let configured = reader.configured_value(NAMESPACE)?;
-    let address = configured
-        .split_once("://")
-        .map_or(configured, |(_, rest)| rest);
-    let address = address.trim_end_matches('/');
-    let (host, port) = match address.split_once(':') {
-        Some((host, port)) => (host, port.parse().ok()),
-        None => (address, Some(PORT)),
-    };
+    let address = HostPort::parse(split_scheme(configured).1.trim_end_matches('/'), PORT);
     let login = TokenTarget {
         key: LOGIN,
         azure_scope: Some(SCOPE.to_owned()),
@@ -211,11 +204,9 @@ fn namespace_from_name(reader: &mut ConfigReader<'_>) -> Option<NamespaceSetting
         }
         _ => tokens::provider(reader, &login),
     };
-    let is_name = !host.is_empty()
-        && host
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.'));
-    let Some(port) = port.filter(|_| is_name) else {
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+    let is_name = |it: &HostPort| !it.host.is_empty() && it.host.chars().all(is_name_char);
+    let Some(HostPort { host, port }) = address.ok().filter(is_name) else {
         let message = format!(
             "{} is not a valid namespace",
             reader.display_value(NAMESPACE)
@@ -225,7 +216,7 @@ fn namespace_from_name(reader: &mut ConfigReader<'_>) -> Option<NamespaceSetting
         return None;
     };
     let host = match host.contains('.') || host == "localhost" {
-        true => host.to_owned(),
+        true => host,
         false => format!("{host}{DOMAIN}"),
     };
     let Some(provider) = provider? else {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::broker_health::BrokerHealth;
-use crate::model::scale_interval;
+use crate::model::{ExponentialBackoff, scale_interval};
 use crate::sink::{Probe, Silence};
 
 /// The interval between broker probes.
@@ -108,17 +108,16 @@ fn interpret_silence(
 
 /// The timers of [`watch_brokers`].
 struct ProbeSchedule {
-    interval: Duration,
-    max_interval: Duration,
+    intervals: ExponentialBackoff,
     lost_since: Option<Instant>,
 }
 
 impl ProbeSchedule {
     /// Creates a schedule that diagnoses an overdue event soon after the acknowledgement timeout.
     fn new(ack_timeout: Duration) -> Self {
+        let max_interval = ack_timeout.min(scale_interval(INTERVAL)).max(MIN_INTERVAL);
         Self {
-            interval: FIRST_INTERVAL,
-            max_interval: ack_timeout.min(scale_interval(INTERVAL)).max(MIN_INTERVAL),
+            intervals: ExponentialBackoff::new(FIRST_INTERVAL, max_interval),
             lost_since: None,
         }
     }
@@ -135,11 +134,11 @@ impl ProbeSchedule {
 
     /// Waits until the next probe is due, counted from the start of the last one.
     async fn wait(&mut self, last_started: Instant, is_costly: bool) {
+        let interval = self.intervals.next_delay();
         let delay = match is_costly {
             true => scale_interval(COSTLY_INTERVAL),
-            false => self.interval,
+            false => interval,
         };
-        self.interval = self.max_interval.min(self.interval * 2);
         sleep_until(last_started + delay).await;
     }
 }

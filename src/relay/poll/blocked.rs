@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use super::retry_scan::{RetryScan, ScanStep};
-use crate::model::scale_limit;
+use crate::model::{ExponentialBackoff, scale_limit};
 use crate::source::poll::{HeldRows, OnRefusal, RowId};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
@@ -24,7 +24,8 @@ fn max_rejected_rows() -> usize {
 
 /// Returns the delay before a retry that follows this many others.
 fn backoff(retries: u32) -> Duration {
-    (INITIAL_BACKOFF * 2_u32.pow(retries.min(16))).min(MAX_BACKOFF)
+    let delays = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+    delays.after(retries).peek()
 }
 
 /// The time of a retry, and a number that makes it unique.

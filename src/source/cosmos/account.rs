@@ -17,6 +17,7 @@ use super::response::{CosmosResponse, ResponseClass, execute};
 use super::session::SessionTokens;
 use super::signature::{self, AccountKey};
 use super::{ClientOptions, CosmosError};
+use crate::model::ExponentialBackoff;
 use crate::tls::{self, PinnedCertificate};
 use crate::token::{Tokens, agent_config};
 
@@ -211,7 +212,7 @@ impl Account {
             false => Some(self.inner.concurrency.acquire().await),
         };
         let mut deadline = Instant::now() + RETRY_TIMEOUT;
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         let mut has_reauthenticated = false;
         loop {
             let waiting_since = Instant::now();
@@ -270,12 +271,11 @@ impl Account {
                 }
                 Err(AttemptError::Final(error)) => return Err(error),
             };
-            let delay = delay.unwrap_or(backoff);
+            let delay = delay.unwrap_or(backoff.next_delay());
             if delay > deadline.saturating_duration_since(Instant::now()) {
                 return Err(error);
             }
             tokio::time::sleep(delay).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 

@@ -100,7 +100,7 @@ fn text(value: ColumnData<'static>) -> Option<String> {
         ColumnData::Bit(value) => if value? { "t" } else { "f" }.to_owned(),
         ColumnData::String(value) => value?.into_owned(),
         ColumnData::Guid(value) => format!("{:X}", value?),
-        ColumnData::Binary(value) => format_hex(&value?),
+        ColumnData::Binary(value) => format!("\\x{}", hex::encode(value?)),
         ColumnData::Numeric(value) => {
             let value = value?;
             format_decimal(value.value(), usize::from(value.scale()))
@@ -145,14 +145,6 @@ fn text(value: ColumnData<'static>) -> Option<String> {
             format!("{local_time}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
         }
     })
-}
-
-fn format_hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 + 2 * bytes.len());
-    text.push_str("\\x");
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
-    text
 }
 
 fn format_decimal(value: i128, scale: usize) -> String {

@@ -190,18 +190,17 @@ fn code(body: &str) -> Option<String> {
     let pointers = ["/Error/Code", "/Code", "/code"];
     let error_code = pointers
         .into_iter()
-        .find_map(|pointer| json.pointer(pointer)?.as_str());
+        .find_map(|pointer| json.pointer(pointer)?.as_str().map(str::to_owned));
     let error_code = error_code.or_else(|| element_text(body, "Code"))?;
     // An error code is a single word. Never display anything else.
     let is_code = error_code.len() < 100
         && error_code
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || c == '.');
-    is_code.then(|| error_code.to_owned())
+    is_code.then_some(error_code)
 }
 
-/// Parses credentials from a JSON response or an STS XML response. Only four XML elements are
-/// needed and none can contain markup, so a substring search is sufficient.
+/// Parses credentials from a JSON response or an STS XML response.
 fn parse_credentials(
     source: &str,
     response: &TokenResponse,
@@ -217,7 +216,7 @@ fn parse_credentials(
     let field = |name: &str| match json.get(name) {
         Some(Value::String(text)) => Some(text.clone()),
         Some(Value::Number(number)) => Some(number.to_string()),
-        _ => element_text(&response.body, name).map(str::to_owned),
+        _ => element_text(&response.body, name),
     };
     let Some((id, secret)) = field("AccessKeyId").zip(field("SecretAccessKey")) else {
         let code = code(&response.body).filter(|code| code != "Success");
@@ -240,9 +239,11 @@ fn parse_credentials(
     ))
 }
 
-fn element_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
+/// Returns the text of the first element with this name, in any namespace.
+fn element_text(xml: &str, name: &str) -> Option<String> {
+    let document = roxmltree::Document::parse(xml.trim_start()).ok()?;
+    let element = document.descendants().find(|it| it.has_tag_name(name))?;
+    Some(element.text().unwrap_or_default().to_owned())
 }
 
 /// Parses an RFC 3339 timestamp, or the Unix timestamp that STS uses in JSON responses.
@@ -271,7 +272,8 @@ mod tests {
 
     const JSON: &str = r#"{"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": {"Credentials":
         {"AccessKeyId": "A", "SecretAccessKey": "S", "SessionToken": "T", "Expiration": 1.7968824E9}}}}"#;
-    const XML: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+    const XML: &str = "<AssumeRoleWithWebIdentityResponse \
+        xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><AssumeRoleWithWebIdentityResult><Credentials>\
         <AccessKeyId>A</AccessKeyId><SecretAccessKey>S</SecretAccessKey><SessionToken>T</SessionToken>\
         <Expiration>2026-12-10T06:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
 

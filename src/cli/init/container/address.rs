@@ -1,6 +1,9 @@
 //! Parses a `--database` that names a Cosmos DB account.
 
+use percent_encoding::percent_decode_str;
 use secrecy::SecretString;
+
+use crate::model::{parse_endpoint, split_scheme};
 
 const EXAMPLE: &str = "https://ACCOUNT.documents.azure.com/DATABASE/CONTAINER";
 
@@ -21,13 +24,6 @@ pub(in crate::cli::init) fn is_cosmos_address(text: &str) -> bool {
     text.starts_with("https://") || text.starts_with("http://") || text.contains("accountendpoint=")
 }
 
-fn percent_decode(segment: &str) -> String {
-    // These characters are special only in a form.
-    let form = format!("={}", segment.replace('+', "%2B").replace('&', "%26"));
-    let values = form_urlencoded::parse(form.as_bytes());
-    values.map(|(_, value)| value).collect()
-}
-
 impl ContainerAddress {
     /// Parses a URL or a connection string. `table` supplies the names that it lacks.
     ///
@@ -39,21 +35,25 @@ impl ContainerAddress {
             let found = fields.find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
             found.map(|(_, value)| value.trim())
         };
-        let url = field("AccountEndpoint").unwrap_or(text.trim());
-        let (url, query) = url.split_once('?').unwrap_or((url, ""));
-        let (scheme, rest) = url.split_once("://").unwrap_or_default();
-        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-        if host.is_empty() || url.contains(';') || host.contains('@') {
+        let text = field("AccountEndpoint").unwrap_or(text.trim());
+        let url = parse_endpoint(text).ok().filter(|url| {
+            !url.authority().contains([';', '@'])
+                && !url.path().contains(';')
+                && url.fragment().is_none()
+        });
+        let (Some(scheme), Some(url)) = (split_scheme(text).0, url) else {
             return Err(format!(
                 "--database requires a URL such as {EXAMPLE}; the account key can be set in COSMOS_KEY"
             ));
-        }
+        };
+        let query = url.query().unwrap_or_default();
         if !["", "login=azure"].contains(&query) {
             return Err("--database has a parameter that init does not support for Cosmos DB; the only one is login=azure".to_owned());
         }
-        let segments = path.split('/').filter(|name| !name.is_empty());
+        let segments = url.path().split('/').filter(|name| !name.is_empty());
         let mut names = Vec::from_iter(field("Database").map(str::to_owned));
-        names.extend(segments.map(percent_decode));
+        names
+            .extend(segments.map(|name| percent_decode_str(name).decode_utf8_lossy().into_owned()));
         if let [dbs, database, colls, container] = &names[..]
             && (dbs.as_str(), colls.as_str()) == ("dbs", "colls")
         {
@@ -81,7 +81,7 @@ impl ContainerAddress {
             ));
         };
         Ok(Self {
-            endpoint: format!("{}://{host}/", scheme.to_ascii_lowercase()),
+            endpoint: format!("{}://{}/", scheme.to_ascii_lowercase(), url.authority()),
             database,
             container,
             key: field("AccountKey").map(SecretString::from),

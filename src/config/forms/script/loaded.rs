@@ -2,6 +2,9 @@
 //!
 //! They never supply a value, because it is unknown which file the script finds when it runs. They
 //! only rule out assuming a different one.
+//!
+//! Every `NAME=value` word counts, so the shell parser is not used. It would miss what the file
+//! prints for `eval`, and everything after an unpaired quote, which is valid in an env file.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::super::ConfigReader;
 use super::settings::ClientSetting;
+use crate::model::HostPort;
 
 /// The DNS suffixes of namespaces in each Azure cloud.
 const DOMAINS: [&str; 4] = [
@@ -37,20 +38,19 @@ const MIN_REQUEST_TIMEOUT_MILLIS: u64 = 20_000;
 
 /// Returns whether any of the brokers is an Event Hubs namespace.
 pub(super) fn is_event_hubs(bootstrap_servers: &str) -> bool {
-    bootstrap_servers.split(',').any(|broker| {
-        let host = broker
-            .trim()
-            .rsplit_once(':')
-            .map_or(broker, |(host, _)| host);
-        DOMAINS.iter().any(|domain| host.trim().ends_with(domain))
-    })
+    HostPort::parse_brokers(bootstrap_servers)
+        .flatten()
+        .any(|broker| is_namespace(&broker.host))
+}
+
+fn is_namespace(host: &str) -> bool {
+    DOMAINS.iter().any(|domain| host.ends_with(domain))
 }
 
 /// Returns the Microsoft Entra token scope for the namespace.
 pub(super) fn scope(bootstrap_servers: &str) -> Option<String> {
-    let broker = bootstrap_servers.split(',').next()?;
-    let (host, _) = broker.trim().rsplit_once(':')?;
-    is_event_hubs(broker).then(|| format!("https://{host}/.default"))
+    let host = HostPort::parse_brokers(bootstrap_servers).next()??.host;
+    is_namespace(&host).then(|| format!("https://{host}/.default"))
 }
 
 /// Reports each setting that the service would reject. Returns whether all settings are usable.
@@ -143,6 +143,10 @@ mod tests {
         ] {
             assert!(is_event_hubs(servers), "{servers}");
         }
+        assert_eq!(
+            scope("SASL_SSL://a.servicebus.windows.net:9093").as_deref(),
+            Some("https://a.servicebus.windows.net/.default")
+        );
         for servers in ["kafka:9092", "servicebus.windows.net.example:9093", ""] {
             assert!(!is_event_hubs(servers), "{servers}");
         }

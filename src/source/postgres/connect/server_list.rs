@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::model::quantity;
+use crate::model::{HostPort, quantity};
 use crate::source::postgres::SourceError;
 
 /// Candidate database hosts, tried in order until a primary is found (PostgreSQL documentation,
@@ -14,10 +14,7 @@ pub struct ServerList(Vec<Host>);
 
 /// One entry of a [`ServerList`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Host {
-    name: String,
-    port: u16,
-}
+pub(crate) struct Host(HostPort);
 
 /// A configured host resolved to one address. Related sessions connect to the same address, even if
 /// DNS changes in between.
@@ -51,7 +48,7 @@ impl ServerList {
     /// Returns the host and port if the list has exactly one entry.
     pub fn only(&self) -> Option<(String, u16)> {
         match self.0.as_slice() {
-            [host] => Some((host.name.clone(), host.port)),
+            [Host(only)] => Some((only.host.clone(), only.port)),
             _ => None,
         }
     }
@@ -91,20 +88,11 @@ impl ServerList {
 
 impl Host {
     fn new(text: &str, default_port: u16) -> Result<Self, ServerListError> {
-        let (name, port) = match text.rsplit_once(':') {
-            // Multiple colons indicate an IPv6 address, which must be in brackets to have a port.
-            Some((name, explicit_port)) if !name.contains(':') || name.ends_with(']') => {
-                (name, port(explicit_port)?)
-            }
-            _ => (text, default_port),
-        };
-        let unbracketed_name = name
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'));
-        Ok(Self {
-            name: unbracketed_name.unwrap_or(name).to_owned(),
-            port,
-        })
+        match HostPort::parse(text, default_port) {
+            Ok(address) if address.port > 0 => Ok(Self(address)),
+            Ok(address) => Err(ServerListError::Port(address.port.to_string())),
+            Err(port) => Err(ServerListError::Port(port.to_owned())),
+        }
     }
 
     /// Resolves the host name to one or more addresses.
@@ -112,7 +100,7 @@ impl Host {
     /// # Errors
     /// Fails if the name cannot be resolved within `limit`.
     pub(crate) async fn resolve(&self, limit: Duration) -> Result<Vec<Server>, SourceError> {
-        let lookup = tokio::net::lookup_host((self.name.as_str(), self.port));
+        let lookup = tokio::net::lookup_host((self.0.host.as_str(), self.0.port));
         let lookup_result = match tokio::time::timeout(limit, lookup).await {
             Ok(lookup_result) => lookup_result,
             Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
@@ -124,7 +112,7 @@ impl Host {
         })?;
         Ok(addresses
             .map(|address| Server {
-                name: self.name.clone(),
+                name: self.0.host.clone(),
                 address,
             })
             .collect())
@@ -136,13 +124,9 @@ fn port(text: &str) -> Result<u16, ServerListError> {
     port.ok_or_else(|| ServerListError::Port(text.trim().to_owned()))
 }
 
-/// Formats as `db1:5432`, with brackets around an IPv6 address.
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.name.parse::<IpAddr>() {
-            Ok(IpAddr::V6(address)) => write!(f, "[{address}]:{}", self.port),
-            _ => write!(f, "{}:{}", self.name, self.port),
-        }
+        self.0.fmt(f)
     }
 }
 

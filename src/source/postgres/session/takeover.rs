@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::types::ToSql;
 
 use super::slot::DEAD_CLIENT_DETECTION;
-use crate::model::SlotName;
+use crate::model::{ExponentialBackoff, SlotName};
 use crate::source::postgres::connect::login::wait_for_shutdown;
 use crate::source::postgres::session::inspect::slot_mark;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
@@ -54,7 +54,8 @@ impl Database {
                 "SELECT FROM pg_catalog.pg_replication_slots WHERE slot_name = $1::text::name AND active",
             )
             .await?;
-        let (name, mut interval) = (slot.as_str(), INITIAL_POLL_INTERVAL);
+        let name = slot.as_str();
+        let mut intervals = ExponentialBackoff::new(INITIAL_POLL_INTERVAL, MAX_POLL_INTERVAL);
         loop {
             let parameters: [&(dyn ToSql + Sync); 1] = [&name];
             let query = self.query_prepared(OPERATION, &active_query, &parameters);
@@ -66,8 +67,7 @@ impl Database {
             if rows?.is_empty() {
                 break;
             }
-            sleep(interval).await;
-            interval = MAX_POLL_INTERVAL.min(interval * 2);
+            sleep(intervals.next_delay()).await;
         }
         let sql = "SELECT pg_catalog.pg_advisory_unlock_shared(pg_catalog.hashtextextended($1, 0))";
         self.query(OPERATION, sql, &[&lock_key]).await?;
