@@ -1,4 +1,4 @@
-//! Deprecated items from earlier releases, implemented as thin adapters over the current code.
+//! Released items that the core no longer uses, implemented as thin adapters over it.
 //!
 //! Nothing else in the crate calls these items. Free items are re-exported at their released paths;
 //! methods need no re-export. `tests/compatibility/` checks their signatures.
@@ -6,9 +6,12 @@
 #![allow(deprecated, reason = "the adapters use one another")]
 
 mod by_number;
+pub(crate) mod config;
+pub(crate) mod error;
 mod ops;
 pub(crate) mod polling;
 pub(crate) mod postgres;
+pub(crate) mod relay;
 mod renamed;
 mod tables;
 pub(crate) mod token;

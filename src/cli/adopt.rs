@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::config_args::ConfigArgs;
 use super::{Exit, print_error, print_line};
-use crate::config::{Common, OffsetStore, RelayMode, Source};
+use crate::config::{OffsetStore, RelayMode, Settings, Source};
 use crate::relay::OffsetLookup;
 use crate::relay::findings::Finding;
 
@@ -105,7 +105,7 @@ fn common_blockers<O>(
 
 /// Describes Debezium's offset and its offset store.
 fn describe_offset<O>(
-    config: &Common,
+    config: &Settings,
     offset: &OffsetLookup<O>,
     position: impl Fn(&O) -> String,
 ) -> String {
@@ -152,7 +152,7 @@ fn set_offset_command(name: &str, partition: &Value, offset: &Value) -> String {
     )
 }
 
-fn stop_instructions(config: &Common) -> String {
+fn stop_instructions(config: &Settings) -> String {
     match config.offsets {
         OffsetStore::Topic(_) => format!(
             "    curl -X PUT http://CONNECT:8083/connectors/{}/stop",

@@ -7,12 +7,11 @@ use clap::Args;
 
 use super::config_args::ConfigArgs;
 use super::{Exit, block_on, print_error, print_line, traces};
-use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode, Source};
+use crate::config::{Connector, PoisonPolicy, PostgresSettings, RelayMode, Settings, Source};
 use crate::model::TopicName;
 use crate::relay::findings::{self, Finding, Fix, Severity, SlotUse};
 use crate::relay::{
-    GapList, check_change_tables, check_cleanup, check_polled_tables, check_slot_owner,
-    check_standby_lag, inspect_server,
+    self, GapList, check_polled_tables, check_slot_owner, check_standby_lag, inspect_server,
 };
 use crate::sink::{self, ServiceBusOptions, SinkOptions};
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
@@ -92,11 +91,14 @@ impl CheckArgs {
 }
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
-pub(super) async fn check_connector(config: &AnyConfig) -> Vec<Finding> {
+pub(super) async fn check_connector(config: &Connector) -> Vec<Finding> {
     let database = async {
         let (mut results, routes) = match config.mode() {
             RelayMode::Log(config) => check_database(config).await,
-            RelayMode::Cdc(config) => (check_change_tables(config).await, Vec::new()),
+            RelayMode::Cdc(config) => (
+                relay::changes::check_change_tables(config).await,
+                Vec::new(),
+            ),
             RelayMode::Poll(config) => check_polled_tables(config, print_notice).await,
         };
         if results.iter().all(|it| it.severity < Severity::Wait)
@@ -120,7 +122,7 @@ pub(super) async fn check_connector(config: &AnyConfig) -> Vec<Finding> {
 
 /// Runs the `database` check concurrently with the broker check and merges their findings.
 pub(super) async fn check_with_broker(
-    config: &Common,
+    config: &Settings,
     database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
 ) -> Vec<Finding> {
     check_with_sink(config, None, database).await
@@ -128,7 +130,7 @@ pub(super) async fn check_with_broker(
 
 /// Checks like [`check_with_broker`], and also checks the topics for cleanup if it is enabled.
 async fn check_with_sink(
-    config: &Common,
+    config: &Settings,
     cleanup_after: Option<Duration>,
     database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
 ) -> Vec<Finding> {
@@ -168,7 +170,7 @@ async fn check_with_sink(
 /// Checks each Service Bus queue and topic individually, which requires the routed topic names.
 async fn check_service_bus(
     bus: &ServiceBusOptions,
-    config: &Common,
+    config: &Settings,
     topics: &[TopicName],
 ) -> Vec<Finding> {
     let mut entities: Vec<String> = match &bus.entity {
@@ -187,7 +189,7 @@ fn print_notice(message: &str) {
 }
 
 /// Returns the database findings and a sample of the routing column's values.
-async fn check_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
+async fn check_database(config: &PostgresSettings) -> (Vec<Finding>, Vec<String>) {
     let source = &config.source;
     let inspection = async {
         let database = Database::connect(source).await?;
@@ -204,12 +206,22 @@ async fn check_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
         // The fixes of other findings would alter the other connector's publication.
         return (findings, Vec::new());
     }
-    findings.extend(findings::check_database(&facts, config, SlotUse::Unknown));
+    findings.extend(relay::log::findings::check_database(
+        &facts,
+        config,
+        SlotUse::Unknown,
+    ));
     if let Ok(history) = database.slot_history(source, &facts.stream).await {
-        findings.extend(findings::check_slot_history(history, &facts.stream, config));
+        findings.extend(relay::log::findings::check_slot_history(
+            history,
+            &facts.stream,
+            config,
+        ));
     }
     findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
-    if let Ok(cleanup_findings) = check_cleanup(&database, config, &facts.stream).await {
+    if let Ok(cleanup_findings) =
+        relay::cleanup::check_cleanup(&database, config, &facts.stream).await
+    {
         findings.extend(cleanup_findings);
     }
     if let Ok(standby_findings) = check_standby_lag(&database, &source.slot).await {
@@ -233,7 +245,7 @@ async fn check_database(config: &Config) -> (Vec<Finding>, Vec<String>) {
 async fn check_preexisting_rows(
     database: &Database,
     facts: &Facts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
@@ -256,7 +268,11 @@ async fn outboxes_with_data<'f>(database: &Database, facts: &'f Facts) -> Vec<&'
 }
 
 /// Samples the routing column. Unreadable tables are skipped; they have already been reported.
-async fn sample_route_values(database: &Database, facts: &Facts, config: &Config) -> Vec<String> {
+async fn sample_route_values(
+    database: &Database,
+    facts: &Facts,
+    config: &PostgresSettings,
+) -> Vec<String> {
     let mut values = Vec::new();
     if config.router.has_fixed_topic() {
         return values;

@@ -6,14 +6,14 @@ use clap::Args;
 
 use super::files::{ConfigFiles, FilesError};
 use crate::config::{
-    self, AnyConfig, ConfigErrors, EnvFileError, Environment, FileExplanation, Finding,
-    LoadedConfig,
+    self, ConfigErrors, Connector, EnvFileError, Environment, FileExplanation, Finding,
+    LoadedConnector,
 };
 use crate::ops::AccessSettings;
 use crate::relay::recovery_command;
 
 type Loader =
-    fn(&Path, Option<&Path>, &[String], &Environment) -> Result<LoadedConfig, ConfigErrors>;
+    fn(&Path, Option<&Path>, &[String], &Environment) -> Result<LoadedConnector, ConfigErrors>;
 
 /// Sources of settings in addition to the connector file.
 #[derive(Debug, Default, Args)]
@@ -52,12 +52,12 @@ pub(super) enum LoadError {
     EnvFile(#[from] EnvFileError),
     /// The configuration is invalid.
     #[error(transparent)]
-    Config(#[from] ConfigErrors),
+    PostgresSettings(#[from] ConfigErrors),
 }
 
 /// The configurations of all connectors in a process.
 pub(super) struct LoadedConnectors {
-    pub(super) configs: Vec<AnyConfig>,
+    pub(super) configs: Vec<Connector>,
     pub(super) warnings: Vec<Finding>,
     /// Invalid files and their errors.
     pub(super) invalid_files: Vec<(PathBuf, ConfigErrors)>,
@@ -68,15 +68,15 @@ impl ConfigArgs {
     ///
     /// # Errors
     /// Fails if several connectors are found or the configuration is invalid, listing all errors.
-    pub(super) fn load(&self, connector: Option<PathBuf>) -> Result<LoadedConfig, LoadError> {
-        self.load_with(config::load, connector)
+    pub(super) fn load(&self, connector: Option<PathBuf>) -> Result<LoadedConnector, LoadError> {
+        self.load_with(config::load_connector, connector)
     }
 
     /// Like [`Self::load`], but refuses a value that cannot be verified instead of assuming it.
     ///
     /// # Errors
     /// Also fails for such a value.
-    pub(super) fn load_verified(&self, connector: PathBuf) -> Result<LoadedConfig, LoadError> {
+    pub(super) fn load_verified(&self, connector: PathBuf) -> Result<LoadedConnector, LoadError> {
         self.load_with(config::load_verified, Some(connector))
     }
 
@@ -84,7 +84,7 @@ impl ConfigArgs {
         &self,
         load: Loader,
         connector: Option<PathBuf>,
-    ) -> Result<LoadedConfig, LoadError> {
+    ) -> Result<LoadedConnector, LoadError> {
         recovery_command::remember_flags(&self.env_file, &self.overrides);
         let environment = self.environment()?;
         let files = self.files(connector.into_iter().collect(), &environment)?;
@@ -102,8 +102,9 @@ impl ConfigArgs {
         let environment = self.environment()?;
         let files = self.files(connectors, &environment)?;
         let worker = files.worker.as_deref();
-        let load =
-            |files: &[PathBuf]| config::load_all(files, worker, &self.overrides, &environment);
+        let load = |files: &[PathBuf]| {
+            config::load_connectors(files, worker, &self.overrides, &environment)
+        };
         let errors = match load(&files.connectors) {
             Ok((configs, warnings)) => {
                 return Ok(LoadedConnectors {

@@ -7,8 +7,8 @@ use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
 use super::events::timestamp::format_millis;
 use super::{Exit, print_error, print_line, try_block_on};
-use crate::config::{AnyConfig, Config, RelayMode};
-use crate::relay::{GapList, RelayError, dismiss_gap};
+use crate::config::{Connector, PostgresSettings, RelayMode};
+use crate::relay::{Failure, GapList, dismiss_gap};
 
 /// `outboxd gaps`
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ impl GapsArgs {
 }
 
 /// Returns the configuration if the connector reads PostgreSQL's WAL, and reports an error if not.
-pub(super) fn wal_config(config: &AnyConfig) -> Result<&Config, Exit> {
+pub(super) fn wal_config(config: &Connector) -> Result<&PostgresSettings, Exit> {
     match config.mode() {
         RelayMode::Log(config) => Ok(config),
         RelayMode::Cdc(_) | RelayMode::Poll(_) => {
@@ -74,7 +74,7 @@ pub(super) fn wal_config(config: &AnyConfig) -> Result<&Config, Exit> {
     }
 }
 
-async fn list(config: &Config) -> Result<Exit, RelayError> {
+async fn list(config: &PostgresSettings) -> Result<Exit, Failure> {
     let gaps = GapList::read(config).await?;
     for (id, time, reason) in &gaps.dismissed {
         let time = i64::try_from(*time)
@@ -103,9 +103,9 @@ async fn list(config: &Config) -> Result<Exit, RelayError> {
 }
 
 async fn close(
-    config: &Config,
+    config: &PostgresSettings,
     CloseArgs { gap, reason, .. }: &CloseArgs,
-) -> Result<Exit, RelayError> {
+) -> Result<Exit, Failure> {
     dismiss_gap(config, *gap, reason).await?;
     print_line(&format_args!(
         "Gap {gap} closed without proof. Nothing was sent."

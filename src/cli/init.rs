@@ -22,7 +22,7 @@ use self::database_url::DatabaseUrl;
 use self::draft::{ConfigDraft, sanitize_name};
 use self::report::Report;
 use super::{Exit, block_on, print_error, print_line};
-use crate::config::{self, AnyConfig, Environment, RelayMode};
+use crate::config::{self, Connector, Environment, RelayMode};
 use crate::infer::dialect::Dialect;
 use crate::infer::frameworks::Framework;
 use crate::infer::setting::Setting;
@@ -362,7 +362,7 @@ fn default_messages(url: &DatabaseUrl) -> MessageMapping {
     mapping.expect("the default table has an id and a payload")
 }
 
-fn load(url: &DatabaseUrl, file: &Path, overrides: &[String]) -> Result<AnyConfig, Exit> {
+fn load(url: &DatabaseUrl, file: &Path, overrides: &[String]) -> Result<Connector, Exit> {
     load_with_secret(
         (url.password_variable(), url.password.as_ref()),
         file,
@@ -375,7 +375,7 @@ fn load_with_secret(
     (variable, secret): (&str, Option<&SecretString>),
     file: &Path,
     overrides: &[String],
-) -> Result<AnyConfig, Exit> {
+) -> Result<Connector, Exit> {
     let process = Environment::from_process();
     let variables = process
         .iter()
@@ -384,6 +384,6 @@ fn load_with_secret(
         .chain(secret.map(|secret| (variable, secret.expose_secret())))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
-    let loaded = config::load(file, None, overrides, &environment);
+    let loaded = config::load_connector(file, None, overrides, &environment);
     Ok(loaded.map_err(usage_error)?.config)
 }

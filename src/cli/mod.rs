@@ -29,7 +29,7 @@ use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{AnyConfig, Common, RelayMode};
+use crate::config::{Connector, RelayMode, Settings};
 use crate::ops::{COMMIT, ConnectorInfo, LogFormat, Monitor};
 use crate::relay::Stop;
 use events::{audit, dead, find, peek, replay, skip};
@@ -283,7 +283,7 @@ fn try_block_on<T, E: Into<anyhow::Error>>(
 }
 
 /// Returns a stop signal triggered by Ctrl-C, for commands that send events.
-fn stop_on_ctrl_c(config: &Common) -> Stop {
+fn stop_on_ctrl_c(config: &Settings) -> Stop {
     let shutdown = CancellationToken::new();
     let stop = Stop::new(shutdown.clone(), config.delivery.shutdown_timeout);
     tokio::spawn(async move {
@@ -300,7 +300,7 @@ fn new_monitor() -> Monitor {
 }
 
 /// Builds the connector description used by the monitor.
-fn connector_info(config: &AnyConfig) -> ConnectorInfo {
+fn connector_info(config: &Connector) -> ConnectorInfo {
     let slot = match config.mode() {
         RelayMode::Log(config) => config.source.slot.to_string(),
         RelayMode::Cdc(_) | RelayMode::Poll(_) => String::new(),

@@ -7,7 +7,7 @@ use clap::Args;
 use super::config_args::ConfigArgs;
 use super::http_client::http_get;
 use super::{Exit, block_on, check, explain, print_error, print_line, status, version};
-use crate::config::{AnyConfig, Http, RelayMode};
+use crate::config::{Connector, Http, RelayMode};
 
 /// `outboxd report`
 #[derive(Debug, Args)]
@@ -58,7 +58,7 @@ impl ReportArgs {
         }
     }
 
-    async fn print_diagnostics(&self, config: &AnyConfig) {
+    async fn print_diagnostics(&self, config: &Connector) {
         print_line(&"# Check results\n");
         let findings = Box::pin(check::check_connector(config)).await;
         findings

@@ -15,7 +15,7 @@ use crate::convert::STACK_BYTES;
 use crate::ops::{
     self, AccessSettings, ConnectorInfo, ListenError, LogFormat, Monitor, Server, SpanExporter,
 };
-use crate::relay::{self, ProcessMode, RunError, Stop};
+use crate::relay::{self, ProcessMode, RunFailure, Stop};
 
 /// `outboxd run`
 #[derive(Debug, Args)]
@@ -61,8 +61,8 @@ impl RunArgs {
         let Err(error) = result else {
             return Exit::Clean;
         };
-        let (message, exit) = match error.downcast_ref::<RunError>() {
-            Some(reason @ RunError::Preflight(_)) => (reason.with_runbook(), Exit::Preflight),
+        let (message, exit) = match error.downcast_ref::<RunFailure>() {
+            Some(reason @ RunFailure::Preflight(_)) => (reason.with_runbook(), Exit::Preflight),
             Some(reason) => (reason.with_runbook(), Exit::Failed),
             None if error.is::<ListenError>() => (format!("{error:#}"), Exit::Usage),
             None => (format!("{error:#}"), Exit::Failed),
@@ -79,7 +79,7 @@ fn run(
     exporter: Option<&SpanExporter>,
 ) -> anyhow::Result<()> {
     let _failpoints = relay::failpoint::arm();
-    // Each relay has its own thread (see `relay::run_all`). A lone relay runs on this thread
+    // Each relay has its own thread (see `relay::run::run_all`). A lone relay runs on this thread
     // instead, because the other tasks on this thread do very little work.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -136,9 +136,9 @@ fn run(
             && let Some((config, connector)) = connectors.pop()
         {
             let stop = Stop::new(shutdown, config.delivery.shutdown_timeout);
-            return Ok(relay::run(&config, &stop, &connector, process_mode).await?);
+            return Ok(relay::run::run(&config, &stop, &connector, process_mode).await?);
         }
-        Ok(relay::run_all(connectors, shutdown).await?)
+        Ok(relay::run::run_all(connectors, shutdown).await?)
     })
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use postgres_protocol::escape::escape_identifier;
 
 use super::report;
-use crate::config::{AnyConfig, Config};
+use crate::config::{Connector, PostgresSettings};
 use crate::model::TableName;
 use crate::ops::RunbookVariables;
 use crate::sink::SinkOptions;
@@ -50,7 +50,7 @@ const RESERVED_WORDS: [&str; 34] = [
 ];
 
 /// Returns the values of the runbook variables for a connector.
-pub(super) fn runbook_variables(config: &AnyConfig) -> RunbookVariables {
+pub(super) fn runbook_variables(config: &Connector) -> RunbookVariables {
     let mut variables = RunbookVariables::new();
     let mut add = |name, value: String| {
         if !value.is_empty() {
@@ -75,13 +75,13 @@ pub(super) fn runbook_variables(config: &AnyConfig) -> RunbookVariables {
     if let SinkOptions::Kafka(kafka) = &config.sink {
         add("BROKERS", kafka.bootstrap_servers.clone());
     }
-    if let AnyConfig::Postgres(config) = config {
+    if let Connector::Postgres(config) = config {
         add_postgres_variables(config, &mut add);
     }
     variables
 }
 
-fn add_postgres_variables(config: &Config, add: &mut impl FnMut(&'static str, String)) {
+fn add_postgres_variables(config: &PostgresSettings, add: &mut impl FnMut(&'static str, String)) {
     let source = &config.source;
     if config.polling.is_none() {
         add("SLOT", source.slot.to_string());

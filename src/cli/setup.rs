@@ -17,8 +17,8 @@ use self::polled::PollSetupState;
 use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, SetupStep, plan_steps};
 use super::config_args::ConfigArgs;
 use super::{Exit, block_on, print_error, print_line};
-use crate::config::{Config, PollConfig, Source};
-use crate::relay::{RelayError, check_slot_owner, findings, with_blocker_reports};
+use crate::config::{PollConfig, PostgresSettings, Source};
+use crate::relay::{Failure, check_slot_owner, findings, with_blocker_reports};
 use crate::source::postgres::{
     Backend, Database, Facts, Password, SourceError, SourceOptions, password_verifier,
 };
@@ -89,7 +89,7 @@ impl SetupArgs {
         }
     }
 
-    fn set_up_postgres(&self, config: &Config) -> Exit {
+    fn set_up_postgres(&self, config: &PostgresSettings) -> Exit {
         let result = block_on(async {
             match self.apply {
                 true => self.apply(config).await,
@@ -100,7 +100,7 @@ impl SetupArgs {
     }
 
     /// Prints a psql script. If the database is unreachable, the script assumes an empty database.
-    pub(super) async fn print(&self, config: &Config) -> Exit {
+    pub(super) async fn print(&self, config: &PostgresSettings) -> Exit {
         let (session, steps) = match self.plan(config).await {
             Ok((database, steps)) => (Some(database), steps),
             Err(error) => {
@@ -148,7 +148,7 @@ impl SetupArgs {
         Exit::Clean
     }
 
-    async fn apply(&self, config: &Config) -> Exit {
+    async fn apply(&self, config: &PostgresSettings) -> Exit {
         let (database, steps) = match self.plan(config).await {
             Ok(plan) => plan,
             Err(error) => return print_error(&error, Exit::Failed),
@@ -223,7 +223,7 @@ impl SetupArgs {
     async fn run_statement(
         &self,
         database: &Database,
-        config: &Config,
+        config: &PostgresSettings,
         description: &str,
         sql: &str,
     ) -> Result<(), String> {
@@ -249,7 +249,7 @@ impl SetupArgs {
     /// not possible.
     async fn plan(
         &self,
-        config: &Config,
+        config: &PostgresSettings,
     ) -> Result<(Database, Result<Vec<SetupStep>, String>), String> {
         let options = self.connection_options(config)?;
         let plan_future = async {
@@ -282,15 +282,17 @@ impl SetupArgs {
                     facts.and_then(|facts| polled::plan_steps(Some(&facts), config, polling))
                 }
             };
-            Ok::<_, RelayError>((database, steps))
+            Ok::<_, Failure>((database, steps))
         };
-        plan_future.await.map_err(|error| match &error {
-            RelayError::Source(error) => findings::diagnose_login(error, &options).to_string(),
-            error => error.to_string(),
-        })
+        plan_future
+            .await
+            .map_err(|error| match error.into_postgres() {
+                Ok(error) => findings::diagnose_login(&error, &options).to_string(),
+                Err(error) => error.to_string(),
+            })
     }
 
-    fn connection_options(&self, config: &Config) -> Result<SourceOptions, String> {
+    fn connection_options(&self, config: &PostgresSettings) -> Result<SourceOptions, String> {
         let source = &config.source;
         let Some(url) = &self.url else {
             return Ok(source.clone());
@@ -305,7 +307,7 @@ impl SetupArgs {
 async fn inspect_rows(
     database: &Database,
     facts: &Facts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Result<RowFacts, SourceError> {
     let mut deletable = Vec::new();
     if config.cleanup_after.is_some() && facts.role.is_some() {
@@ -338,7 +340,10 @@ async fn find_misspelt_table(
 }
 
 /// Returns whether the connector's role has the privileges of the publication's owner.
-async fn is_publication_owned(database: &Database, config: &Config) -> Result<bool, SourceError> {
+async fn is_publication_owned(
+    database: &Database,
+    config: &PostgresSettings,
+) -> Result<bool, SourceError> {
     let facts = database.facts_for_role(&config.source).await?;
     let publication = facts.stream.publication;
     Ok(publication.is_some_and(|publication| publication.may_alter))

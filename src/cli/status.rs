@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::config_args::ConfigArgs;
 use super::{Exit, block_on, print_error, print_line};
-use crate::config::{AnyConfig, RelayMode};
+use crate::config::{Connector, RelayMode};
 
 /// `outboxd status`
 #[derive(Debug, Args)]
@@ -93,7 +93,7 @@ impl Summary {
 }
 
 /// Queries the database for the connector's status. Errors are returned as user-facing messages.
-pub(super) async fn summarize(config: &AnyConfig) -> Result<Summary, String> {
+pub(super) async fn summarize(config: &Connector) -> Result<Summary, String> {
     match config.mode() {
         RelayMode::Log(config) => slot::summarize(config).await,
         RelayMode::Cdc(config) => changes::summarize(config).await,

@@ -1,6 +1,6 @@
 //! Starts and checks the export of spans, as configured by the `OTEL_*` variables.
 
-use crate::config::{AnyConfig, Common, Environment};
+use crate::config::{Connector, Environment, Settings};
 use crate::model::Finding;
 use crate::ops::{ExportSettings, SpanExporter, SpanSource};
 use crate::router::TraceOptions;
@@ -8,7 +8,7 @@ use crate::sink::SinkOptions;
 
 /// Starts the exporter if the environment asks for one and a connector has trace contexts.
 pub(super) fn start_exporter(
-    configs: &[AnyConfig],
+    configs: &[Connector],
     environment: &Environment,
 ) -> Option<SpanExporter> {
     let (settings, warnings) = ExportSettings::from_variables(|name| environment.get(name));
@@ -26,7 +26,7 @@ pub(super) fn start_exporter(
 }
 
 /// Checks the variables and the collector for a connector. Blocks until the collector responds.
-pub(super) fn check_exporter(config: &Common, environment: &Environment) -> Vec<Finding> {
+pub(super) fn check_exporter(config: &Settings, environment: &Environment) -> Vec<Finding> {
     let (settings, mut findings) = ExportSettings::from_variables(|name| environment.get(name));
     match (&config.router.message().trace, settings) {
         (None, settings) => {
@@ -51,7 +51,7 @@ fn describe_unused_exporter() -> String {
 }
 
 /// Describes the spans of a connector, or returns `None` if it has no trace contexts.
-pub(super) fn span_source(config: &Common) -> Option<SpanSource> {
+pub(super) fn span_source(config: &Settings) -> Option<SpanSource> {
     let trace = config.router.message().trace.as_ref()?;
     let (system, server) = match &config.sink {
         SinkOptions::Kafka(kafka) => ("kafka", first_server(&kafka.bootstrap_servers)),

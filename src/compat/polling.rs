@@ -8,7 +8,7 @@ pub use tables::{
     FoundTable, PolledTables, look_at_polled_tables, of_polled_database, peek_polled,
 };
 
-use crate::config::{AnyConfig, Common, Config, PollConfig, Polling, RelayMode};
+use crate::config::{AnyConfig, Common, Config, PollConfig, Polling, Settings};
 use crate::model::RelationId;
 use crate::relay::RelayError;
 use crate::source::cosmos::{self, CosmosOptions};
@@ -51,23 +51,20 @@ pub enum PolledDatabase {
 }
 
 impl<'c> PolledConfig<'c> {
-    /// Returns `None` for a log-based connector, or for a database that 7c445c1 did not support.
+    /// Returns `None` for a log-based connector.
     pub fn of(config: &'c AnyConfig) -> Option<Self> {
-        let RelayMode::Poll(PollConfig {
-            common, polling, ..
-        }) = config.mode()
-        else {
-            return None;
-        };
-        #[allow(unreachable_patterns, reason = "databases added later need no adapter")]
-        let source = match config {
-            AnyConfig::Postgres(config) => PolledSource::Postgres(config),
-            AnyConfig::SqlServer(config) => PolledSource::SqlServer(&config.source),
-            AnyConfig::Cosmos(config) => PolledSource::Cosmos(&config.source),
-            _ => return None,
+        let (polling, source) = match config {
+            AnyConfig::Postgres(config) => {
+                (config.polling.as_ref()?, PolledSource::Postgres(config))
+            }
+            AnyConfig::SqlServer(config) => (
+                config.polling.as_ref()?,
+                PolledSource::SqlServer(&config.source),
+            ),
+            AnyConfig::Cosmos(config) => (&config.polling, PolledSource::Cosmos(&config.source)),
         };
         Some(Self {
-            common,
+            common: config,
             polling,
             source,
         })
@@ -100,13 +97,13 @@ impl<'c> PolledConfig<'c> {
         })
     }
 
-    fn to_current(self) -> PollConfig<'c> {
+    fn to_current(self, settings: &'c Settings) -> PollConfig<'c> {
         let source: &dyn PollSource = match self.source {
             PolledSource::Postgres(config) => &config.source,
             PolledSource::SqlServer(options) => options,
             PolledSource::Cosmos(options) => options,
         };
-        PollConfig::new(self.common, self.polling, source)
+        PollConfig::new(settings, self.polling, source)
     }
 }
 

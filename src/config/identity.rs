@@ -2,10 +2,10 @@
 //!
 //! Settings in which replicas may differ, such as credentials and the database's address, are left out.
 
-use super::{Common, Config, PollConfig};
+use super::{PollConfig, PostgresSettings, Settings};
 use crate::model::{ConnectorIdentity, NameFilter, TableSelection};
 
-impl Common {
+impl Settings {
     /// Returns a text that differs between configurations which can send an event to different
     /// places.
     pub(crate) fn destination_signature(&self) -> String {
@@ -19,7 +19,7 @@ impl Common {
     }
 }
 
-impl Config {
+impl PostgresSettings {
     /// Returns the identity of a connector that reads the WAL. Its publication can filter rows.
     pub(crate) fn identity(&self) -> ConnectorIdentity {
         let source = &self.source;

@@ -4,28 +4,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::environment::Environment;
+use super::load::load_with_memory;
 use super::memory::{BUDGET, Budget, MemorySettings, QUEUE_BYTES};
 use super::origin::{Layer, Origin};
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
-use super::{AnyConfig, Source, load_connector};
+use super::{Connector, Source};
 use crate::model::format_size;
 
-/// Loads one connector per file, as [`load`](super::load) does. Returns the configurations and
+/// Loads one connector per file, as `load_connector` does. Returns the configurations and
 /// their warnings. Each connector's limits are lowered to its share of the memory budget.
 ///
 /// # Errors
 /// Returns the problems of all connectors, including conflicts between them.
-pub fn load_all(
+pub(crate) fn load_connectors(
     connectors: &[PathBuf],
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
-) -> Result<(Vec<AnyConfig>, Vec<ConfigFinding>), ConfigErrors> {
+) -> Result<(Vec<Connector>, Vec<ConfigFinding>), ConfigErrors> {
     let mut report = ConfigReport::default();
-    let mut loaded_configs: Vec<(&Path, AnyConfig)> = Vec::new();
+    let mut loaded_configs: Vec<(&Path, Connector)> = Vec::new();
     let mut memory_settings = Vec::new();
     for connector in connectors {
-        let config = load_connector(connector, worker, overrides, environment, &mut report);
+        let config = load_with_memory(connector, worker, overrides, environment, &mut report);
         let Some((config, memory)) = config else {
             continue;
         };
@@ -60,7 +61,7 @@ pub fn load_all(
 
 /// Divides the memory budget, and warns about each `max.queue.size.in.bytes` that exceeds a share.
 fn share_budget(
-    configs: &mut [(&Path, AnyConfig)],
+    configs: &mut [(&Path, Connector)],
     settings: &[MemorySettings],
     report: &mut ConfigReport,
 ) {
@@ -91,8 +92,8 @@ fn share_budget(
 /// # Errors
 /// Returns the conflicts.
 pub(crate) fn check_conflicts<'c>(
-    config: &AnyConfig,
-    others: impl Iterator<Item = &'c AnyConfig>,
+    config: &Connector,
+    others: impl Iterator<Item = &'c Connector>,
 ) -> Result<(), ConfigErrors> {
     let mut report = ConfigReport::default();
     for other in others {
@@ -104,9 +105,9 @@ pub(crate) fn check_conflicts<'c>(
 /// Reports settings that must differ between two connectors but do not.
 fn report_conflicts(
     file: &Path,
-    config: &AnyConfig,
+    config: &Connector,
     other_file: &Path,
-    other: &AnyConfig,
+    other: &Connector,
     report: &mut ConfigReport,
 ) {
     let mut report_conflict = |key: &str, value: &str, remedy: &str| {
@@ -127,6 +128,14 @@ fn report_conflicts(
         let remedy = "give each connector its own slot; connectors that share a slot would consume each other's events";
         report_conflict("slot.name", &source.slot.to_string(), remedy);
     }
+}
+
+/// Returns an error about a setting of a connector that has been loaded.
+pub(crate) fn refuse_connector(file: &Path, key: &str, what: &str, remedy: &str) -> ConfigErrors {
+    let mut report = ConfigReport::default();
+    report.problem(&file_origin(file), key, what, remedy);
+    let Err(errors) = report.finish(None::<std::convert::Infallible>);
+    errors
 }
 
 fn file_origin(path: &Path) -> Origin {

@@ -38,7 +38,7 @@ use super::reader::ConfigReader;
 use super::report::ConfigReport;
 use super::transforms::Transforms;
 use super::{
-    AnyConfig, Common, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, check,
+    Connector, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, Settings, check,
 };
 use crate::model::{Naming, TopicName};
 use crate::router::TopicMap;
@@ -58,7 +58,7 @@ pub(super) fn resolve(
     file: &Path,
     worker: Option<&Path>,
     report: &mut ConfigReport,
-) -> Option<AnyConfig> {
+) -> Option<Connector> {
     let mut reader = ConfigReader::new(raw, report);
     let reader = &mut reader;
     let database = read::database(reader);
@@ -155,7 +155,7 @@ pub(super) fn resolve(
     tracing::apply_condition(reader, transforms, Arc::make_mut(&mut chain));
     let topic_prefix = topic_prefix?;
     let logical_name = topic_prefix.clone();
-    let common = Common {
+    let common = Settings {
         name,
         file: file.to_owned(),
         worker: worker.map(Path::to_owned),

@@ -2,39 +2,39 @@
 
 use std::time::SystemTime;
 
-use super::{AnyConfig, Common, Config, CosmosConfig, Polling, SqlServerConfig};
+use super::{Connector, CosmosSettings, Polling, PostgresSettings, Settings, SqlServerSettings};
 use crate::model::SourceKind;
 use crate::source::poll::PollSource;
 
 /// A connector's source and its settings.
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'c> {
-    PostgresLog(&'c Config),
-    PostgresPoll(&'c Config, &'c Polling),
-    SqlServerCdc(&'c SqlServerConfig),
-    SqlServerPoll(&'c SqlServerConfig, &'c Polling),
-    Cosmos(&'c CosmosConfig),
+    PostgresLog(&'c PostgresSettings),
+    PostgresPoll(&'c PostgresSettings, &'c Polling),
+    SqlServerCdc(&'c SqlServerSettings),
+    SqlServerPoll(&'c SqlServerSettings, &'c Polling),
+    Cosmos(&'c CosmosSettings),
 }
 
 /// The kind of relay loop that reads a source, with all polled databases in a single variant.
 #[derive(Clone, Copy)]
 pub(crate) enum RelayMode<'c> {
-    Log(&'c Config),
-    Cdc(&'c SqlServerConfig),
+    Log(&'c PostgresSettings),
+    Cdc(&'c SqlServerSettings),
     Poll(PollConfig<'c>),
 }
 
 /// The database-independent configuration of a polling connector.
 #[derive(Clone, Copy)]
 pub(crate) struct PollConfig<'c> {
-    pub(crate) common: &'c Common,
+    pub(crate) common: &'c Settings,
     pub(crate) polling: &'c Polling,
     pub(crate) source: &'c dyn PollSource,
 }
 
 impl<'c> PollConfig<'c> {
     pub(crate) fn new(
-        common: &'c Common,
+        common: &'c Settings,
         polling: &'c Polling,
         source: &'c dyn PollSource,
     ) -> Self {
@@ -46,7 +46,7 @@ impl<'c> PollConfig<'c> {
     }
 }
 
-impl AnyConfig {
+impl Connector {
     pub(crate) fn mode(&self) -> RelayMode<'_> {
         self.source().mode()
     }
@@ -78,7 +78,7 @@ impl AnyConfig {
 }
 
 impl<'c> RelayMode<'c> {
-    pub(crate) fn common(self) -> &'c Common {
+    pub(crate) fn common(self) -> &'c Settings {
         match self {
             Self::Log(config) => config,
             Self::Cdc(config) => config,
@@ -86,7 +86,7 @@ impl<'c> RelayMode<'c> {
         }
     }
 
-    /// See [`AnyConfig::location`].
+    /// See [`Connector::location`].
     pub(crate) fn location(self) -> String {
         self.database().location()
     }
@@ -101,8 +101,8 @@ impl<'c> RelayMode<'c> {
     }
 }
 
-impl Common {
-    pub(super) fn token_expiries_with(
+impl Settings {
+    pub(crate) fn token_expiries_with(
         &self,
         database: &dyn PollSource,
     ) -> impl Iterator<Item = (&'static str, SystemTime)> + use<> {

@@ -41,9 +41,11 @@ use super::*;
 use crate::convert::{Converter, DecimalFormat, Role};
 use crate::model::TableName;
 use crate::router::{MissingColumn, OnUpdate, Place};
+use crate::sink::SinkOptions;
 use crate::source::postgres::{
     Authorities, Password, PublicationAutocreate, SnapshotMode, SslMode,
 };
+use std::time::Duration;
 
 /// A typical Debezium outbox connector.
 const CLAIMS_JSON: &str = r#"{"name": "claims-outbox-connector", "config": {
@@ -160,7 +162,7 @@ impl ConfigFixture {
     }
 
     /// Loads the configuration and drops the warnings about a missing worker file.
-    fn load(&self) -> Result<LoadedConfig, ConfigErrors> {
+    fn load(&self) -> Result<LoadedConnector, ConfigErrors> {
         let mut loaded = self.load_with_all_warnings()?;
         let is_worker_warning = |finding: &ConfigFinding| finding.remedy.contains("--worker FILE");
         loaded
@@ -169,9 +171,9 @@ impl ConfigFixture {
         Ok(loaded)
     }
 
-    fn load_with_all_warnings(&self) -> Result<LoadedConfig, ConfigErrors> {
+    fn load_with_all_warnings(&self) -> Result<LoadedConnector, ConfigErrors> {
         let environment: Environment = self.variables.iter().cloned().collect();
-        load(
+        load_connector(
             &self.connector,
             self.worker.as_deref(),
             &self.overrides,
@@ -180,12 +182,12 @@ impl ConfigFixture {
     }
 
     /// Returns the configuration, ignoring any warnings.
-    fn config_ignoring_warnings(&self) -> Config {
+    fn config_ignoring_warnings(&self) -> PostgresSettings {
         self.load().unwrap().config.into_postgres().unwrap()
     }
 
     /// Returns the configuration and asserts that there are no warnings.
-    fn config(&self) -> Config {
+    fn config(&self) -> PostgresSettings {
         let loaded = self.load().unwrap();
         assert_eq!(loaded.warnings, [], "warnings");
         loaded.config.into_postgres().unwrap()
@@ -218,7 +220,7 @@ impl ConfigFixture {
     }
 }
 
-fn kafka_settings(config: &Common) -> (&str, BTreeMap<&str, &str>) {
+fn kafka_settings(config: &Settings) -> (&str, BTreeMap<&str, &str>) {
     let SinkOptions::Kafka(kafka_settings) = &config.sink else {
         panic!("not Kafka")
     };

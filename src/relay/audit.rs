@@ -31,13 +31,12 @@ pub(crate) use trace::AvroValues;
 pub use trace::Place;
 pub(super) use verdict::Assumptions;
 
-use super::error::RelayError;
+use super::error::Failure;
 use super::replay::{Replay, Selection};
-use crate::config::{AnyConfig, Common};
+use crate::config::{Connector, Settings};
 use crate::model::TableName;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::sink::{BrokerError, BrokerErrorKind, SinkOptions, TopicReader};
-use crate::source::postgres::SourceError;
 use crate::source::table::{RowCondition, StoredRow};
 use proof::Digest;
 use rows::{AuditedRow, Order, Output, for_each_row};
@@ -141,33 +140,33 @@ impl Audit {
     ///
     /// # Errors
     /// Fails if the tables or topics cannot be read, or cannot be compared.
-    pub async fn run(
-        config: &AnyConfig,
+    pub(crate) async fn perform(
+        config: &Connector,
         selection: &Selection,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let rows = Replay::open(config, selection).await?;
         let assumptions = Assumptions::default();
         Box::pin(Self::compare(config, rows, &assumptions, None, on_missing)).await
     }
 
-    /// Like [`Self::run`], for rows about which more is known.
-    pub(super) async fn run_with(
-        config: &AnyConfig,
+    /// Like [`Self::perform`], for rows about which more is known.
+    pub(super) async fn perform_with(
+        config: &Connector,
         rows: Replay,
         assumptions: &Assumptions,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         Box::pin(Self::compare(config, rows, assumptions, None, on_missing)).await
     }
 
     async fn compare(
-        config: &AnyConfig,
+        config: &Connector,
         mut rows: Replay,
         assumptions: &Assumptions,
         trace: Option<Trace>,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         if !assumptions.tolerates_unreadable {
             kafka_options(config)?;
         }
@@ -206,11 +205,11 @@ impl Audit {
     /// Reads the absent rows again, in order, and judges each of them.
     async fn judge(
         &mut self,
-        config: &AnyConfig,
+        config: &Connector,
         search: &Search,
         assumptions: &Assumptions,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let absent = &search.absent;
         narrow_selection(&mut self.rows, absent.keys().map(|row| row.id).collect()).await?;
         if absent.is_empty() {
@@ -360,7 +359,7 @@ fn checksum<'d>(rows: impl Iterator<Item = &'d Digest>) -> u64 {
 }
 
 /// Restricts the selection to these ids, if there are few enough to list.
-async fn narrow_selection(rows: &mut Replay, ids: Vec<IdHash>) -> Result<(), RelayError> {
+async fn narrow_selection(rows: &mut Replay, ids: Vec<IdHash>) -> Result<(), Failure> {
     let ids = IdSet::new(ids);
     if ids.len() > rows.reader.max_listed_ids() {
         return Ok(());
@@ -391,17 +390,17 @@ async fn narrow_selection(rows: &mut Replay, ids: Vec<IdHash>) -> Result<(), Rel
     Ok(())
 }
 
-fn kafka_options(config: &Common) -> Result<&crate::sink::KafkaOptions, RelayError> {
+fn kafka_options(config: &Settings) -> Result<&crate::sink::KafkaOptions, Failure> {
     let reason = match &config.sink {
         SinkOptions::Kafka(kafka) => return Ok(kafka),
         SinkOptions::ServiceBus(_) => "a message can no longer be read once it has been received",
         SinkOptions::Stdout | SinkOptions::Null => "it does not store records",
     };
     let message = format!("{} cannot be audited, because {reason}", config.sink);
-    Err(SourceError::Unusable(message).into())
+    Err(Failure::Unusable(message))
 }
 
-async fn open_topics(config: &Common, limits: Option<Limits>) -> Result<TopicReader, RelayError> {
+async fn open_topics(config: &Settings, limits: Option<Limits>) -> Result<TopicReader, Failure> {
     let timeout = READ_TIMEOUT + config.open_transaction_time();
     let reader =
         TopicReader::open_with(kafka_options(config)?, timeout, limits.map(|it| it.topics));
@@ -409,10 +408,10 @@ async fn open_topics(config: &Common, limits: Option<Limits>) -> Result<TopicRea
 }
 
 /// Converts a failure to read the topics. It is transient if no broker has responded.
-pub(super) fn read_error(error: BrokerError) -> RelayError {
+pub(super) fn read_error(error: BrokerError) -> Failure {
     let message = format!("cannot read the topics: {error}");
     match error.kind {
-        BrokerErrorKind::Unreachable | BrokerErrorKind::Name => SourceError::NotYet(message).into(),
-        _ => SourceError::Unusable(message).into(),
+        BrokerErrorKind::Unreachable | BrokerErrorKind::Name => Failure::NotYet(message),
+        _ => Failure::Unusable(message),
     }
 }

@@ -29,8 +29,8 @@ mod watch;
 mod window;
 
 pub use adopt::{ChangeOffset, ChangesAdoption};
-pub use peek::peek_changes;
-pub use preflight::check_change_tables;
+pub(crate) use peek::peek_changes;
+pub(crate) use preflight::check_change_tables;
 pub(super) use reader::ChangeReader;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 pub use status::ChangeTableStatus;

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-pub use check::check_cleanup;
+pub(crate) use check::check_cleanup;
 use deletion::{Batcher, Deleter};
 pub(super) use progress::CleanupProgress;
 use progress::TopicProgress;
@@ -33,20 +33,20 @@ use survey::{CleanupTable, Surveyor};
 
 use super::audit::proof::connector_name;
 use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error, unix_millis};
-use super::error::RelayError;
-use crate::config::{Config, PoisonPolicy};
+use super::error::Failure;
+use crate::config::{PoisonPolicy, PostgresSettings};
 use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::translation;
 use crate::relay::log::gaps::Gaps;
 use crate::sink::{KafkaOptions, SinkOptions, Span, TopicReader, TopicState};
-use crate::source::postgres::{Database, SourceError};
+use crate::source::postgres::Database;
 
 /// The maximum interval between cleanup runs.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 struct CleanupTask {
-    config: Config,
+    config: PostgresSettings,
     kafka: KafkaOptions,
     delay: Duration,
     progress: CleanupProgress,
@@ -56,7 +56,7 @@ struct CleanupTask {
 
 /// Starts the cleanup task if cleanup is enabled. Dropping the returned set stops the task.
 pub(super) fn start(
-    config: &Config,
+    config: &PostgresSettings,
     status: &ConnectorStatus,
     progress: &CleanupProgress,
     gaps: &Gaps,
@@ -101,7 +101,7 @@ impl CleanupTask {
     }
 
     /// Deletes the rows that are old enough. `last_success` is the startup time on the first run.
-    async fn clean(&self, last_success: SystemTime) -> Result<(), RelayError> {
+    async fn clean(&self, last_success: SystemTime) -> Result<(), Failure> {
         self.require_no_gap()?;
         let source = &self.config.source;
         let database = Database::connect(source).await?;
@@ -172,7 +172,7 @@ impl CleanupTask {
         reader: &TopicReader,
         deleter: &mut Deleter<'_>,
         topics: &BTreeSet<String>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let until = deleter.until;
         // A record is never older than its row.
         let oldest = survey::oldest_row(deleter.tables);
@@ -192,7 +192,7 @@ impl CleanupTask {
             let (batcher, states) = read.map_err(read_error)?;
             batcher.decoder.check()?;
             batcher.flush().await;
-            Ok::<_, RelayError>(states)
+            Ok::<_, Failure>(states)
         };
         let batch_deleter = &mut *deleter;
         // Completing this future closes the channel, which stops the reader.
@@ -205,7 +205,7 @@ impl CleanupTask {
                 // Sleep for as long as the deletion took, to leave capacity for other clients.
                 sleep(started_at.elapsed()).await;
             }
-            Ok::<_, SourceError>(())
+            Ok::<_, Failure>(())
         };
         let (states, deletion) = tokio::join!(read_records, delete_rows);
         deletion?;
@@ -226,9 +226,9 @@ impl CleanupTask {
     }
 
     /// Fails while a gap is open, because its audit could not tell these deletions from others.
-    fn require_no_gap(&self) -> Result<(), SourceError> {
+    fn require_no_gap(&self) -> Result<(), Failure> {
         match self.gaps.has_open() {
-            true => Err(SourceError::NotYet("a gap is open".to_owned())),
+            true => Err(Failure::NotYet("a gap is open".to_owned())),
             false => Ok(()),
         }
     }

@@ -43,7 +43,7 @@ use std::time::Instant;
 
 use tokio::task::JoinSet;
 
-use super::error::RelayError;
+use super::error::Failure;
 use crate::config::DeliveryOptions;
 use crate::model::{ConfirmedLsn, Sequence};
 use crate::ops::ConnectorStatus;
@@ -240,7 +240,7 @@ impl Delivery {
     ///
     /// # Errors
     /// See [`Self::collect`].
-    pub(super) async fn drain(&mut self) -> Result<(), RelayError> {
+    pub(super) async fn drain(&mut self) -> Result<(), Failure> {
         self.collect()?;
         while self.in_flight() > 0 {
             self.wait_for_report_eagerly().await;

@@ -2,39 +2,36 @@
 
 mod event;
 mod preflight;
-mod runbook;
+pub(crate) mod runbook;
 mod skip;
 mod window;
 
 pub use event::EventError;
-pub(super) use event::{EventLocation, EventRejection};
+pub(crate) use event::{EventLocation, EventRejection};
 pub use preflight::PreflightError;
 pub use skip::SkipError;
 pub use window::{AckError, ProtocolViolation};
 
 use crate::convert::ConvertError;
-use crate::model::{ErrorChain, ErrorClass, Lsn, TableName, quantity};
+use crate::model::{ErrorClass, Lsn, TableName, quantity};
 use crate::router::RouteError;
 use crate::sink::{DeliveryFailure, RetryDelay, SinkError};
-use crate::source::DatabaseError;
-use crate::source::cosmos::CosmosError;
 use crate::source::postgres::{ReplicationStream, SourceError};
-use crate::source::sqlserver::SqlServerError;
-use crate::source::table::InvalidRow;
+use crate::source::{DatabaseError, DatabaseErrorKind};
 use crate::translate::{TableError, TranslateError};
 
 /// An error that ends a relay attempt.
 #[derive(Debug, thiserror::Error)]
-pub enum RelayError {
-    /// A PostgreSQL error.
+pub(crate) enum Failure {
+    /// An error of the source database.
     #[error(transparent)]
-    Source(#[from] SourceError),
-    /// A SQL Server error.
-    #[error(transparent)]
-    SqlServer(#[from] SqlServerError),
-    /// A Cosmos DB error.
-    #[error(transparent)]
-    Cosmos(#[from] CosmosError),
+    Database(DatabaseError),
+    /// A transient obstacle that is neither the source's nor the producer's.
+    #[error("{0}")]
+    NotYet(String),
+    /// A request that cannot be carried out until an operator acts.
+    #[error("{0}")]
+    Unusable(String),
     /// A broker error.
     #[error(transparent)]
     Sink(#[from] SinkError),
@@ -85,7 +82,7 @@ pub enum RelayError {
         /// The number of rows sent.
         rows: u64,
         /// The error that ended the snapshot.
-        why: Box<RelayError>,
+        why: Box<Failure>,
     },
     /// The server fails every time it decodes a transaction.
     #[error(
@@ -147,18 +144,18 @@ pub enum HeartbeatError {
 // `#[from]` is not used because the outer message already includes the inner one, which would then
 // be repeated as the error source.
 
-impl From<HeartbeatError> for RelayError {
+impl From<HeartbeatError> for Failure {
     fn from(error: HeartbeatError) -> Self {
         Self::Heartbeat(error)
     }
 }
 
-impl From<TranslateError> for RelayError {
+impl From<TranslateError> for Failure {
     fn from(error: TranslateError) -> Self {
         match error {
             TranslateError::Table(error) => Self::Table(error),
             TranslateError::TableName { .. } | TranslateError::Prefix { .. } => {
-                SourceError::Unusable(error.to_string()).into()
+                Self::Unusable(error.to_string())
             }
             TranslateError::Undescribed(_) | TranslateError::UnreadPrefix(_) => {
                 SourceError::Protocol {
@@ -171,36 +168,20 @@ impl From<TranslateError> for RelayError {
     }
 }
 
-/// PostgreSQL, SQL Server and Cosmos DB errors map to their own variants, which are part of the
-/// public API. Any other error is reduced to a class and a message.
-impl From<DatabaseError> for RelayError {
-    fn from(error: DatabaseError) -> Self {
-        let result = error.downcast().map(Self::Source);
-        let result = result.or_else(|error| error.downcast().map(Self::SqlServer));
-        let result = result.or_else(|error| error.downcast().map(Self::Cosmos));
-        result.unwrap_or_else(|error| {
-            let message = ErrorChain(&error).to_string();
-            Self::Source(match error.class().is_transient() {
-                true => SourceError::NotYet(message),
-                false => SourceError::Unusable(message),
-            })
-        })
+/// A database's error type needs only a conversion to [`DatabaseError`].
+impl<E: Into<DatabaseError>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::Database(error.into())
     }
 }
 
-impl From<InvalidRow> for RelayError {
-    fn from(error: InvalidRow) -> Self {
-        Self::Source(error.into())
-    }
-}
-
-impl From<SkipError> for RelayError {
+impl From<SkipError> for Failure {
     fn from(error: SkipError) -> Self {
         Self::Skip(error)
     }
 }
 
-impl RelayError {
+impl Failure {
     /// Converts an error that ended a stream. `transaction` is the commit position of the open
     /// transaction, or `None` between transactions.
     pub(super) fn from_stream_error(
@@ -221,19 +202,26 @@ impl RelayError {
         }
     }
 
+    /// Returns PostgreSQL's error, or any other error unchanged.
+    pub(crate) fn into_postgres(self) -> Result<SourceError, Self> {
+        match self {
+            Self::Database(error) => error.downcast().map_err(Self::Database),
+            other => Err(other),
+        }
+    }
+
     /// Adds the table and the last event read to a fatal server error from a table scan.
     pub(super) fn with_table_context(self, table: &TableName, last_event: Option<String>) -> Self {
-        match self {
-            Self::Source(error @ SourceError::Server { .. })
-                if error.class() == ErrorClass::Fatal =>
-            {
+        match self.into_postgres() {
+            Ok(error @ SourceError::Server { .. }) if error.class() == ErrorClass::Fatal => {
                 Self::Rows {
                     table: table.clone(),
                     behind: last_event,
                     why: Box::new(error),
                 }
             }
-            error => error,
+            Ok(error) => error.into(),
+            Err(other) => other,
         }
     }
 
@@ -251,9 +239,9 @@ impl RelayError {
         }
         matches!(
             self,
-            Self::Source(_)
-                | Self::SqlServer(_)
-                | Self::Cosmos(_)
+            Self::Database(_)
+                | Self::NotYet(_)
+                | Self::Unusable(_)
                 | Self::Unfit(_)
                 | Self::Unreadable { .. }
                 | Self::StreamEnded
@@ -263,11 +251,9 @@ impl RelayError {
     }
 
     /// Returns the class that determines how the error is handled (rule R9).
-    pub fn class(&self) -> ErrorClass {
+    pub(crate) fn class(&self) -> ErrorClass {
         match self {
-            Self::Source(error) => error.class(),
-            Self::SqlServer(error) => error.class(),
-            Self::Cosmos(error) => error.class(),
+            Self::Database(error) => error.class(),
             Self::Snapshot { why, .. } => why.class(),
             Self::Rows { why, .. } => why.class(),
             // One of several in-flight records was rejected, and a retry is needed to identify it.
@@ -275,7 +261,8 @@ impl RelayError {
             Self::Sink(error) => error.class(),
             Self::Unfit(error) => error.class(),
             Self::Event(_) | Self::Unsendable(_) | Self::Unreadable { .. } => ErrorClass::Poison,
-            Self::Table(_)
+            Self::Unusable(_)
+            | Self::Table(_)
             | Self::ContextHeaders(_)
             | Self::Heartbeat(_)
             | Self::Updated { .. }
@@ -283,9 +270,11 @@ impl RelayError {
             | Self::Runtime(_) => ErrorClass::Fatal,
             // The in-memory state can no longer be trusted.
             Self::Stream(_) | Self::Reports(_) => ErrorClass::Rewind,
-            Self::StreamEnded | Self::Silent { .. } | Self::ServerGoing | Self::Overdue => {
-                ErrorClass::Retry
-            }
+            Self::NotYet(_)
+            | Self::StreamEnded
+            | Self::Silent { .. }
+            | Self::ServerGoing
+            | Self::Overdue => ErrorClass::Retry,
         }
     }
 
@@ -306,21 +295,14 @@ impl RelayError {
     /// Returns the underlying database error, if any.
     pub(super) fn database_error(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
-            Self::Source(error) => Some(error),
-            Self::SqlServer(error) => Some(error),
-            Self::Cosmos(error) => Some(error),
+            Self::Database(error) => Some(error.specific()),
             _ => None,
         }
     }
 
     /// Returns whether database authentication or certificate verification failed.
     pub(super) fn is_auth_failure(&self) -> bool {
-        match self {
-            Self::Source(error) => error.is_login(),
-            Self::SqlServer(error) => error.is_login_failure(),
-            Self::Cosmos(error) => matches!(error, CosmosError::Login { .. }),
-            _ => false,
-        }
+        matches!(self, Self::Database(error) if error.kind() == DatabaseErrorKind::Login)
     }
 
     /// Returns the kind of backoff to use if the attempt is retried.
@@ -334,11 +316,11 @@ impl RelayError {
 
 /// An error that terminated a connector.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
+pub(crate) enum RunFailure {
     /// The connector failed before it started streaming.
     #[error("cannot start")]
-    Preflight(#[source] RelayError),
+    Preflight(#[source] Failure),
     /// The connector started streaming, then hit an error that requires manual intervention.
     #[error("stopped")]
-    Stopped(#[source] RelayError),
+    Stopped(#[source] Failure),
 }

@@ -21,9 +21,9 @@ pub use service_bus::check_service_bus;
 
 pub use super::error::PreflightError;
 pub use super::log::findings::{
-    SlotUse, check_database, check_server, check_slot, check_slot_history, check_standbys,
-    check_stream, check_synchronous_standby_names, existing_rows_warning,
+    SlotUse, check_server, check_standbys, check_synchronous_standby_names, existing_rows_warning,
 };
+pub use crate::compat::relay::{check_database, check_slot, check_slot_history, check_stream};
 pub use crate::model::{Finding, Fix, Severity};
 pub use crate::source::postgres::findings::{
     check_version, diagnose_login, diagnose_replication_login,

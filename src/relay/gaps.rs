@@ -19,11 +19,11 @@ use std::time::UNIX_EPOCH;
 pub(crate) use audit::{GapAudit, Progress};
 pub(super) use resolver::start;
 
-use super::error::RelayError;
+use super::error::Failure;
 use super::log::gaps::{Dismissal, Gap, Stored, decode};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, GapView, advice, sql};
-use crate::source::postgres::{Database, SourceError, StreamFacts, publication_ownership_sql};
+use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
 
 /// The gaps that are stored for a connector.
 pub(crate) struct GapList {
@@ -37,21 +37,21 @@ pub(crate) struct GapList {
 }
 
 impl GapList {
-    pub(crate) async fn read(config: &Config) -> Result<Self, RelayError> {
+    pub(crate) async fn read(config: &PostgresSettings) -> Result<Self, Failure> {
         let database = Database::connect(&config.source).await?;
         let publication = database.observe(&config.source, &[]).await?.publication;
         let (comment, may_alter) = publication.map(|it| (it.comment, it.may_alter)).unzip();
         Ok(Self::parse(config, comment.flatten().as_deref(), may_alter))
     }
 
-    pub(crate) fn from_facts(config: &Config, stream: &StreamFacts) -> Self {
+    pub(crate) fn from_facts(config: &PostgresSettings, stream: &StreamFacts) -> Self {
         let publication = stream.publication.as_ref();
         let comment = publication.and_then(|it| it.comment.as_deref());
         Self::parse(config, comment, publication.map(|it| it.may_alter))
     }
 
     /// `may_alter` is `None` if the publication does not exist.
-    fn parse(config: &Config, comment: Option<&str>, may_alter: Option<bool>) -> Self {
+    fn parse(config: &PostgresSettings, comment: Option<&str>, may_alter: Option<bool>) -> Self {
         let mut gaps = Stored::parse(comment, &config.source.slot).gaps;
         gaps.open.retain(|gap| !gap.is_tentative);
         let dismissed = gaps.dismissed.into_iter();
@@ -63,16 +63,16 @@ impl GapList {
         }
     }
 
-    pub(crate) fn views(&self, config: &Config) -> Vec<GapView> {
+    pub(crate) fn views(&self, config: &PostgresSettings) -> Vec<GapView> {
         self.open.iter().map(|gap| gap.view(config, true)).collect()
     }
 
-    pub(crate) fn unverified_view(&self, config: &Config) -> Option<GapView> {
+    pub(crate) fn unverified_view(&self, config: &PostgresSettings) -> Option<GapView> {
         Some(self.unverified.as_ref()?.view(config, true))
     }
 
     /// Returns the findings for `outboxd check`.
-    pub(crate) fn findings(&self, config: &Config) -> Vec<Finding> {
+    pub(crate) fn findings(&self, config: &PostgresSettings) -> Vec<Finding> {
         let open = self.views(config).into_iter().map(|gap| {
             let next_step =
                 "delivery continues, and the gap stays open until it is proven or closed";
@@ -96,7 +96,10 @@ impl GapList {
 }
 
 /// Returns the gap that a `--gap` argument names or contains, and whether it is stored.
-pub(crate) async fn find_gap(config: &Config, argument: &str) -> Result<(Gap, bool), RelayError> {
+pub(crate) async fn find_gap(
+    config: &PostgresSettings,
+    argument: &str,
+) -> Result<(Gap, bool), Failure> {
     if let Some(gap) = decode(argument) {
         return Ok((gap, false));
     }
@@ -108,7 +111,7 @@ pub(crate) async fn find_gap(config: &Config, argument: &str) -> Result<(Gap, bo
 
 /// Closes a gap whose events have been proven or sent. Returns `false` if the gap has been extended
 /// since it was read, and therefore stays open.
-pub(crate) async fn close_gap(config: &Config, gap: &Gap) -> Result<bool, RelayError> {
+pub(crate) async fn close_gap(config: &PostgresSettings, gap: &Gap) -> Result<bool, Failure> {
     let database = Database::connect(&config.source).await?;
     let close = |stored: &mut Stored| {
         let is_other = |open: &Gap| open.id != gap.id || open.until_xid != gap.until_xid;
@@ -121,7 +124,11 @@ pub(crate) async fn close_gap(config: &Config, gap: &Gap) -> Result<bool, RelayE
 }
 
 /// Closes a gap without proof, and records the reason.
-pub(crate) async fn dismiss_gap(config: &Config, id: u64, reason: &str) -> Result<(), RelayError> {
+pub(crate) async fn dismiss_gap(
+    config: &PostgresSettings,
+    id: u64,
+    reason: &str,
+) -> Result<(), Failure> {
     let database = Database::connect(&config.source).await?;
     let dismissal = Dismissal {
         id,
@@ -137,8 +144,8 @@ pub(crate) async fn dismiss_gap(config: &Config, id: u64, reason: &str) -> Resul
     }
 }
 
-fn not_open(id: &str) -> RelayError {
+fn not_open(id: &str) -> Failure {
     let message =
         format!("gap {id} is not open, or is not stored; `outboxd gaps list` shows the open gaps");
-    SourceError::Unusable(message).into()
+    Failure::Unusable(message)
 }

@@ -2,7 +2,7 @@
 //!
 //! The source is allowed to discard an event only after the sink has acknowledged it.
 //!
-//! [`run`] starts one of three loops:
+//! `run` starts one of three loops:
 //!
 //! - `log` for the PostgreSQL WAL
 //! - `poll` for polled tables and containers
@@ -13,47 +13,51 @@
 
 mod audit;
 mod backoff;
-mod changes;
-mod cleanup;
+pub(crate) mod changes;
+pub(crate) mod cleanup;
 mod delivery;
 mod error;
 mod event;
 pub(crate) mod failpoint;
 pub mod findings;
 mod gaps;
-mod log;
+pub(crate) mod log;
 mod offsets;
 mod peers;
 mod planned;
 mod poll;
 pub(crate) mod recovery_command;
 mod replay;
-mod run;
+pub(crate) mod run;
 mod stop;
 mod supervisor;
 
+pub use crate::compat::error::{RelayError, RunError};
 #[allow(deprecated)]
 pub use crate::compat::polling::{
     FoundTable, PolledConfig, PolledDatabase, PolledSource, PolledTables, look_at_polled_tables,
     of_polled_database, peek_polled,
 };
+pub use crate::compat::relay::{
+    check_change_tables, check_cleanup, peek, peek_changes, run, run_all, skip,
+};
 pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
 pub(crate) use crate::translate::avro::readable_text;
 pub(crate) use audit::AvroValues;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
-pub use changes::{
-    ChangeOffset, ChangeTableStatus, ChangesAdoption, check_change_tables, peek_changes,
-};
+pub use changes::{ChangeOffset, ChangeTableStatus, ChangesAdoption};
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
-pub use cleanup::check_cleanup;
 #[doc(hidden)] // public only for benchmarks and tests
 pub use delivery::ack;
-pub use error::{EventError, RelayError, RunError, SkipError};
+pub use error::{EventError, SkipError};
+pub(crate) use error::{Failure, RunFailure};
+// For the released `RelayError`.
+pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, runbook};
 pub use event::PeekedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapAudit, GapList, Progress, close_gap, dismiss_gap, find_gap};
 pub(crate) use log::gaps::Gap;
-pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag, peek, skip};
+pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag};
 pub(crate) use log::{Handover, Rollback, check_slot_owner, streamed_tables};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
@@ -62,8 +66,6 @@ pub(crate) use poll::{
     diagnose_polled_tables, expired_rows_finding, peek_pending_rows, preview_retention,
 };
 pub use replay::{Replay, Selection};
-// `run_together` is the name used in the first release.
-pub use run::{run, run_all, run_all as run_together};
 pub use stop::Stop;
 pub use supervisor::ProcessMode;
 
@@ -73,5 +75,6 @@ pub use self::{
     ChangeTableStatus as ChangesStanding, OffsetLookup as FoundOffset, PeekedEvent as Peeked,
     ProcessMode as Company, SkipRequest as Skip, check_change_tables as look_at_change_tables,
     check_cleanup as look_at_cleaning, check_standby_lag as look_at_standbys,
-    inspect_server as look_at_server, with_blocker_reports as saying_who_holds_up,
+    inspect_server as look_at_server, run_all as run_together,
+    with_blocker_reports as saying_who_holds_up,
 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jaded::{Parser, PrimitiveType, Value as JavaValue};
 use serde_json::Value;
 
-use crate::config::{Common, OffsetStore};
+use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
 use crate::sink::{self, ReadLimits, SinkOptions};
 
@@ -57,7 +57,7 @@ pub enum OffsetLookup<O = DebeziumOffset> {
 /// Looks up the connector's offset in its configured store. The source partition must match
 /// both `topic.prefix` and `matches_source`. `parse` parses the offset.
 pub(super) async fn find<O>(
-    config: &Common,
+    config: &Settings,
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,
 ) -> OffsetLookup<O> {
@@ -67,7 +67,7 @@ pub(super) async fn find<O>(
 /// Like [`find`], but returns the latest offset in a topic that is not `is_ignored`. Compaction may
 /// have removed it.
 pub(super) async fn find_except<O>(
-    config: &Common,
+    config: &Settings,
     limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
     matches_source: impl Fn(&Value) -> bool,
@@ -99,7 +99,7 @@ pub(super) async fn find_except<O>(
 type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
 
 async fn read_topic(
-    config: &Common,
+    config: &Settings,
     topic: &str,
     limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
@@ -155,7 +155,7 @@ fn to_bytes(value: &JavaValue) -> Option<Vec<u8>> {
 /// because Debezium Server stores offsets under the name of its sink.
 fn select_offset<'s>(
     offsets: &'s StoredOffsets,
-    config: &Common,
+    config: &Settings,
     matches_source: impl Fn(&Value) -> bool,
 ) -> Option<&'s [u8]> {
     let match_server = |(key, value): (&Vec<u8>, &'s Vec<u8>)| {

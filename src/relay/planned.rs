@@ -1,7 +1,7 @@
 //! Plans the changes that `setup` must make to PostgreSQL tables before they can be polled.
 
-use crate::config::{Config, Instances, Polling};
-use crate::relay::error::RelayError;
+use crate::config::{Instances, Polling, PostgresSettings};
+use crate::relay::error::Failure;
 use crate::relay::event::translation::translator;
 use crate::source::poll::QueueFacts;
 use crate::source::postgres::{Database, PlannedQueue};
@@ -21,11 +21,11 @@ impl PlannedTable {
     ///
     /// # Errors
     /// Fails if the catalog cannot be read.
-    pub async fn inspect(
+    pub(crate) async fn plan(
         database: &Database,
-        config: &Config,
+        config: &PostgresSettings,
         polling: &Polling,
-    ) -> Result<Result<Vec<Self>, String>, RelayError> {
+    ) -> Result<Result<Vec<Self>, String>, Failure> {
         let role = Some(config.source.user.as_str());
         let facts = database.polled_tables(&config.source, role).await?;
         let mut translator = translator(config, "")?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::config::{Common, is_secret_override};
+use crate::config::{Settings, is_secret_override};
 use crate::model::shell_word;
 use crate::sink::SinkOptions;
 
@@ -18,7 +18,7 @@ pub(crate) fn remember_flags(env_files: &[PathBuf], overrides: &[String]) {
 /// Returns `outboxd NAME FILE FLAGS ARGUMENTS` on one line, with the files and flags of this
 /// process. Paths are absolute, and a shell variable replaces each secret. The caller quotes
 /// `arguments`.
-pub(crate) fn command(config: &Common, name: &str, arguments: &str) -> String {
+pub(crate) fn command(config: &Settings, name: &str, arguments: &str) -> String {
     let flags = PROCESS_FLAGS.get().map_or("", String::as_str);
     let separator = if arguments.is_empty() { "" } else { " " };
     let files = file_args(config);
@@ -27,7 +27,7 @@ pub(crate) fn command(config: &Common, name: &str, arguments: &str) -> String {
 
 /// Returns the command that finds and sends undelivered events written by transaction `since` or
 /// later. If `since` is `None`, the audit command covers all events and only lists them.
-pub(crate) fn missing_events_command(config: &Common, since: Option<u32>) -> String {
+pub(crate) fn missing_events_command(config: &Settings, since: Option<u32>) -> String {
     // A Kafka topic can be compared with the table. For other sinks, everything is resent.
     let (name, range_args) = match (&config.sink, since) {
         (SinkOptions::Kafka(_), Some(xid)) => ("audit", format!("--since-xid {xid} --send")),
@@ -39,7 +39,7 @@ pub(crate) fn missing_events_command(config: &Common, since: Option<u32>) -> Str
 }
 
 /// Returns the command that finds and sends undelivered events written between these times.
-pub(crate) fn time_range_command(config: &Common, since: &str, until: &str) -> String {
+pub(crate) fn time_range_command(config: &Settings, since: &str, until: &str) -> String {
     let (name, send_flag) = match config.sink {
         SinkOptions::Kafka(_) => ("audit", "--send"),
         _ => ("replay", "--apply"),
@@ -50,7 +50,7 @@ pub(crate) fn time_range_command(config: &Common, since: &str, until: &str) -> S
 
 /// Returns the connector's file arguments, each preceded by a space. The result is empty if the
 /// connector is configured only by environment variables.
-fn file_args(config: &Common) -> String {
+fn file_args(config: &Settings) -> String {
     let worker = config.worker.as_deref();
     let worker = worker.map(|worker| format!(" --worker{}", path_arg(worker)));
     path_arg(&config.file) + &worker.unwrap_or_default()

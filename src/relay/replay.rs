@@ -17,24 +17,23 @@ mod selection;
 pub use selection::Selection;
 pub(super) use selection::sole_timestamp_column;
 
-use crate::config::{AnyConfig, Common, Config, PoisonPolicy, RelayMode};
+use crate::config::{Connector, PoisonPolicy, RelayMode, Settings};
 use crate::model::{KeySource, Lsn, TopicName};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
-use crate::relay::error::{EventError, EventLocation, RelayError};
+use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
 use crate::relay::event::translation::build_translator;
 use crate::relay::event::{EventSender, PeekedRecord};
 use crate::relay::stop::Stop;
 use crate::source::SourceOrigin;
-use crate::source::postgres::SourceError;
 use crate::source::table::{RowCondition, RowSelection, Table, TableReader};
 use crate::translate::{EventTranslator, Position};
 
 /// A set of events to resend unchanged from their tables. Replay affects neither the slot nor its
 /// reader.
 pub struct Replay {
-    pub(in crate::relay) config: Common,
+    pub(in crate::relay) config: Settings,
     pub(in crate::relay) reader: Box<dyn TableReader>,
     pub(in crate::relay) translator: EventTranslator,
     pub(in crate::relay) tables: Vec<SelectedRows>,
@@ -60,11 +59,11 @@ impl Replay {
     ///
     /// # Errors
     /// Fails if the database cannot be read, or a table has no column to filter or order by.
-    pub async fn new(
-        config: &AnyConfig,
+    pub(crate) async fn prepare(
+        config: &Connector,
         selection: &Selection,
         to_topic: Option<&TopicName>,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let mut replay = Self::open(config, selection).await?;
         for rows in &replay.tables {
             replay.total += replay.reader.count(&rows.table, &rows.selection).await?;
@@ -75,14 +74,14 @@ impl Replay {
 
     /// Finds the tables of the selected events, without counting the events.
     pub(in crate::relay) async fn open(
-        config: &AnyConfig,
+        config: &Connector,
         selection: &Selection,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let (message, keys) = (config.router.message(), &selection.aggregates);
         if !keys.is_empty() && message.key_source() == KeySource::None {
             let message = "events cannot be selected by key, because outboxd.message.key is none; \
                            select them by id or time";
-            return Err(SourceError::Unusable(message.to_owned()).into());
+            return Err(Failure::Unusable(message.to_owned()));
         }
         let Some(selector) = message.key_field().filter(|_| !keys.is_empty()) else {
             return Self::find_tables(config, selection).await;
@@ -96,7 +95,7 @@ impl Replay {
         Ok(replay)
     }
 
-    async fn find_tables(config: &AnyConfig, selection: &Selection) -> Result<Self, RelayError> {
+    async fn find_tables(config: &Connector, selection: &Selection) -> Result<Self, Failure> {
         match config.mode() {
             RelayMode::Log(config) => Box::pin(logged::find(config, selection)).await,
             RelayMode::Cdc(config) => Box::pin(captured::find(config, selection)).await,
@@ -104,25 +103,13 @@ impl Replay {
         }
     }
 
-    /// Finds the selected events of a PostgreSQL connector.
-    ///
-    /// # Errors
-    /// See [`new`](Self::new).
-    pub async fn find(
-        config: &Config,
-        selection: &Selection,
-        to_topic: Option<&TopicName>,
-    ) -> Result<Self, RelayError> {
-        Self::new(&AnyConfig::Postgres(config.clone()), selection, to_topic).await
-    }
-
     /// Creates a replay of these tables.
     async fn from_tables(
-        config: &Common,
+        config: &Settings,
         origin: SourceOrigin<'_>,
         reader: Box<dyn TableReader>,
         tables: Vec<SelectedRows>,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let mut config = config.clone();
         // A row that is read from its table has no WAL position.
         config.position_headers = false;
@@ -156,11 +143,11 @@ impl Replay {
     ///
     /// # Errors
     /// Fails if the database cannot be read.
-    pub async fn show(
+    pub(crate) async fn preview(
         mut self,
         limit: usize,
         on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let rows = RowScan::new(
             &*self.reader,
             table_selections(&self.tables),
@@ -189,14 +176,14 @@ impl Replay {
     /// event that cannot be sent; such an event does not stop the replay.
     ///
     /// # Errors
-    /// Returns the error that ended the replay, or [`RelayError::Overdue`] if a stop was requested.
-    pub async fn send(
+    /// Returns the error that ended the replay, or [`Failure::Overdue`] if a stop was requested.
+    pub(crate) async fn deliver(
         mut self,
         stop: &Stop,
         status: &ops::ConnectorStatus,
         progress: &mut dyn FnMut(u64),
         on_rejected: &mut dyn FnMut(&EventError),
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let config = &self.config;
         self.reader.release_locks().await?;
         let mut delivery =

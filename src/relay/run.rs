@@ -4,18 +4,18 @@ mod all;
 
 use std::time::Duration;
 
-pub use all::run_all;
+pub(crate) use all::run_all;
 
 use super::changes::ChangeReader;
 use super::cleanup::{self, CleanupProgress};
-use super::error::RunError;
+use super::error::RunFailure;
 use super::gaps;
 use super::log::WalConnector;
 use super::log::gaps::Gaps;
 use super::poll::Publisher;
 use super::stop::Stop;
 use super::supervisor::{ProcessMode, RunContext, supervise};
-use crate::config::{AnyConfig, RelayMode};
+use crate::config::{Connector, RelayMode};
 use crate::ops;
 
 /// Runs one connector until a stop is requested, retrying transient errors and reporting its state
@@ -25,12 +25,12 @@ use crate::ops;
 /// Fails on an error that requires manual intervention if `outboxd.on.fatal=exit` is set, or if the
 /// connector runs alone and has never streamed. Always fails if a snapshot row cannot be sent. The
 /// slot keeps its position.
-pub async fn run(
-    config: &AnyConfig,
+pub(crate) async fn run(
+    config: &Connector,
     stop: &Stop,
     status: &ops::ConnectorStatus,
     process_mode: ProcessMode,
-) -> Result<(), RunError> {
+) -> Result<(), RunFailure> {
     let context = RunContext {
         config,
         stop,
@@ -61,7 +61,7 @@ pub async fn run(
 }
 
 /// Keeps the token expiry metric up to date, regardless of the relay's state.
-async fn report_token_expiries<T>(config: &AnyConfig, status: &ops::ConnectorStatus) -> T {
+async fn report_token_expiries<T>(config: &Connector, status: &ops::ConnectorStatus) -> T {
     const INTERVAL: Duration = Duration::from_secs(1);
     loop {
         for (purpose, expiry) in config.token_expiries() {

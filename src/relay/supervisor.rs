@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use super::backoff::Backoff;
-use super::error::{RelayError, RunError};
+use super::error::{Failure, RunFailure};
 use super::stop::Stop;
-use crate::config::{Common, OnFatal};
+use crate::config::{OnFatal, Settings};
 use crate::model::{ErrorClass, RepeatLimiter, scale_interval};
 use crate::ops::{self, DesiredState};
 use crate::sink::RetryDelay;
@@ -25,7 +25,7 @@ pub enum ProcessMode {
 /// The configuration, stop signal and status of a running connector.
 #[derive(Clone, Copy)]
 pub(super) struct RunContext<'c> {
-    pub(super) config: &'c Common,
+    pub(super) config: &'c Settings,
     pub(super) stop: &'c Stop,
     pub(super) status: &'c ops::ConnectorStatus,
 }
@@ -41,7 +41,7 @@ pub(super) trait Relay<'c> {
     fn describe_pause(&self) -> &'static str;
 
     /// Relays events. Returns `Ok` only after a stop is requested.
-    async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError>;
+    async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure>;
 
     /// Returns whether any attempt has started relaying.
     fn has_started(&self) -> bool;
@@ -55,7 +55,7 @@ pub(super) trait Relay<'c> {
     }
 
     /// Handles the error that ended an attempt, keeping the producer if it is still valid.
-    async fn on_error(&mut self, error: &RelayError);
+    async fn on_error(&mut self, error: &Failure);
 
     /// Releases the current state gracefully, so that the next attempt starts from scratch.
     async fn reset(&mut self);
@@ -68,7 +68,7 @@ pub(super) trait Relay<'c> {
 async fn run_attempt<'c>(
     relay: &mut impl Relay<'c>,
     desired_state: DesiredState,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let RunContext { status, stop, .. } = relay.context();
     let stop = stop.child();
     // Boxed because this future contains the relay's entire state.
@@ -109,7 +109,7 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
 pub(super) async fn supervise<'c, R: Relay<'c>>(
     mut relay: R,
     process_mode: ProcessMode,
-) -> Result<R, RunError> {
+) -> Result<R, RunFailure> {
     let RunContext {
         config,
         stop,
@@ -134,12 +134,12 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         }
         let error = match outcome {
             // The desired state changed, possibly only briefly.
-            Ok(()) | Err(RelayError::Overdue) if !stop.is_requested() && !relay.is_done() => {
+            Ok(()) | Err(Failure::Overdue) if !stop.is_requested() && !relay.is_done() => {
                 relay.reset().await;
                 last_failure = None;
                 continue;
             }
-            Ok(()) | Err(RelayError::Overdue) => {
+            Ok(()) | Err(Failure::Overdue) => {
                 relay.shutdown().await;
                 return Ok(relay);
             }
@@ -174,10 +174,10 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             ErrorClass::Fatal | ErrorClass::Poison
                 if error.aborts_snapshot() || (exits_if_never_started && !relay.has_started()) =>
             {
-                return Err(RunError::Preflight(error));
+                return Err(RunFailure::Preflight(error));
             }
             ErrorClass::Fatal | ErrorClass::Poison if config.on_fatal == OnFatal::Exit => {
-                return Err(RunError::Stopped(error));
+                return Err(RunFailure::Stopped(error));
             }
             ErrorClass::Fatal | ErrorClass::Poison => {
                 status.set_failed(&message);

@@ -8,13 +8,37 @@ use crate::model::ErrorClass;
 #[derive(Debug)]
 pub struct DatabaseError {
     class: ErrorClass,
+    kind: DatabaseErrorKind,
     cause: Box<dyn Error + Send + Sync>,
+}
+
+/// The kinds of error that the relay handles alike for every database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DatabaseErrorKind {
+    /// Authentication or certificate verification failed.
+    Login,
+    /// The server is unreachable, starting or shutting down.
+    Unavailable,
+    Other,
 }
 
 impl DatabaseError {
     pub(crate) fn new(class: ErrorClass, cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        let cause = cause.into();
-        Self { class, cause }
+        let (kind, cause) = (DatabaseErrorKind::Other, cause.into());
+        Self { class, kind, cause }
+    }
+
+    pub(crate) fn with_kind(self, kind: DatabaseErrorKind) -> Self {
+        Self { kind, ..self }
+    }
+
+    pub(crate) const fn kind(&self) -> DatabaseErrorKind {
+        self.kind
+    }
+
+    /// Returns the source-specific error.
+    pub(crate) fn specific(&self) -> &(dyn Error + 'static) {
+        &*self.cause
     }
 
     pub(crate) const fn class(&self) -> ErrorClass {
@@ -23,10 +47,9 @@ impl DatabaseError {
 
     /// Returns the source-specific error if it has type `E`.
     pub(crate) fn downcast<E: Error + 'static>(self) -> Result<E, Self> {
-        let class = self.class;
         match self.cause.downcast() {
             Ok(cause) => Ok(*cause),
-            Err(cause) => Err(Self { class, cause }),
+            Err(cause) => Err(Self { cause, ..self }),
         }
     }
 }

@@ -21,4 +21,5 @@ mod waiting;
 
 #[doc(hidden)]
 pub use self::{error::DatabaseError, heartbeat::HeartbeatTarget, origin::SourceOrigin};
+pub(crate) use error::DatabaseErrorKind;
 pub(crate) use waiting::report_during;

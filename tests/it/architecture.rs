@@ -4,6 +4,7 @@ mod embedded_files;
 mod imports;
 mod layers;
 mod public_items;
+mod released;
 
 use std::path::{Path, PathBuf};
 

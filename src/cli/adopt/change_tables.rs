@@ -4,12 +4,12 @@ use serde_json::json;
 
 use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
 use crate::cli::{Exit, print_line, try_block_on};
-use crate::config::{FirstChange, OffsetStore, SqlServerConfig};
+use crate::config::{FirstChange, OffsetStore, SqlServerSettings};
 use crate::relay::recovery_command::command;
 use crate::relay::{ChangesAdoption, OffsetLookup};
 
-pub(super) fn adopt(config: &SqlServerConfig) -> Exit {
-    let adoption = match try_block_on(ChangesAdoption::inspect(config)) {
+pub(super) fn adopt(config: &SqlServerSettings) -> Exit {
+    let adoption = match try_block_on(ChangesAdoption::assess(config)) {
         Ok(adoption) => adoption,
         Err(exit) => return exit,
     };
@@ -33,7 +33,7 @@ pub(super) fn adopt(config: &SqlServerConfig) -> Exit {
 }
 
 /// Summarises both positions and the expected duplicates.
-fn format_summary(config: &SqlServerConfig, adoption: &ChangesAdoption) -> String {
+fn format_summary(config: &SqlServerSettings, adoption: &ChangesAdoption) -> String {
     let position_table = &config.changes.kept_in;
     let offset =
         super::describe_offset(config, &adoption.offset, |offset| offset.commit.to_string());
@@ -54,7 +54,7 @@ fn format_summary(config: &SqlServerConfig, adoption: &ChangesAdoption) -> Strin
     )
 }
 
-fn takeover_steps(config: &SqlServerConfig, adoption: &ChangesAdoption) -> String {
+fn takeover_steps(config: &SqlServerSettings, adoption: &ChangesAdoption) -> String {
     let mut steps = vec![format!(
         "Stop Debezium permanently, then rerun this command: the offset changes while Debezium runs.\n\n{}\n",
         stop_instructions(config)
@@ -70,7 +70,7 @@ fn takeover_steps(config: &SqlServerConfig, adoption: &ChangesAdoption) -> Strin
     numbered_list("To take over", &steps)
 }
 
-fn rollback_steps(config: &SqlServerConfig, adoption: &ChangesAdoption) -> String {
+fn rollback_steps(config: &SqlServerSettings, adoption: &ChangesAdoption) -> String {
     let (adopt, name) = (command(config, "adopt", ""), &config.name);
     let mut steps = vec![
         "Stop outboxd with SIGTERM so that it saves its position.".to_owned(),

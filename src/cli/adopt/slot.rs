@@ -4,14 +4,14 @@ use serde_json::json;
 
 use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
 use crate::cli::{Exit, block_on, print_error, print_line, try_block_on};
-use crate::config::{Config, OffsetStore, RelayMode};
+use crate::config::{OffsetStore, PostgresSettings, RelayMode};
 use crate::model::{Lsn, Severity, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook, check_exactly_once};
 use crate::relay::recovery_command::command;
 use crate::relay::{Adoption, Handover, Rollback};
 use crate::sink::SinkOptions;
 
-pub(super) fn adopt(config: &Config) -> Exit {
+pub(super) fn adopt(config: &PostgresSettings) -> Exit {
     let handover = match try_block_on(Handover::inspect(config)) {
         Ok(handover) => handover,
         Err(exit) => return exit,
@@ -38,7 +38,7 @@ pub(super) fn adopt(config: &Config) -> Exit {
     exit
 }
 
-fn slot_in_use_message(config: &Config, adoption: &Adoption) -> String {
+fn slot_in_use_message(config: &PostgresSettings, adoption: &Adoption) -> String {
     let holder = adoption.slot.as_ref().and_then(|slot| slot.holder.as_ref());
     let process = match holder {
         Some(holder) => format!("server process {}", holder.pid),
@@ -58,7 +58,11 @@ fn slot_in_use_message(config: &Config, adoption: &Adoption) -> String {
 }
 
 /// Summarises Debezium's offset, the slot's position and the expected duplicates.
-fn format_summary(config: &Config, handover: &Handover, guarantee: &GuaranteeReport) -> String {
+fn format_summary(
+    config: &PostgresSettings,
+    handover: &Handover,
+    guarantee: &GuaranteeReport,
+) -> String {
     let (source, adoption) = (&config.source, &handover.adoption);
     let offset = super::describe_offset(config, &adoption.offset, |offset| {
         match handover.is_own_position {
@@ -104,7 +108,7 @@ fn format_summary(config: &Config, handover: &Handover, guarantee: &GuaranteeRep
 
 /// Returns the reasons why taking over is unsafe.
 fn takeover_blockers(
-    config: &Config,
+    config: &PostgresSettings,
     adoption: &Adoption,
     guarantee: &GuaranteeReport,
 ) -> Vec<String> {
@@ -130,7 +134,7 @@ fn takeover_blockers(
 }
 
 /// Returns the takeover and rollback instructions.
-fn format_steps(config: &Config, confirmed: Option<Lsn>, plan: &Rollback) -> String {
+fn format_steps(config: &PostgresSettings, confirmed: Option<Lsn>, plan: &Rollback) -> String {
     let [check, run, adopt] = ["check", "run", "adopt"].map(|name| command(config, name, ""));
     let takeover = format!("To take over\n  1. Keep Debezium stopped.\n  2. {check}\n  3. {run}\n");
     let name = &config.name;

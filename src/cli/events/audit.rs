@@ -11,7 +11,7 @@ use super::replay::send;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::gaps::wal_config;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
-use crate::config::{AnyConfig, Config, RelayMode};
+use crate::config::{Connector, PostgresSettings, RelayMode};
 use crate::relay::{
     Audit, Gap, GapAudit, GapList, Progress, close_gap, find_gap, recovery_command,
 };
@@ -61,7 +61,7 @@ impl AuditArgs {
         try_block_on(self.audit(&config)).unwrap_or_else(|exit| exit)
     }
 
-    async fn audit(&self, config: &AnyConfig) -> anyhow::Result<Exit> {
+    async fn audit(&self, config: &Connector) -> anyhow::Result<Exit> {
         let mut missing = MissingList::new(self.limit, self.ids_to.as_ref())?;
         if let Some(argument) = &self.gap {
             return match wal_config(config) {
@@ -71,7 +71,7 @@ impl AuditArgs {
         }
         let selection = self.filter.selection(&self.filter_options);
         let mut on_missing = |event| missing.push(event);
-        let audit = Box::pin(Audit::run(config, &selection, &mut on_missing)).await?;
+        let audit = Box::pin(Audit::perform(config, &selection, &mut on_missing)).await?;
         if audit.counts.is_empty() {
             missing.finish()?;
             let message = "no outbox row matches, so nothing is proven. Check table.include.list and the filters; \
@@ -89,7 +89,7 @@ impl AuditArgs {
     /// Prints the result, and sends what the flags ask for.
     async fn report(
         &self,
-        config: &AnyConfig,
+        config: &Connector,
         audit: Audit,
         missing: MissingList,
     ) -> anyhow::Result<Exit> {
@@ -125,8 +125,8 @@ impl AuditArgs {
 
     async fn audit_gap(
         &self,
-        config: &AnyConfig,
-        wal: &Config,
+        config: &Connector,
+        wal: &PostgresSettings,
         argument: &str,
         mut missing: MissingList,
     ) -> anyhow::Result<Exit> {
@@ -159,7 +159,7 @@ impl AuditArgs {
     }
 
     /// Fails unless every open gap is proven, because a gap can contain events that have no row.
-    async fn check_open_gaps(&self, config: &Config) -> anyhow::Result<Exit> {
+    async fn check_open_gaps(&self, config: &PostgresSettings) -> anyhow::Result<Exit> {
         let gaps = GapList::read(config).await?;
         let mut exit = Exit::Clean;
         for gap in &gaps.open {
@@ -177,7 +177,7 @@ impl AuditArgs {
     }
 }
 
-async fn close(config: &Config, gap: &Gap) -> anyhow::Result<Exit> {
+async fn close(config: &PostgresSettings, gap: &Gap) -> anyhow::Result<Exit> {
     let id = gap.id;
     if !close_gap(config, gap).await? {
         let message = format!("gap {id} was extended in the meantime; audit it again");

@@ -9,7 +9,7 @@ use crate::cli::config_args::ConnectorArgs;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::{PollConfig, RelayMode};
 use crate::model::quantity;
-use crate::relay::{PolledOutboxes, RelayError};
+use crate::relay::{Failure, PolledOutboxes};
 use crate::source::poll::{DeadRow, DeadSelection, PollSession, TableMapping};
 
 /// `outboxd dead`
@@ -118,7 +118,7 @@ impl DeadArgs {
         try_block_on(self.dispatch(poll_config)).unwrap_or_else(|exit| exit)
     }
 
-    async fn dispatch(&self, config: PollConfig<'_>) -> Result<Exit, RelayError> {
+    async fn dispatch(&self, config: PollConfig<'_>) -> Result<Exit, Failure> {
         let outboxes = PolledOutboxes::open(config).await?;
         let (session, tables) = (&*outboxes.session, outboxes.tables.as_slice());
         match &self.command {
@@ -135,7 +135,7 @@ async fn list(
     session: &dyn PollSession,
     tables: &[TableMapping],
     args: &ListArgs,
-) -> Result<Exit, RelayError> {
+) -> Result<Exit, Failure> {
     let mut has_rows = false;
     for mapping in tables {
         let table = mapping.name();
@@ -191,7 +191,7 @@ async fn retry(
     session: &dyn PollSession,
     tables: &[TableMapping],
     filter: &RowFilter,
-) -> Result<Exit, RelayError> {
+) -> Result<Exit, Failure> {
     let mut affected_rows = Vec::new();
     for mapping in tables {
         let rows = session.retry(mapping, &filter.selection()).await?;
@@ -209,7 +209,7 @@ async fn discard(
     tables: &[TableMapping],
     filter: &RowFilter,
     reason: &str,
-) -> Result<Exit, RelayError> {
+) -> Result<Exit, Failure> {
     let mut affected_rows = Vec::new();
     for mapping in tables {
         let selection = filter.selection();

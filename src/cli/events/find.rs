@@ -8,9 +8,9 @@ use super::records::escape_line;
 use super::timestamp::{self, timestamp_parser};
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
-use crate::config::AnyConfig;
+use crate::config::Connector;
 use crate::model::quantity;
-use crate::relay::{Absence, AvroValues, RelayError, Selection, Whereabouts, WrittenRow};
+use crate::relay::{Absence, AvroValues, Failure, Selection, Whereabouts, WrittenRow};
 
 /// `outboxd find`
 #[derive(Debug, Args)]
@@ -54,7 +54,7 @@ impl FindArgs {
         try_block_on(self.find(&config)).unwrap_or_else(|exit| exit)
     }
 
-    async fn find(&self, config: &AnyConfig) -> Result<Exit, RelayError> {
+    async fn find(&self, config: &Connector) -> Result<Exit, Failure> {
         let selection = Selection {
             ids: self.ids.clone(),
             aggregates: self.aggregates.clone(),
@@ -62,7 +62,7 @@ impl FindArgs {
             ..Selection::default()
         };
         let values = Some(AvroValues::new());
-        let found = Whereabouts::find_with_values(config, &selection, &self.topics, values);
+        let found = Whereabouts::locate_with_values(config, &selection, &self.topics, values);
         let (events, values) = Box::pin(found).await?;
         if events.is_empty() {
             let message = "no matching row or record found (rows excluded by the publication's row filter are \

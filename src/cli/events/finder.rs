@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use crate::cli::block_on;
-use crate::config::AnyConfig;
+use crate::config::Connector;
 use crate::ops::{EventFinder, EventQuery, FoundEvent};
-use crate::relay::{Absence, RelayError, Selection, Whereabouts};
+use crate::relay::{Absence, Failure, Selection, Whereabouts};
 use crate::sink::SinkOptions;
 
 /// Number of events returned by a query for the latest events.
 const LATEST_EVENT_COUNT: usize = 20;
 
 /// Creates the event lookup callback. Returns `None` unless the sink is Kafka.
-pub(in crate::cli) fn event_finder(config: &AnyConfig) -> Option<Arc<EventFinder>> {
+pub(in crate::cli) fn event_finder(config: &Connector) -> Option<Arc<EventFinder>> {
     if !matches!(config.sink, SinkOptions::Kafka(_)) {
         return None;
     }
@@ -27,19 +27,19 @@ pub(in crate::cli) fn event_finder(config: &AnyConfig) -> Option<Arc<EventFinder
 }
 
 async fn find(
-    config: &AnyConfig,
+    config: &Connector,
     query: &EventQuery,
     topics: &[String],
-) -> Result<Vec<Whereabouts>, RelayError> {
+) -> Result<Vec<Whereabouts>, Failure> {
     let mut selection = Selection::default();
     match query {
         EventQuery::Id(id) => selection.ids.push(id.clone()),
         EventQuery::Aggregate(key) => selection.aggregates.push(key.clone()),
         EventQuery::Latest => {
-            return Whereabouts::latest(config, topics, LATEST_EVENT_COUNT).await;
+            return Whereabouts::list_latest(config, topics, LATEST_EVENT_COUNT).await;
         }
     }
-    Box::pin(Whereabouts::find(config, &selection, topics)).await
+    Box::pin(Whereabouts::locate(config, &selection, topics)).await
 }
 
 /// Returns one entry per record of the event, or a single entry if it has no record.

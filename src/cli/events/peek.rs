@@ -11,8 +11,8 @@ use serde_json::{Map, Value};
 use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, block_on, print_error, print_line};
-use crate::config::{AnyConfig, RelayMode};
-use crate::relay::{self, PeekedEvent, PeekedRecord, RelayError};
+use crate::config::{Connector, RelayMode};
+use crate::relay::{self, Failure, PeekedEvent, PeekedRecord};
 use crate::source::sqlserver::LogPosition;
 
 /// `outboxd peek`
@@ -55,7 +55,7 @@ impl PeekArgs {
         }
     }
 
-    async fn print_events(&self, config: &AnyConfig) -> Result<usize, RelayError> {
+    async fn print_events(&self, config: &Connector) -> Result<usize, Failure> {
         let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
         let mut on_record = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
@@ -72,11 +72,11 @@ impl PeekArgs {
         match config.mode() {
             RelayMode::Log(config) => {
                 let mut on_record = |event: PeekedEvent| on_record(&event.record, Some(&event.lsn));
-                relay::peek(config, &mut on_record).await?;
+                relay::log::peek(config, &mut on_record).await?;
             }
             RelayMode::Cdc(config) => {
                 let mut on_record = |record, commit: LogPosition| on_record(&record, Some(&commit));
-                relay::peek_changes(config, &mut on_record).await?;
+                relay::changes::peek_changes(config, &mut on_record).await?;
             }
             RelayMode::Poll(config) => {
                 relay::peek_pending_rows(config, &mut |record| on_record(&record, None)).await?

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use crate::config::Common;
+use crate::config::Settings;
 use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
 use crate::sink::{self, SinkOptions};
 
@@ -29,7 +29,7 @@ pub(in crate::cli) struct RecordFormatter {
 
 impl RecordFormatter {
     /// Creates the formatter. Partitions are unknown if no broker responds.
-    pub(in crate::cli) async fn new(config: &Common) -> Self {
+    pub(in crate::cli) async fn new(config: &Settings) -> Self {
         let mut partition_counts = BTreeMap::new();
         if let SinkOptions::Kafka(kafka) = &config.sink {
             match sink::inspect_kafka(kafka, METADATA_TIMEOUT).await {

@@ -11,9 +11,9 @@ use crate::cli::config_args::ConfigArgs;
 use crate::cli::{
     Exit, connector_info, new_monitor, print_error, print_line, stop_on_ctrl_c, try_block_on,
 };
-use crate::config::AnyConfig;
+use crate::config::Connector;
 use crate::model::{Naming, TopicName, quantity};
-use crate::relay::{self, EventError, PeekedRecord, RelayError};
+use crate::relay::{self, EventError, Failure, PeekedRecord};
 use crate::sink::SinkOptions;
 
 /// `outboxd replay`
@@ -54,7 +54,7 @@ fn parse_topic(text: &str) -> Result<TopicName, String> {
     topic.map_err(|error| error.to_string())
 }
 
-fn is_service_bus(config: &AnyConfig) -> bool {
+fn is_service_bus(config: &Connector) -> bool {
     matches!(config.sink, SinkOptions::ServiceBus(_))
 }
 
@@ -76,9 +76,9 @@ impl ReplayArgs {
         try_block_on(self.replay(&config)).unwrap_or_else(|exit| exit)
     }
 
-    async fn replay(&self, config: &AnyConfig) -> Result<Exit, RelayError> {
+    async fn replay(&self, config: &Connector) -> Result<Exit, Failure> {
         let selection = self.filter.selection(&self.filter_options);
-        let mut replay = relay::Replay::new(config, &selection, self.to_topic.as_ref()).await?;
+        let mut replay = relay::Replay::prepare(config, &selection, self.to_topic.as_ref()).await?;
         let total = replay.total();
         if total == 0 {
             let message = "no matching outbox rows; deleted rows cannot be sent again";
@@ -105,7 +105,7 @@ impl ReplayArgs {
                 Err(reason) => print_line(&format_args!("{number}. cannot be sent: {reason}\n")),
             }
         };
-        replay.show(self.limit, &mut on_record).await?;
+        replay.preview(self.limit, &mut on_record).await?;
         let suffix = if total > self.limit as u64 {
             " in total"
         } else {
@@ -121,10 +121,10 @@ impl ReplayArgs {
 
 /// Sends events and reports those that cannot be sent. `verb` is used in the summary, e.g. "sent".
 pub(in crate::cli) async fn send(
-    config: &AnyConfig,
+    config: &Connector,
     replay: relay::Replay,
     verb: &str,
-) -> Result<Exit, RelayError> {
+) -> Result<Exit, Failure> {
     print_order_note(&replay);
     let total = replay.total();
     let connector = new_monitor().connector(connector_info(config));
@@ -139,7 +139,7 @@ pub(in crate::cli) async fn send(
         rejected_count += 1;
         bar.suspend(|| print_error(error, Exit::Failed));
     };
-    let send_future = replay.send(&stop, &connector, &mut progress, &mut on_rejected);
+    let send_future = replay.deliver(&stop, &connector, &mut progress, &mut on_rejected);
     let sent = Box::pin(send_future).await;
     let acknowledged = bar.position();
     bar.finish_and_clear();
@@ -163,7 +163,7 @@ pub(in crate::cli) async fn send(
             ));
             Ok(Exit::Clean)
         }
-        Err(RelayError::Overdue) => Ok(print_error(
+        Err(Failure::Overdue) => Ok(print_error(
             &format_args!("stopped: {summary}; the remaining events are unchanged"),
             Exit::Failed,
         )),

@@ -6,10 +6,10 @@ use clap::Args;
 
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, connector_info, new_monitor, print_error, print_line, stop_on_ctrl_c};
-use crate::config::{AnyConfig, Config, OnFatal, RelayMode, SqlServerConfig};
+use crate::config::{Connector, OnFatal, PostgresSettings, RelayMode, SqlServerSettings};
 use crate::model::Lsn;
 use crate::relay::{
-    self, ChangeSkipError, ChangeSkipRequest, RelayError, RunError, SkipRequest as Skipped,
+    self, ChangeSkipError, ChangeSkipRequest, Failure, RunFailure, SkipRequest as Skipped,
 };
 
 /// The event or transaction to skip.
@@ -60,7 +60,7 @@ impl SkipArgs {
         }
     }
 
-    fn skip_in_wal(mut self, mut config: Config) -> Exit {
+    fn skip_in_wal(mut self, mut config: PostgresSettings) -> Exit {
         let lsn = self.lsn.and_then(|text| text.parse::<Lsn>().ok());
         let (Some(lsn), 0 | 1) = (lsn, self.target.events.len()) else {
             let message = "for PostgreSQL's WAL, skip requires --lsn with a position such as 0/16B3748, \
@@ -85,7 +85,7 @@ impl SkipArgs {
         }
     }
 
-    fn skip_in_change_tables(self, mut config: SqlServerConfig) -> Exit {
+    fn skip_in_change_tables(self, mut config: SqlServerSettings) -> Exit {
         if self.target.transaction {
             let message =
                 "--transaction applies only to PostgreSQL's WAL; give --id for each event to skip";
@@ -108,7 +108,7 @@ impl SkipArgs {
         };
         let skip = async {
             let stop = stop_on_ctrl_c(&config);
-            let info = connector_info(&AnyConfig::SqlServer(config.clone()));
+            let info = connector_info(&Connector::SqlServer(config.clone()));
             relay::skip_changes(&config, &stop, &new_monitor().connector(info), request).await
         };
         match crate::cli::block_on(skip) {
@@ -131,11 +131,11 @@ impl SkipArgs {
     }
 }
 
-fn print_run_error(error: RunError) -> Exit {
+fn print_run_error(error: RunFailure) -> Exit {
     let (error, exit) = match error {
-        RunError::Preflight(error @ RelayError::Skip(_)) => (error, Exit::Failed),
-        RunError::Preflight(error) => (error, Exit::Preflight),
-        RunError::Stopped(error) => (error, Exit::Failed),
+        RunFailure::Preflight(error @ Failure::Skip(_)) => (error, Exit::Failed),
+        RunFailure::Preflight(error) => (error, Exit::Preflight),
+        RunFailure::Stopped(error) => (error, Exit::Failed),
     };
     print_error(&format_args!("{:#}", anyhow::Error::from(error)), exit)
 }
@@ -155,8 +155,8 @@ fn success_message(Skipped { lsn, event, .. }: &Skipped) -> String {
 }
 
 /// Performs the skip. Returns `false` if it was interrupted by Ctrl-C.
-async fn run_skip(config: &Config, skip: &Skipped) -> Result<bool, RunError> {
+async fn run_skip(config: &PostgresSettings, skip: &Skipped) -> Result<bool, RunFailure> {
     let stop = stop_on_ctrl_c(config);
     let connector = new_monitor().connector(connector_info(&config.clone().into()));
-    relay::skip(config, &stop, &connector, skip.clone()).await
+    relay::log::skip(config, &stop, &connector, skip.clone()).await
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::database_url::DatabaseUrl;
-use crate::config::AnyConfig;
+use crate::config::Connector;
 use crate::infer::Table;
 use crate::infer::dialect::Dialect;
 use crate::model::{ErrorClass, Relation};
@@ -17,21 +17,21 @@ const MAX_SEARCHES: usize = 3;
 
 /// Connects, or explains the failure.
 pub(super) async fn connect(
-    config: &AnyConfig,
+    config: &Connector,
     url: &DatabaseUrl,
 ) -> Result<Box<dyn Surveyor>, String> {
     let finding = match config {
-        AnyConfig::Postgres(config) => {
+        Connector::Postgres(config) => {
             match postgres::Database::connect_with(&config.source, postgres::Backend::Any).await {
                 Ok(database) => return Ok(Box::new(database)),
                 Err(error) => findings::diagnose_login(&error, &config.source),
             }
         }
-        AnyConfig::SqlServer(config) => match sqlserver::Database::connect(&config.source).await {
+        Connector::SqlServer(config) => match sqlserver::Database::connect(&config.source).await {
             Ok(database) => return Ok(Box::new(database)),
             Err(error) => config.source.diagnose(&error, error.class()),
         },
-        AnyConfig::Cosmos(_) => {
+        Connector::Cosmos(_) => {
             return Err("--database does not name a SQL database".to_owned());
         }
     };

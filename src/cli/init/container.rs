@@ -14,7 +14,7 @@ use super::draft::{ConfigDraft, sanitize_name};
 use super::report::Report;
 use super::{InitArgs, Mode, database_error, load_with_secret, preview, usage_error};
 use crate::cli::{Exit, block_on, print_error, print_line};
-use crate::config::{AnyConfig, RelayMode};
+use crate::config::{Connector, RelayMode};
 use crate::infer::document::{self, EVENTS_OPTION, Events, Selection};
 use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, KEEP_OPTION, PENDING_OPTION};
@@ -141,7 +141,7 @@ fn draft_connection(address: &ContainerAddress) -> ConfigDraft {
     ConfigDraft(settings)
 }
 
-fn load(address: &ContainerAddress, file: &Path, overrides: &[String]) -> Result<AnyConfig, Exit> {
+fn load(address: &ContainerAddress, file: &Path, overrides: &[String]) -> Result<Connector, Exit> {
     load_with_secret((KEY_VARIABLE, address.key.as_ref()), file, overrides)
 }
 
@@ -149,7 +149,7 @@ async fn connect(address: &ContainerAddress, draft: &ConfigDraft) -> Result<Data
     let mut overrides = draft.overrides();
     // The loader accepts an empty file only if a prefix is set elsewhere.
     overrides.extend(["topic.prefix=init", "outboxd.sink.type=null"].map(str::to_owned));
-    let AnyConfig::Cosmos(config) = load(address, Path::new("/dev/null"), &overrides)? else {
+    let Connector::Cosmos(config) = load(address, Path::new("/dev/null"), &overrides)? else {
         return Err(usage_error("--database does not name a Cosmos DB account"));
     };
     let result = Box::pin(Database::connect(&config.source)).await;
@@ -216,10 +216,10 @@ async fn sample_events(
 /// Returns a line for each class of documents, with its size and its condition.
 async fn describe_events(
     database: &Database,
-    config: &AnyConfig,
+    config: &Connector,
     settings: &[Setting],
 ) -> Result<String, CosmosError> {
-    let AnyConfig::Cosmos(config) = config else {
+    let Connector::Cosmos(config) = config else {
         return Ok(String::new());
     };
     let value = |key| Setting::find(settings, key).unwrap_or("as marked");

@@ -213,14 +213,14 @@ mod tests {
         draft
     }
 
-    fn load(draft: &ConfigDraft) -> Result<config::AnyConfig, ConfigErrors> {
+    fn load(draft: &ConfigDraft) -> Result<config::Connector, ConfigErrors> {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("claims.properties");
         let (text, _) = draft.render();
         assert!(text.is_ascii() && !text.contains("S3cr3t"), "{text}");
         std::fs::write(&file, text).unwrap();
         let environment = Environment::from([("PGPASSWORD", "x"), ("SQLCMDPASSWORD", "x")]);
-        let loaded = config::load(&file, None, &[], &environment)?;
+        let loaded = config::load_connector(&file, None, &[], &environment)?;
         assert_eq!(loaded.warnings, []);
         Ok(loaded.config)
     }
@@ -262,7 +262,7 @@ mod tests {
     fn sql_server_file_loads_in_both_modes() {
         for mode in [Mode::Poll, Mode::Log] {
             let url = "sqlserver://sa:S3cr3t@db:1444/shop?encrypt=strict&hostNameInCertificate=db";
-            let config::AnyConfig::SqlServer(config) =
+            let config::Connector::SqlServer(config) =
                 load(&draft(url, "dbo", "Outbox", mode)).unwrap()
             else {
                 panic!("the source is not SQL Server");

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::draft::wrap;
 use crate::cli::setup::{SetupArgs, sqlserver};
 use crate::cli::{Exit, check, print_error, print_line};
-use crate::config::{AnyConfig, Source};
+use crate::config::{Connector, Source};
 use crate::infer::setting::Setting;
 use crate::model::shell_word;
 use crate::relay::findings::{self, Finding, Severity};
@@ -19,13 +19,13 @@ pub(super) struct Report<'a> {
 
 impl Report<'_> {
     /// Checks the configuration of an existing table.
-    pub(super) async fn finish(&self, config: &AnyConfig) -> Exit {
+    pub(super) async fn finish(&self, config: &Connector) -> Exit {
         let findings = Box::pin(check::check_connector(config)).await;
         self.print_problems(&findings, None)
     }
 
     /// Prints the SQL that creates the table, and checks what does not depend on the table.
-    pub(super) async fn finish_new_table(&self, config: &AnyConfig) -> Exit {
+    pub(super) async fn finish_new_table(&self, config: &Connector) -> Exit {
         let mut server_findings = Vec::new();
         let mut step = (
             "setup",

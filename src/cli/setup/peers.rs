@@ -2,7 +2,7 @@
 
 use super::statements::{SetupStep, as_owner, step};
 use crate::cli::{Exit, print_error};
-use crate::config::{Config, PollConfig};
+use crate::config::{PollConfig, PostgresSettings};
 use crate::model::{Finding, Severity};
 use crate::relay::{PolledOutboxes, TableGuard};
 use crate::source::postgres::{Facts, SlotOwner, owner_record_sql};
@@ -36,7 +36,7 @@ pub(super) async fn admit_polling(config: PollConfig<'_>) -> Result<(), String> 
 pub(super) fn plan_owner_step(
     owner: &SlotOwner,
     facts: &Facts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<SetupStep> {
     let (source, own) = (&config.source, config.identity());
     let is_due = match &owner.recorded {

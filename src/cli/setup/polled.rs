@@ -8,10 +8,10 @@ use super::statements::{
     PASSWORD_PLACEHOLDER, ROLE_SQL, SetupStep, create_outbox_table_sql, extract_statement, notice,
     step, table_step,
 };
-use crate::config::{Config, Instances, PollConfig, Polling};
+use crate::config::{Instances, PollConfig, Polling, PostgresSettings};
 use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::findings::Finding;
-use crate::relay::{PlannedTable, RelayError, TableGuard, expired_rows_finding, streamed_tables};
+use crate::relay::{Failure, PlannedTable, TableGuard, expired_rows_finding, streamed_tables};
 use crate::router::AutoDetect;
 use crate::source::postgres::{
     Database, Keep, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
@@ -39,11 +39,11 @@ impl PollSetupState {
     /// configuration.
     pub(super) async fn inspect(
         database: &Database,
-        config: &Config,
+        config: &PostgresSettings,
         polling: &Polling,
-    ) -> Result<Result<Self, String>, RelayError> {
+    ) -> Result<Result<Self, String>, Failure> {
         let role_facts = database.role_facts(Some(&config.source.user)).await?;
-        let tables = match PlannedTable::inspect(database, config, polling).await? {
+        let tables = match PlannedTable::plan(database, config, polling).await? {
             Ok(tables) => tables,
             Err(reason) => return Ok(Err(reason)),
         };
@@ -97,10 +97,7 @@ impl PollSetupState {
     }
 }
 
-async fn index_steps(
-    database: &Database,
-    table: &PlannedTable,
-) -> Result<Vec<SetupStep>, RelayError> {
+async fn index_steps(database: &Database, table: &PlannedTable) -> Result<Vec<SetupStep>, Failure> {
     let mapping = &table.planned.queue;
     let index_step = |rows: &str, sql: String, exists: bool| {
         let description = format!("the {rows}-row index on table {}", table.outbox.table.name);
@@ -124,7 +121,7 @@ async fn index_steps(
 /// Fails if the table name cannot be determined.
 pub(super) fn plan_steps(
     facts: Option<&PollSetupState>,
-    config: &Config,
+    config: &PostgresSettings,
     polling: &Polling,
 ) -> Result<Vec<SetupStep>, String> {
     let mut steps = vec![role_step(facts, config)];
@@ -210,7 +207,7 @@ pub(super) fn plan_steps(
 }
 
 /// Returns the DDL for the conventional polled table, or for the configured columns if any are set.
-fn create_table_sql(name: &TableName, config: &Config) -> String {
+fn create_table_sql(name: &TableName, config: &PostgresSettings) -> String {
     let quoted = quoted(name);
     if config.router.unnamed == AutoDetect::ALL && config.router.message().is_empty() {
         let from_template = |prefix| {
@@ -306,7 +303,7 @@ If a connector currently streams this table, set its slot.name and publication.n
     }
 }
 
-fn role_step(facts: Option<&PollSetupState>, config: &Config) -> SetupStep {
+fn role_step(facts: Option<&PollSetupState>, config: &PostgresSettings) -> SetupStep {
     let source = &config.source;
     let role_facts = facts.and_then(|facts| facts.role_facts.as_ref());
     let name = escape_identifier(&source.user);
@@ -322,7 +319,7 @@ fn role_step(facts: Option<&PollSetupState>, config: &Config) -> SetupStep {
     step(format!("role {}", source.user), sql)
 }
 
-fn connect_step(facts: Option<&PollSetupState>, config: &Config) -> SetupStep {
+fn connect_step(facts: Option<&PollSetupState>, config: &PostgresSettings) -> SetupStep {
     let source = &config.source;
     let role_facts = facts.and_then(|facts| facts.role_facts.as_ref());
     let sql = extract_statement(ROLE_SQL, "GRANT CONNECT")
@@ -334,7 +331,7 @@ fn connect_step(facts: Option<&PollSetupState>, config: &Config) -> SetupStep {
     )
 }
 
-fn usage_step(table: &TableName, config: &Config, has_usage: bool) -> SetupStep {
+fn usage_step(table: &TableName, config: &PostgresSettings, has_usage: bool) -> SetupStep {
     let sql = format!(
         "GRANT USAGE ON SCHEMA {} TO debezium;",
         escape_identifier(&table.schema)
@@ -348,7 +345,7 @@ fn usage_step(table: &TableName, config: &Config, has_usage: bool) -> SetupStep 
 fn privileges_step(
     table: &TableName,
     updated_columns: &[String],
-    config: &Config,
+    config: &PostgresSettings,
     polling: &Polling,
     lacks_privileges: bool,
 ) -> SetupStep {
@@ -371,7 +368,7 @@ fn privileges_step(
 }
 
 /// Substitutes the configured role. Matches the whole clause: other names may contain "debezium".
-fn substitute_role(sql: &str, config: &Config) -> String {
+fn substitute_role(sql: &str, config: &PostgresSettings) -> String {
     let role_name = escape_identifier(&config.source.user);
     sql.replace(" TO debezium;", &format!(" TO {role_name};"))
 }

@@ -7,7 +7,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use super::statements::{SetupStep, as_owner, extract_statement, notice, step};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::source::postgres::{
     Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
@@ -16,7 +16,11 @@ use crate::source::postgres::{
 const SLOT_SQL: &str = include_str!("../../../sql/slot.sql");
 
 /// Returns whether an initial snapshot is due and may have rows to send.
-pub(super) async fn snapshot_has_rows(database: &Database, facts: &Facts, config: &Config) -> bool {
+pub(super) async fn snapshot_has_rows(
+    database: &Database,
+    facts: &Facts,
+    config: &PostgresSettings,
+) -> bool {
     if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
         return false;
     }
@@ -32,7 +36,7 @@ pub(super) fn plan_steps(
     facts: Option<&Facts>,
     tables: &[&TableName],
     has_rows: bool,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<SetupStep> {
     let (name, publication) = (&config.source.slot, &config.source.publication);
     if has_rows {
@@ -66,7 +70,7 @@ pub(super) fn plan_steps(
 }
 
 /// Returns a query that creates the slot if it does not exist.
-fn create_slot_sql(facts: Option<&Facts>, config: &Config) -> String {
+fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) -> String {
     let name = &config.source.slot;
     // On first startup, `outboxd run` holds this lock and creates the slot itself.
     let lock_condition = format!(
@@ -88,7 +92,11 @@ fn create_slot_sql(facts: Option<&Facts>, config: &Config) -> String {
 /// The tables are checked beforehand, because a printed script may be run much later, and again
 /// afterwards, because slot creation waits for open transactions, whose rows then precede the slot.
 /// A table whose rows may be hidden by row-level security does not count as empty.
-fn wrap_in_empty_check(create_sql: &str, tables: &[&TableName], config: &Config) -> String {
+fn wrap_in_empty_check(
+    create_sql: &str,
+    tables: &[&TableName],
+    config: &PostgresSettings,
+) -> String {
     let has_rows = tables.iter().map(|table| {
         let table = quoted(table);
         let name = escape_literal(&table);

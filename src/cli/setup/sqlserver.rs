@@ -3,7 +3,7 @@
 use super::similar::check_new_table;
 use super::sql_comment;
 use crate::cli::{Exit, block_on, print_error, print_line};
-use crate::config::{PollConfig, SqlServerConfig};
+use crate::config::{PollConfig, SqlServerSettings};
 use crate::model::{StateOptions, TableName, quantity};
 use crate::relay::preview_retention;
 use crate::source::poll::{Keep, QueueOptions};
@@ -128,7 +128,7 @@ pub(super) fn print_deletions(config: PollConfig<'_>) {
 }
 
 /// Prints the setup script for change data capture.
-pub(in crate::cli) fn print_cdc_script(config: &SqlServerConfig) {
+pub(in crate::cli) fn print_cdc_script(config: &SqlServerSettings) {
     let options = &config.source;
     let user = print_user(options);
     let tables = resolve_tables(options);

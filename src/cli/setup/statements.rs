@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use postgres_protocol::escape::escape_identifier;
 
 use super::slot;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{KeySource, TableName};
-use crate::relay::findings::{Severity, SlotUse, check_slot};
+use crate::relay::findings::{Severity, SlotUse};
+use crate::relay::log::findings::check_slot;
 use crate::router;
 use crate::source::postgres::{
     Facts, OutboxFacts, Password, as_publication_owner_sql, publication_ownership_sql, quoted,
@@ -57,7 +58,7 @@ pub(super) struct RowFacts {
 pub(super) fn plan_steps(
     facts: Option<&Facts>,
     rows: &RowFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Result<Vec<SetupStep>, String> {
     if let Some(facts) = facts {
         let error = check_slot(&facts.stream, config, SlotUse::Unknown)
@@ -120,7 +121,10 @@ pub(super) fn notice(description: String) -> SetupStep {
 type Tables<'f> = Vec<(TableName, Option<&'f OutboxFacts>)>;
 
 /// Returns the existing outbox tables or, if none exist, the tables in `table.include.list`.
-fn resolve_tables<'f>(facts: Option<&'f Facts>, config: &Config) -> Result<Tables<'f>, String> {
+fn resolve_tables<'f>(
+    facts: Option<&'f Facts>,
+    config: &PostgresSettings,
+) -> Result<Tables<'f>, String> {
     let existing = facts.map_or(&[][..], |facts| facts.stream.tables.as_slice());
     if !existing.is_empty() {
         let to_entry = |outbox: &'f OutboxFacts| (outbox.table.name.clone(), Some(outbox));
@@ -198,7 +202,7 @@ pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::Options
     )
 }
 
-fn plan_role_steps(facts: Option<&Facts>, config: &Config) -> Vec<SetupStep> {
+fn plan_role_steps(facts: Option<&Facts>, config: &PostgresSettings) -> Vec<SetupStep> {
     let source = &config.source;
     let name = escape_identifier(&source.user);
     let description = format!("role {}", source.user);
@@ -235,7 +239,7 @@ fn plan_grant_steps(
     facts: Option<&Facts>,
     tables: &Tables<'_>,
     rows: &RowFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<SetupStep> {
     let source = &config.source;
     // Match the whole clause, as other names may contain "debezium".
@@ -279,7 +283,11 @@ fn plan_grant_steps(
     steps
 }
 
-fn plan_publication_step(facts: Option<&Facts>, tables: &Tables<'_>, config: &Config) -> SetupStep {
+fn plan_publication_step(
+    facts: Option<&Facts>,
+    tables: &Tables<'_>,
+    config: &PostgresSettings,
+) -> SetupStep {
     let name = &config.source.publication;
     let quoted_name = escape_identifier(name.as_str());
     let description = format!("publication {name}");
@@ -324,7 +332,7 @@ fn plan_publication_step(facts: Option<&Facts>, tables: &Tables<'_>, config: &Co
     step(description, Some(sql))
 }
 
-fn plan_ownership_step(facts: Option<&Facts>, config: &Config) -> SetupStep {
+fn plan_ownership_step(facts: Option<&Facts>, config: &PostgresSettings) -> SetupStep {
     let source = &config.source;
     let publication = facts.and_then(|facts| facts.stream.publication.as_ref());
     let is_owned =
@@ -348,7 +356,7 @@ fn plan_ownership_step(facts: Option<&Facts>, config: &Config) -> SetupStep {
 }
 
 /// Adapts a statement that changes the publication to the connector's role being its owner.
-pub(super) fn as_owner(sql: &str, facts: Option<&Facts>, config: &Config) -> String {
+pub(super) fn as_owner(sql: &str, facts: Option<&Facts>, config: &PostgresSettings) -> String {
     match is_superuser(facts) {
         // The publication is never transferred to a superuser.
         true => sql.to_owned(),

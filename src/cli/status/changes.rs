@@ -3,10 +3,10 @@
 use serde::Serialize;
 
 use super::Summary;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::quantity;
 use crate::relay::findings::{Finding, Severity};
-use crate::relay::{ChangeTableStatus, RelayError};
+use crate::relay::{ChangeTableStatus, Failure};
 use crate::source::sqlserver::ChangeLog;
 
 /// Status of a connector that reads change tables.
@@ -44,15 +44,15 @@ struct ChangeTable {
     start_lsn: String,
 }
 
-pub(super) async fn summarize(config: &SqlServerConfig) -> Result<Summary, String> {
+pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, String> {
     let status = fetch_status(config)
         .await
         .map_err(|error| error.to_string())?;
     Summary::new(&status, status.to_text(), status.is_well, None)
 }
 
-async fn fetch_status(config: &SqlServerConfig) -> Result<ChangesStatus, RelayError> {
-    let state = ChangeTableStatus::query(config).await?;
+async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failure> {
+    let state = ChangeTableStatus::read(config).await?;
     let tables = state.instances.into_iter().map(|instance| ChangeTable {
         table: instance.table.map(|table| table.to_string()),
         capture_instance: instance.name,

@@ -8,7 +8,7 @@ use super::{Summary, UpgradeCheck};
 use crate::config::{Instances, PollConfig, Polling};
 use crate::model::quantity;
 use crate::relay::findings::{Finding, Severity};
-use crate::relay::{BacklogReport, PolledOutboxes, RelayError, TableGuard, diagnose_polled_tables};
+use crate::relay::{BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables};
 use crate::source::poll::{Backlog, Instance, OpenTransaction, PollSession, TableMapping};
 
 /// Status of all polled tables. Scripts depend on the JSON form: keys are never renamed.
@@ -74,7 +74,7 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, String>
     )
 }
 
-async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, RelayError> {
+async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
     let outboxes = PolledOutboxes::open(config).await?;
     let is_blocking = |finding: &&Finding| finding.severity >= Severity::Wait;
     let guard = TableGuard::new(config);
@@ -117,7 +117,7 @@ impl TableStatus {
         table: &TableMapping,
         report: &BacklogReport,
         polling: &Polling,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let (backlog, stranded) = (report.backlog, &report.stranded);
         let instances = session.instances(table).await?;
         Ok(Self {

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::{Summary, UpgradeCheck};
 use crate::cli::{Exit, print_error};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{GapView, format_size, quantity};
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
 use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server};
@@ -12,7 +12,7 @@ use crate::source::postgres::{
     Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
 };
 
-pub(super) async fn summarize(config: &Config) -> Result<Summary, String> {
+pub(super) async fn summarize(config: &PostgresSettings) -> Result<Summary, String> {
     let describe_error = |error| findings::diagnose_login(&error, &config.source).to_string();
     let status = fetch_status(config).await.map_err(describe_error)?;
     let is_healthy = status.problems.is_empty() && status.exists && status.gaps.is_empty();
@@ -23,7 +23,7 @@ pub(super) async fn summarize(config: &Config) -> Result<Summary, String> {
     Summary::new(&status, status.to_text(), is_healthy, Some(upgrade))
 }
 
-async fn fetch_status(config: &Config) -> Result<SlotStatus, SourceError> {
+async fn fetch_status(config: &PostgresSettings) -> Result<SlotStatus, SourceError> {
     let source = &config.source;
     let database = Database::connect(source).await?;
     let print_notice = |reason: &str| {
@@ -115,7 +115,7 @@ impl From<GapView> for GapStatus {
 }
 
 impl SlotStatus {
-    fn new(facts: &Facts, pending: Pending, config: &Config) -> Self {
+    fn new(facts: &Facts, pending: Pending, config: &PostgresSettings) -> Self {
         let empty_slot = SlotFacts::default();
         let slot = facts.stream.slot.as_ref();
         let exists = slot.is_some();
@@ -281,8 +281,8 @@ impl SlotStatus {
 }
 
 /// Returns the slot's warnings and errors.
-fn collect_problems(facts: &Facts, config: &Config) -> Vec<String> {
-    findings::check_slot(&facts.stream, config, SlotUse::Unknown)
+fn collect_problems(facts: &Facts, config: &PostgresSettings) -> Vec<String> {
+    crate::relay::log::findings::check_slot(&facts.stream, config, SlotUse::Unknown)
         .iter()
         .filter(|finding| finding.severity > Severity::Ok)
         .map(Finding::to_string)

@@ -3,12 +3,9 @@
 use std::ops::ControlFlow;
 
 use super::{PolledConfig, PolledDatabase, PolledSource};
-use crate::model::Finding;
+use crate::model::{Finding, advice};
 use crate::relay::findings::PreflightError;
-use crate::relay::{
-    PeekedRecord, Planner, RelayError, check_polled_tables, diagnose_polled_tables,
-    peek_pending_rows,
-};
+use crate::relay::{PeekedRecord, Planner, RelayError, check_polled_tables, peek_pending_rows};
 use crate::source::cosmos;
 use crate::source::poll::Inspection;
 use crate::source::postgres::{OutboxFacts, Queue, QueueFacts, SourceError};
@@ -59,8 +56,9 @@ impl PolledTables {
         config: PolledConfig<'_>,
         run_id: &str,
     ) -> Result<Self, RelayError> {
+        let settings = config.common.into();
         let (planner, polling) = (
-            &mut Planner::new(config.to_current(), run_id)?,
+            &mut Planner::new(config.to_current(&settings), run_id)?,
             config.polling,
         );
         let (
@@ -122,13 +120,19 @@ pub async fn look_at_polled_tables(
     config: PolledConfig<'_>,
     on_lock_wait: impl Fn(&str),
 ) -> (Vec<Finding>, Vec<String>) {
-    check_polled_tables(config.to_current(), on_lock_wait).await
+    check_polled_tables(config.to_current(&config.common.into()), on_lock_wait).await
 }
 
 /// Returns a finding that explains why the tables cannot be inspected and suggests a fix.
 #[deprecated(note = "run `outboxd check`")]
 pub fn of_polled_database(error: &RelayError, config: PolledConfig<'_>) -> Finding {
-    diagnose_polled_tables(error, config.to_current())
+    match error.database_error() {
+        Some(cause) => config
+            .to_current(&config.common.into())
+            .source
+            .diagnose(cause, error.class()),
+        None => Finding::error(format!("{error}."), advice("correct the configuration")),
+    }
 }
 
 /// Calls the callback for each pending row with either its record or the reason that the record
@@ -141,5 +145,5 @@ pub async fn peek_polled(
     config: PolledConfig<'_>,
     on_record: &mut dyn FnMut(Result<PeekedRecord, String>) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    peek_pending_rows(config.to_current(), on_record).await
+    Ok(peek_pending_rows(config.to_current(&config.common.into()), on_record).await?)
 }

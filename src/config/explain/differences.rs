@@ -2,13 +2,15 @@
 
 use crate::config::raw::RawConfig;
 use crate::config::reader::ConfigReader;
-use crate::config::{AnyConfig, Common, Config, FirstChange, Source, SqlServerConfig};
+use crate::config::{
+    Connector, FirstChange, PostgresSettings, Settings, Source, SqlServerSettings,
+};
 use crate::router::Place;
 use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
 
 /// Returns the differences from Debezium's behaviour, one sentence each. Records are otherwise
 /// byte-for-byte identical.
-pub(super) fn list_differences(config: &AnyConfig, raw: &RawConfig) -> Vec<String> {
+pub(super) fn list_differences(config: &Connector, raw: &RawConfig) -> Vec<String> {
     match config.source() {
         Source::PostgresLog(config) => postgres_differences(config, raw),
         // Polling often replaces a WAL-based connector whose consumers stay the same.
@@ -19,7 +21,7 @@ pub(super) fn list_differences(config: &AnyConfig, raw: &RawConfig) -> Vec<Strin
     }
 }
 
-fn sql_server_differences(config: &SqlServerConfig) -> Vec<String> {
+fn sql_server_differences(config: &SqlServerSettings) -> Vec<String> {
     let position_message = format!(
         "The delivered position is stored in the table {}, not in Kafka Connect's offsets.",
         config.changes.kept_in
@@ -52,7 +54,7 @@ fn filter_applicable<const N: usize>(
 }
 
 /// Returns the differences in the produced records, which apply to every database.
-fn record_differences(config: &Common) -> impl Iterator<Item = String> {
+fn record_differences(config: &Settings) -> impl Iterator<Item = String> {
     let router = &config.router;
     let has_placement = |place| {
         router
@@ -96,7 +98,7 @@ fn record_differences(config: &Common) -> impl Iterator<Item = String> {
     ])
 }
 
-fn postgres_differences(config: &Config, raw: &RawConfig) -> Vec<String> {
+fn postgres_differences(config: &PostgresSettings, raw: &RawConfig) -> Vec<String> {
     let is_set = |key: &str| {
         raw.get(key)
             .is_some_and(|entry| !entry.text().trim().is_empty())
@@ -152,7 +154,7 @@ fn postgres_differences(config: &Config, raw: &RawConfig) -> Vec<String> {
 }
 
 /// Describes the tables that are listed by name but are not known to be outboxes.
-fn table_differences(config: &Config) -> Vec<String> {
+fn table_differences(config: &PostgresSettings) -> Vec<String> {
     // Pattern errors are ignored here; they are reported when the tables are inspected.
     let names = config.source.tables.plain_names().unwrap_or_default();
     let messages = names.into_iter().filter_map(|(name, kind)| match kind {
@@ -165,7 +167,7 @@ fn table_differences(config: &Config) -> Vec<String> {
 }
 
 /// Reports the tables whose changes Debezium sends unmodified, because they prevent startup.
-pub(super) fn check_tables(config: &AnyConfig, reader: &mut ConfigReader<'_>) {
+pub(super) fn check_tables(config: &Connector, reader: &mut ConfigReader<'_>) {
     let Source::PostgresLog(config) = config.source() else {
         return;
     };

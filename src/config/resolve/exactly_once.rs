@@ -9,7 +9,7 @@ use super::{ConfigReader, kafka};
 use crate::config::options::exactly_once::{
     BOUNDARY, CONNECTOR_SWITCH, GROUP_ID, OFFSETS_TOPICS, TIMEOUT, WORKER_SWITCH,
 };
-use crate::config::{AnyConfig, Instances, Source};
+use crate::config::{Connector, Instances, Source};
 use crate::model::TopicName;
 use crate::sink::{SinkOptions, TransactionOptions};
 
@@ -36,7 +36,7 @@ impl Obstacle {
 
 /// Enables transactions in `config` if they are requested and possible, and reports it if they are
 /// requested but impossible.
-pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut AnyConfig) {
+pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut Connector) {
     let choices = [("at-least-once", Ok(true)), ("none", Ok(false))];
     let Some(may_fall_back) = reader.choice(FALLBACK, &choices) else {
         return;
@@ -112,7 +112,7 @@ fn known_value<'a>(reader: &ConfigReader<'a>, key: &str) -> Result<Option<&'a st
 }
 
 /// Returns what prevents this combination of source and sink from delivering exactly once.
-fn find_obstacle(config: &AnyConfig) -> Option<Obstacle> {
+fn find_obstacle(config: &Connector) -> Option<Obstacle> {
     const DEDUPLICATE: &str = "have consumers discard duplicates by event ID";
     match (config.source(), &config.sink) {
         (Source::SqlServerCdc(_) | Source::SqlServerPoll(..) | Source::Cosmos(_), _) => Some(
@@ -138,7 +138,7 @@ fn find_obstacle(config: &AnyConfig) -> Option<Obstacle> {
 
 /// Returns the transactional ID that Kafka Connect gives the connector's only task
 /// (`Worker.taskTransactionalId`), provided that the offsets topic is known too.
-fn transactional_id(reader: &ConfigReader<'_>, config: &AnyConfig) -> Result<String, Obstacle> {
+fn transactional_id(reader: &ConfigReader<'_>, config: &Connector) -> Result<String, Obstacle> {
     let group = known_value(reader, GROUP_ID)?.unwrap_or(DEFAULT_GROUP);
     for key in OFFSETS_TOPICS {
         match known_value(reader, key)?.map(TopicName::new) {
@@ -191,7 +191,7 @@ fn warn_about_boundary(reader: &mut ConfigReader<'_>) {
     }
 }
 
-fn limit_polled_rows(reader: &mut ConfigReader<'_>, config: &mut AnyConfig) {
+fn limit_polled_rows(reader: &mut ConfigReader<'_>, config: &mut Connector) {
     let is_polled = matches!(config.source(), Source::PostgresPoll(..));
     let limit = &mut config.common_mut().delivery.max_queue_size;
     if is_polled && *limit > MAX_POLLED_ROWS {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{ConfigReader, cleanup, cosmos, documents, mapping, polling, source, sqlserver};
 use crate::config::{
-    AnyConfig, ChangeTables, Common, Config, CosmosConfig, Polling, SqlServerConfig,
+    ChangeTables, Connector, CosmosSettings, Polling, PostgresSettings, Settings, SqlServerSettings,
 };
 use crate::model::{ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName};
 use crate::router;
@@ -132,13 +132,13 @@ impl ResolvedSource {
         }
     }
 
-    pub(super) fn into_config(self, common: Common) -> AnyConfig {
+    pub(super) fn into_config(self, common: Settings) -> Connector {
         match self {
             Self::Postgres {
                 source,
                 polling,
                 cleanup_after,
-            } => AnyConfig::Postgres(Config {
+            } => Connector::Postgres(PostgresSettings {
                 source: *source,
                 polling,
                 cleanup_after,
@@ -148,7 +148,7 @@ impl ResolvedSource {
                 source,
                 polling,
                 changes,
-            } => AnyConfig::SqlServer(SqlServerConfig {
+            } => Connector::SqlServer(SqlServerSettings {
                 source: *source,
                 polling,
                 changes,
@@ -156,7 +156,7 @@ impl ResolvedSource {
             }),
             Self::Cosmos {
                 source, polling, ..
-            } => AnyConfig::Cosmos(CosmosConfig {
+            } => Connector::Cosmos(CosmosSettings {
                 source: *source,
                 polling,
                 common,

@@ -1,6 +1,6 @@
 //! Tests of the Avro converters' options.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use super::server::server_fixture;
 use super::*;

@@ -7,7 +7,7 @@ const NAMESPACE: (&str, &str) = (
     "claims.servicebus.windows.net:9093",
 );
 
-fn token_source_name(config: &Config) -> String {
+fn token_source_name(config: &PostgresSettings) -> String {
     let token_provider = config.sink.tokens().expect("tokens");
     token_provider.source_name()
 }

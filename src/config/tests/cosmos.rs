@@ -24,12 +24,12 @@ connect.cosmos.task.poll.interval=1000
 outboxd.sink.type=stdout
 ";
 
-pub(super) fn load_cosmos(text: &str) -> (CosmosConfig, Vec<ConfigFinding>) {
+pub(super) fn load_cosmos(text: &str) -> (CosmosSettings, Vec<ConfigFinding>) {
     let loaded = ConfigFixture::new_key("orders.properties", text)
         .load()
         .expect("the configuration is valid");
     match loaded.config {
-        AnyConfig::Cosmos(config) => (config, loaded.warnings),
+        Connector::Cosmos(config) => (config, loaded.warnings),
         _ => panic!("expected a Cosmos DB configuration"),
     }
 }

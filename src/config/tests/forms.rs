@@ -1,6 +1,7 @@
 //! Tests for the sample files in `tests/config/forms`, one for each common input format.
 
 use super::*;
+use crate::config::report::ConfigReport;
 
 fn samples_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms")
@@ -19,7 +20,7 @@ fn environment(file_name: &str) -> Environment {
 /// Returns a sample's settings, excluding the connector name, and its detected format.
 fn load_sample(file: &str) -> (BTreeMap<String, String>, &'static str) {
     let (path, environment) = (samples_dir().join(file), environment(file));
-    let mut settings = load(&path, None, &[], &environment)
+    let mut settings = load_connector(&path, None, &[], &environment)
         .unwrap()
         .config
         .settings
@@ -127,7 +128,7 @@ fn origins_refer_to_script_lines() {
 fn path_fragment_selects_one_of_several_connectors() {
     for selector in ["sales-outbox", "20"] {
         let path = samples_dir().join(format!("two-connectors.json#{selector}"));
-        let loaded = load(&path, None, &[], &Environment::default()).unwrap();
+        let loaded = load_connector(&path, None, &[], &Environment::default()).unwrap();
         assert_eq!(loaded.config.name, "sales-outbox");
     }
 }
@@ -140,7 +141,7 @@ fn quarkus_profiles_and_overrides_are_applied() {
         ConfigFixture::new_key("application.properties", &(text + extra))
     };
     let table = |fixture: &ConfigFixture, environment: &Environment| {
-        let loaded = load(&fixture.connector, None, &[], environment).unwrap();
+        let loaded = load_connector(&fixture.connector, None, &[], environment).unwrap();
         loaded.config.settings["table.include.list"].clone()
     };
     let key = "debezium.source.table.include.list";

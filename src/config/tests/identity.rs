@@ -6,7 +6,7 @@ use crate::model::ConnectorIdentity;
 fn identity(changes: &[(&str, &str)]) -> ConnectorIdentity {
     let brokers = [("producer.override.bootstrap.servers", "a:1,b:1")];
     let fixture = ConfigFixture::minimal(&[&brokers, changes].concat());
-    let loaded = load(&fixture.connector, None, &[], &Environment::default());
+    let loaded = load_connector(&fixture.connector, None, &[], &Environment::default());
     match loaded.unwrap().config.mode() {
         RelayMode::Log(config) => config.identity(),
         RelayMode::Poll(config) => config.identity(),

@@ -8,9 +8,9 @@ use crate::source::poll::Keep;
 const PENDING: (&str, &str) = ("outboxd.poll.pending", "status = 'NEW'");
 const ON_DELIVERED: (&str, &str) = ("outboxd.poll.on.delivered", "status = 'SENT'");
 
-fn load_polled(settings: &[(&str, &str)]) -> Result<Config, String> {
+fn load_polled(settings: &[(&str, &str)]) -> Result<PostgresSettings, String> {
     let fixture = connector(PostgresPoll, settings);
-    let loaded = load(&fixture.connector, None, &[], &Environment::default());
+    let loaded = load_connector(&fixture.connector, None, &[], &Environment::default());
     let config = loaded.map_err(|errors| errors.to_string())?.config;
     Ok(config.into_postgres().unwrap())
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Loads minimal connectors (`c0.json`, `c1.json`, …) with these changes, and formats the findings.
-fn load_connectors(files: &[&[(&str, &str)]]) -> Result<(Vec<AnyConfig>, Vec<String>), String> {
+fn load_minimal(files: &[&[(&str, &str)]]) -> Result<(Vec<Connector>, Vec<String>), String> {
     let dir = tempfile::tempdir().unwrap();
     let write = |(number, changes): (usize, &&[(&str, &str)])| {
         let path = dir.path().join(format!("c{number}.json"));
@@ -12,7 +12,7 @@ fn load_connectors(files: &[&[(&str, &str)]]) -> Result<(Vec<AnyConfig>, Vec<Str
     };
     let paths: Vec<PathBuf> = files.iter().enumerate().map(write).collect();
     let dir_prefix = format!("{}/", dir.path().display());
-    match load_all(&paths, None, &[], &Environment::default()) {
+    match load_connectors(&paths, None, &[], &Environment::default()) {
         Ok((configs, warnings)) => {
             // Ignore the warnings about the missing worker file.
             let warnings = warnings.iter();
@@ -30,7 +30,7 @@ fn load_connectors(files: &[&[(&str, &str)]]) -> Result<(Vec<AnyConfig>, Vec<Str
 fn first_connector_determines_the_http_listener() {
     let first: &[_] = &[("slot.name", "a")];
     let second: &[_] = &[("slot.name", "b"), ("outboxd.http.port", "9090")];
-    let (configs, warnings) = load_connectors(&[first, second]).unwrap();
+    let (configs, warnings) = load_minimal(&[first, second]).unwrap();
     let names: Vec<&str> = configs.iter().map(|config| config.name.as_str()).collect();
     assert_eq!(names, ["c0", "c1"]);
     assert_eq!(
@@ -39,22 +39,22 @@ fn first_connector_determines_the_http_listener() {
             "c1.json: outboxd.http.port: metrics and health checks for all connectors are served at the address configured in c0.json; set this option only in that file"
         ]
     );
-    assert!(load_connectors(&[first]).unwrap().1.is_empty());
+    assert!(load_minimal(&[first]).unwrap().1.is_empty());
 }
 
 #[test]
 fn connectors_cannot_share_a_slot_on_one_server() {
     let a: &[_] = &[("slot.name", "a")];
-    let message = load_connectors(&[a, a]).unwrap_err();
+    let message = load_minimal(&[a, a]).unwrap_err();
     assert!(
         message.contains("c1.json: slot.name: a is also used by c0.json"),
         "{message}"
     );
     // Slots belong to the server, not to the database.
     let other_database: &[_] = &[("slot.name", "a"), ("database.dbname", "other")];
-    assert!(load_connectors(&[a, other_database]).is_err());
+    assert!(load_minimal(&[a, other_database]).is_err());
     let other_server: &[_] = &[("slot.name", "a"), ("database.hostname", "db2")];
-    assert!(load_connectors(&[a, other_server]).is_ok());
+    assert!(load_minimal(&[a, other_server]).is_ok());
 }
 
 #[test]
@@ -62,10 +62,10 @@ fn polling_connectors_have_no_slot_conflicts() {
     let log: &[_] = &[];
     let polling: &[_] = &[("outboxd.source.mode", "poll")];
     for files in [[polling, polling], [polling, log], [log, polling]] {
-        let (configs, warnings) = load_connectors(&files).unwrap();
+        let (configs, warnings) = load_minimal(&files).unwrap();
         assert_eq!((configs.len(), warnings), (2, Vec::new()));
     }
-    let errors = load_connectors(&[log, polling, log]).unwrap_err();
+    let errors = load_minimal(&[log, polling, log]).unwrap_err();
     assert!(
         errors.contains("c2.json: slot.name: debezium is also used by c0.json"),
         "{errors}"
@@ -76,7 +76,7 @@ fn polling_connectors_have_no_slot_conflicts() {
 fn duplicate_connector_names_are_rejected() {
     let a: &[_] = &[("slot.name", "a"), ("name", "x")];
     let b: &[_] = &[("slot.name", "b"), ("name", "x")];
-    let message = load_connectors(&[a, b]).unwrap_err();
+    let message = load_minimal(&[a, b]).unwrap_err();
     assert!(
         message.contains("c1.json: name: x is also used by c0.json"),
         "{message}"
@@ -86,7 +86,7 @@ fn duplicate_connector_names_are_rejected() {
 #[test]
 fn problems_are_reported_for_every_connector() {
     let a: &[_] = &[("database.user", "")];
-    let message = load_connectors(&[a, a]).unwrap_err();
+    let message = load_minimal(&[a, a]).unwrap_err();
     assert!(
         message.contains("c0.json") && message.contains("c1.json"),
         "{message}"
@@ -100,15 +100,15 @@ const POLLING: (&str, &str) = ("outboxd.source.mode", "poll");
 
 /// Returns each connector's limit on bytes in flight in MiB, and the warnings.
 fn load_queue_limits(files: &[&[(&str, &str)]]) -> (Vec<usize>, Vec<String>) {
-    let (configs, warnings) = load_connectors(files).unwrap();
-    let limit = |config: &AnyConfig| config.delivery.max_queue_bytes / MIB;
+    let (configs, warnings) = load_minimal(files).unwrap();
+    let limit = |config: &Connector| config.delivery.max_queue_bytes / MIB;
     (configs.iter().map(limit).collect(), warnings)
 }
 
 #[test]
 fn default_budget_is_divided_equally() {
     for (connectors, events) in [(1, 8192), (2, 8192), (8, 4096), (32, 1024)] {
-        let (configs, warnings) = load_connectors(&vec![&[POLLING][..]; connectors]).unwrap();
+        let (configs, warnings) = load_minimal(&vec![&[POLLING][..]; connectors]).unwrap();
         assert_eq!(warnings, [""; 0]);
         for config in configs {
             let limits = config.delivery;
@@ -150,6 +150,6 @@ fn lowest_budget_applies_and_smaller_queue_limit_is_kept() {
         load_queue_limits(&[first, second]),
         (vec![1, 8], Vec::new())
     );
-    let error = load_connectors(&[&[(BUDGET, "72")]]).unwrap_err();
+    let error = load_minimal(&[&[(BUDGET, "72")]]).unwrap_err();
     assert!(error.contains("specify an integer from 1048576"), "{error}");
 }

@@ -44,7 +44,7 @@ fn configs_from_every_release_still_load() {
         // Secret files exist only where the connector is deployed.
         let has_secret_file = text.contains("${file:") || text.contains("${dir:");
         let overrides = Vec::from_iter(has_secret_file.then(|| "database.password=x".to_owned()));
-        if let Err(errors) = load(
+        if let Err(errors) = load_connector(
             connector,
             worker.map(|value| value.as_path()),
             &overrides,

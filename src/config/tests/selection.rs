@@ -27,7 +27,7 @@ fn with_second_transform(transforms: &str, class: &str, extra: &[(&str, &str)]) 
     ConfigFixture::minimal(&changes)
 }
 
-fn table_kind(config: &Config, name: &str) -> TableKind {
+fn table_kind(config: &PostgresSettings, name: &str) -> TableKind {
     let table = TableName {
         schema: "public".to_owned(),
         name: name.to_owned(),

@@ -113,7 +113,7 @@ fn environment_overrides_the_file() {
         ("QUARKUS_HTTP_PORT", "8100"),
         ("UNRELATED_SOURCE_NAME", "x"),
     ]);
-    let loaded = load(&fixture.connector, None, &[], &environment).unwrap();
+    let loaded = load_connector(&fixture.connector, None, &[], &environment).unwrap();
     let config = loaded.config.into_postgres().unwrap();
     assert!(format!("{:?}", config.source.servers).contains("other"));
     assert_eq!(config.source.connect_timeout.as_secs(), 7);

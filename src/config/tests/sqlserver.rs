@@ -24,7 +24,7 @@ fn source(changes: &[(&str, &str)]) -> SqlServerOptions {
     let loaded = sql_server_fixture(changes).load().unwrap();
     assert_eq!(loaded.warnings, [], "{changes:?}");
     match loaded.config {
-        AnyConfig::SqlServer(config) => config.source,
+        Connector::SqlServer(config) => config.source,
         _ => panic!("expected a SQL Server configuration"),
     }
 }
@@ -144,9 +144,9 @@ fn example_configuration_is_valid() {
     let environment = [("MSSQL_PASSWORD", "secret".to_owned())]
         .into_iter()
         .collect();
-    let loaded = load(&file, None, &[], &environment).unwrap();
+    let loaded = load_connector(&file, None, &[], &environment).unwrap();
     assert_eq!(loaded.warnings, []);
-    assert!(matches!(loaded.config, AnyConfig::SqlServer(_)));
+    assert!(matches!(loaded.config, Connector::SqlServer(_)));
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn multiple_databases_and_read_only_intent_are_reported() {
         ("poll.interval.ms", "100"),
     ]);
     assert!(replica.warnings()[0].contains("secondary replica"));
-    let AnyConfig::SqlServer(config) = replica.load().unwrap().config else {
+    let Connector::SqlServer(config) = replica.load().unwrap().config else {
         panic!("expected a SQL Server configuration");
     };
     assert_eq!(config.source.intent, ApplicationIntent::ReadOnly);

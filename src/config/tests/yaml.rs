@@ -52,8 +52,8 @@ fn sample_path(name: &str) -> PathBuf {
     dir.join(name)
 }
 
-fn load_sample(name: &str) -> LoadedConfig {
-    let loaded = load(&sample_path(name), None, &[], &Environment::default());
+fn load_sample(name: &str) -> LoadedConnector {
+    let loaded = load_connector(&sample_path(name), None, &[], &Environment::default());
     loaded.unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
@@ -155,7 +155,7 @@ fn yaml_debezium_server_is_equivalent_to_properties() {
 fn debezium_server_loads_from_environment_only() {
     let environment = Environment::default();
     let environment = environment.with_file(&sample_path("variables-alone.only.env"));
-    let loaded = load(Path::new(""), None, &[], &environment.unwrap()).unwrap();
+    let loaded = load_connector(Path::new(""), None, &[], &environment.unwrap()).unwrap();
     assert_eq!(loaded.warnings, []);
     let extra = [
         ("name", "debezium-server"),
@@ -179,7 +179,8 @@ fn worker_settings_are_read_from_strimzi_and_compose() {
     let embedded_worker = load_sample("strimzi-with-its-worker.yaml");
     let compose = sample_path("worker-in-compose.json.worker.yaml");
     let connector = sample_path("worker-in-compose.json");
-    let separate_worker = load(&connector, Some(&compose), &[], &Environment::default()).unwrap();
+    let separate_worker =
+        load_connector(&connector, Some(&compose), &[], &Environment::default()).unwrap();
     for (loaded, brokers) in [
         (embedded_worker, "orders-kafka-bootstrap:9092"),
         (separate_worker, "kafka:9092"),
@@ -207,7 +208,8 @@ fn non_connector_yaml_is_rejected_with_a_description() {
             "found only YAML with the keys global, scrape_configs",
         ),
     ] {
-        let error = load(&sample_path(name), None, &[], &Environment::default()).unwrap_err();
+        let error =
+            load_connector(&sample_path(name), None, &[], &Environment::default()).unwrap_err();
         let [problem] = error.problems() else {
             panic!("{error}")
         };

@@ -12,8 +12,8 @@ use super::proof::{Digest, Evidence, hash};
 use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
 use super::verdict::Judge;
 use super::{read_error, unix_millis};
-use crate::config::AnyConfig;
-use crate::relay::error::RelayError;
+use crate::config::Connector;
+use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
 use crate::relay::replay::{Replay, Selection};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
@@ -41,12 +41,12 @@ struct LatestRecord {
 /// Returns the absent rows that are not known to be newer than the latest record of their key,
 /// and the limit that kept some of them from being compared.
 pub(super) async fn find_superseded(
-    config: &AnyConfig,
+    config: &Connector,
     rows: &mut Replay,
     absent: &HashMap<Digest, NearMatch>,
     reader: &TopicReader,
     judge: &Judge<'_>,
-) -> Result<(HashSet<Digest>, Option<Omission>), RelayError> {
+) -> Result<(HashSet<Digest>, Option<Omission>), Failure> {
     let mut topics = judge.topics.into_iter().flatten();
     if topics.all(|(_, topic)| topic.is_compacted == Some(false)) {
         return Ok((HashSet::new(), None));

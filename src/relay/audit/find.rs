@@ -9,12 +9,11 @@ use super::proof::Digest;
 use super::rows::{AuditedRow, Order, Output, for_each_row};
 use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
 use super::verdict::{Assumptions, Verdict};
-use crate::config::{AnyConfig, Common};
+use crate::config::{Connector, Settings};
 use crate::model::{TableName, canonical_uuid};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::replay::{Replay, Selection};
-use crate::source::postgres::SourceError;
 
 /// The number of rows per table whose topics are searched for an event that has no row.
 const SAMPLE_ROWS: usize = 2000;
@@ -58,22 +57,22 @@ impl Whereabouts {
     ///
     /// # Errors
     /// Fails if the tables or topics cannot be read, or too many events are selected.
-    pub async fn find(
-        config: &AnyConfig,
+    pub(crate) async fn locate(
+        config: &Connector,
         selection: &Selection,
         topics: &[String],
-    ) -> Result<Vec<Self>, RelayError> {
-        let found = Self::find_with_values(config, selection, topics, None);
+    ) -> Result<Vec<Self>, Failure> {
+        let found = Self::locate_with_values(config, selection, topics, None);
         Ok(Box::pin(found).await?.0)
     }
 
-    /// Like [`Self::find`], and adds the records' Avro keys and values to `values`.
-    pub(crate) async fn find_with_values(
-        config: &AnyConfig,
+    /// Like [`Self::locate`], and adds the records' Avro keys and values to `values`.
+    pub(crate) async fn locate_with_values(
+        config: &Connector,
         selection: &Selection,
         topics: &[String],
         values: Option<AvroValues>,
-    ) -> Result<(Vec<Self>, AvroValues), RelayError> {
+    ) -> Result<(Vec<Self>, AvroValues), Failure> {
         let mut rows = Replay::open(config, selection).await?;
         let mut trace = Trace {
             keys: selection.aggregates.clone(),
@@ -104,7 +103,7 @@ impl Whereabouts {
             let message = format!(
                 "more than {MAX_EVENTS} events match; select fewer, for example with --since"
             );
-            return Err(SourceError::Unusable(message).into());
+            return Err(Failure::Unusable(message));
         }
         if events.is_empty() {
             trace.add_sampled_topics(config).await?;
@@ -139,11 +138,11 @@ impl Whereabouts {
     ///
     /// # Errors
     /// Fails if the topics cannot be read.
-    pub async fn latest(
-        config: &Common,
+    pub(crate) async fn list_latest(
+        config: &Settings,
         topics: &[String],
         limit: usize,
-    ) -> Result<Vec<Self>, RelayError> {
+    ) -> Result<Vec<Self>, Failure> {
         let records = read_latest(config, topics, limit).await?;
         let mut events = Vec::new();
         assign_records(&mut events, &[], records);
@@ -159,7 +158,7 @@ impl Trace {
     }
 
     /// Adds the topics of the first rows, which avoids reading a large table.
-    async fn add_sampled_topics(&mut self, config: &AnyConfig) -> Result<(), RelayError> {
+    async fn add_sampled_topics(&mut self, config: &Connector) -> Result<(), Failure> {
         let mut rows = Replay::open(config, &Selection::default()).await?;
         let mut count = 0;
         for_each_row(&mut rows, Order::cheapest(config), |row| {

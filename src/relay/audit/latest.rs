@@ -10,8 +10,8 @@ use std::ops::ControlFlow::{self, Continue};
 use super::proof::{Evidence, connector_name};
 use super::trace::{Trace, TracedRecord};
 use super::{open_topics, read_error};
-use crate::config::Common;
-use crate::relay::error::RelayError;
+use crate::config::Settings;
+use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
 use crate::sink::{ConsumedRecord, Offsets, Span, TimeWindow, TopicState};
 
@@ -31,10 +31,10 @@ struct Collector {
 
 /// Returns the latest `limit` records of this connector in these topics, newest first.
 pub(super) async fn read_latest(
-    config: &Common,
+    config: &Settings,
     topics: &[String],
     limit: usize,
-) -> Result<Vec<TracedRecord>, RelayError> {
+) -> Result<Vec<TracedRecord>, Failure> {
     let mut depth = i64::try_from(limit).unwrap_or(i64::MAX).max(1);
     let span = Span::Time(TimeWindow {
         last: Some(depth),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{GapAuditOptions, scale_limit};
 use crate::sink::ReadLimits;
 
@@ -21,7 +21,7 @@ pub(in crate::relay) struct Limits {
 }
 
 impl Limits {
-    pub(in crate::relay) fn new(config: &Config) -> Self {
+    pub(in crate::relay) fn new(config: &PostgresSettings) -> Self {
         let max_bytes = config.source.tables.mapping().gap_audit.max_bytes;
         Self {
             rows: scale_limit((config.delivery.max_queue_bytes / BYTES_PER_ROW).max(MIN_ROWS)),

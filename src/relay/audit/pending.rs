@@ -8,11 +8,11 @@ use tokio::time::sleep;
 use super::ledger::Ledger;
 use super::proof::Digest;
 use super::rows::id_column;
-use crate::config::{AnyConfig, Config, RelayMode, SqlServerConfig};
+use crate::config::{Connector, PostgresSettings, RelayMode, SqlServerSettings};
 use crate::convert;
 use crate::model::{ErrorChain, Lsn};
 use crate::relay::changes::PositionSnapshot;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::log::{PeekedEvent, peek_copy};
 use crate::relay::poll::PolledOutboxes;
@@ -34,12 +34,12 @@ pub(super) enum Bookmark<'c> {
     /// Any of the rows may be pending.
     Unknown,
     /// A copy of the slot, and a WAL position that follows all the rows.
-    Slot(&'c Config, Box<(Database, SlotCopy)>, Lsn),
+    Slot(&'c PostgresSettings, Box<(Database, SlotCopy)>, Lsn),
     ChangeTables(Box<PositionSnapshot>),
 }
 
 impl<'c> Bookmark<'c> {
-    pub(super) async fn take(config: &'c AnyConfig) -> Result<Self, RelayError> {
+    pub(super) async fn take(config: &'c Connector) -> Result<Self, Failure> {
         match config.mode() {
             RelayMode::Log(config) => Box::pin(Self::of_slot(config)).await,
             RelayMode::Cdc(config) => Box::pin(Self::of_change_tables(config)).await,
@@ -48,7 +48,7 @@ impl<'c> Bookmark<'c> {
         }
     }
 
-    async fn of_slot(config: &'c Config) -> Result<Self, RelayError> {
+    async fn of_slot(config: &'c PostgresSettings) -> Result<Self, Failure> {
         let source = &config.source;
         let database = Database::connect(source).await?;
         let end = database.horizon(source).await?.log_end;
@@ -80,7 +80,7 @@ impl<'c> Bookmark<'c> {
         }
     }
 
-    async fn of_change_tables(config: &SqlServerConfig) -> Result<Self, RelayError> {
+    async fn of_change_tables(config: &SqlServerSettings) -> Result<Self, Failure> {
         let Some(snapshot) = PositionSnapshot::read(config).await? else {
             tracing::warn!(
                 "The outbox has no change table, so no events are pending. Create one before you send missing \
@@ -97,7 +97,7 @@ impl<'c> Bookmark<'c> {
         self,
         rows: &mut Replay,
         ledger: &mut Ledger,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         match self {
             _ if ledger.absent_count() == 0 => Ok(()),
             Self::Passed | Self::Unknown => Ok(()),
@@ -108,11 +108,11 @@ impl<'c> Bookmark<'c> {
 }
 
 async fn read_slot(
-    config: &Config,
+    config: &PostgresSettings,
     (database, copy): (Database, SlotCopy),
     end: Lsn,
     ledger: &mut Ledger,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let mut remaining = ledger.absent_count();
     let mut on_event = |event: PeekedEvent| {
         let id = event.id.as_bytes();
@@ -138,7 +138,7 @@ async fn read_changes(
     snapshot: &PositionSnapshot,
     rows: &mut Replay,
     ledger: &mut Ledger,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let mut captured = Vec::new();
     let on_event = |id: &[u8], is_pending| {
         let id = IdHash::new(id);
@@ -172,7 +172,7 @@ async fn read_changes(
 }
 
 /// Removes the unmarked rows of polled tables from the selection, and returns their number.
-pub(super) async fn exclude_unmarked(rows: &mut Replay) -> Result<u64, RelayError> {
+pub(super) async fn exclude_unmarked(rows: &mut Replay) -> Result<u64, Failure> {
     let (mut all, mut marked) = (0, 0);
     for table in &mut rows.tables {
         let Some(condition) = table.delivered_condition.take() else {
@@ -186,7 +186,7 @@ pub(super) async fn exclude_unmarked(rows: &mut Replay) -> Result<u64, RelayErro
 }
 
 /// Returns the selected rows that are dead. They are unmarked, but not pending.
-pub(super) async fn dead_rows(config: &AnyConfig, rows: &mut Replay) -> Result<IdSet, RelayError> {
+pub(super) async fn dead_rows(config: &Connector, rows: &mut Replay) -> Result<IdSet, Failure> {
     let RelayMode::Poll(polled) = config.mode() else {
         return Ok(IdSet::default());
     };

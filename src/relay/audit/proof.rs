@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, Hash};
 
 use foldhash::quality::FixedState;
 
-use crate::config::{Common, ContextHeaders};
+use crate::config::{ContextHeaders, Settings};
 use crate::model::OutgoingRecord;
 use crate::relay::delivery::DEAD_LETTER_ID;
 use crate::relay::event::RecordDecoder;
@@ -104,7 +104,7 @@ impl<'r> Evidence<'r> {
 }
 
 /// Returns the name by which the connector's records identify it.
-pub(in crate::relay) fn connector_name(config: &Common) -> String {
+pub(in crate::relay) fn connector_name(config: &Settings) -> String {
     config.topic_prefix.clone()
 }
 

@@ -8,16 +8,15 @@ use super::ledger::{Entry, Ledger, Shard};
 use super::proof::Digest;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
-use crate::config::AnyConfig;
+use crate::config::Connector;
 use crate::convert;
 use crate::model::{Lsn, OutgoingRecord, Relation, TypeOid, Value};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
 use crate::relay::event::{event_from_row, selected, unsent};
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
-use crate::source::postgres::SourceError;
 use crate::source::table::{RowSelection, StoredRow};
 use crate::translate::avro::Form;
 use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
@@ -69,9 +68,9 @@ pub(super) enum Order {
 
 impl Order {
     /// Returns the cheapest order. Only PostgreSQL can page through rows without sorting them.
-    pub(super) fn cheapest(config: &AnyConfig) -> Self {
+    pub(super) fn cheapest(config: &Connector) -> Self {
         match config {
-            AnyConfig::Postgres(_) => Self::Any,
+            Connector::Postgres(_) => Self::Any,
             _ => Self::Written,
         }
     }
@@ -82,7 +81,7 @@ pub(super) async fn for_each_row(
     rows: &mut Replay,
     order: Order,
     mut visit: impl FnMut(AuditedRow<'_>) -> ControlFlow<()>,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let translator = &mut rows.translator;
     for table in &rows.tables {
         let mut selection: RowSelection = table.selection.clone();
@@ -103,10 +102,10 @@ pub(super) async fn for_each_row(
 
 /// Passes every selected row to `visit`, in any order. On PostgreSQL the rows are not buffered.
 pub(super) async fn for_all_rows(
-    config: &AnyConfig,
+    config: &Connector,
     rows: &mut Replay,
     mut visit: impl FnMut(AuditedRow<'_>) + Send,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     if Order::cheapest(config) == Order::Written {
         let visit_all = |row: AuditedRow<'_>| {
             visit(row);
@@ -141,7 +140,7 @@ fn visit_event<T>(
     table: &SelectedRows,
     event: &Event<'_>,
     visit: &mut impl FnMut(AuditedRow<'_>) -> T,
-) -> Result<T, RelayError> {
+) -> Result<T, Failure> {
     let id = translator.row_id(event).unwrap_or_default();
     let row_hash = IdHash::of_row(translator, event);
     let mut columns = table.table.relation.columns.iter().enumerate();
@@ -178,7 +177,7 @@ fn with_record<T>(
     translator: &mut EventTranslator,
     event: &Event<'_>,
     visit: impl FnOnce(Option<OutgoingRecord<'_>>) -> T,
-) -> Result<Result<T, TranslationFailure>, SourceError> {
+) -> Result<Result<T, TranslationFailure>, Failure> {
     loop {
         let position = Position::from_table_row(Lsn::ZERO, 0);
         let schema = match translator.translate_as(Form::Readable, event, position) {
@@ -204,9 +203,9 @@ fn describe_rejection(
     translator: &EventTranslator,
     event: &Event<'_>,
     error: TranslationFailure,
-) -> Result<String, RelayError> {
+) -> Result<String, Failure> {
     match unsent::to_event_error(translator, event, EventLocation::Replay, error.into()) {
-        RelayError::Event(error) => Ok(error.why.to_string()),
+        Failure::Event(error) => Ok(error.why.to_string()),
         error => Err(error),
     }
 }
@@ -241,11 +240,11 @@ pub(super) struct Survey {
 
 /// Reads the rows into a ledger. The first shard is split for as long as it is too large.
 pub(super) async fn survey(
-    config: &AnyConfig,
+    config: &Connector,
     rows: &mut Replay,
     assumptions: &Assumptions,
     shard: &mut Shard,
-) -> Result<(Survey, Ledger), RelayError> {
+) -> Result<(Survey, Ledger), Failure> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
     let now = unix_millis(SystemTime::now());
     for_all_rows(config, rows, |row| {
@@ -294,13 +293,13 @@ pub(super) async fn survey(
 pub(in crate::relay) fn id_column<'t>(
     translator: &mut EventTranslator,
     table: &'t SelectedRows,
-) -> Result<&'t str, RelayError> {
+) -> Result<&'t str, Failure> {
     let relation: &Relation = &table.table.relation;
     translator.register_relation(relation, &table.table.facts)?;
     let plan = translator.plan(relation.id);
     let Some(id) = plan.and_then(|plan| relation.columns.get(plan.id_column())) else {
         let message = format!("{} is not an outbox table", relation.table);
-        return Err(SourceError::Unusable(message).into());
+        return Err(Failure::Unusable(message));
     };
     let comparable_types = [
         TypeOid::UUID,
@@ -316,7 +315,7 @@ pub(in crate::relay) fn id_column<'t>(
             "{} cannot be audited, because its column {} is not a UUID, text or an integer",
             relation.table, id.name
         );
-        return Err(SourceError::Unusable(message).into());
+        return Err(Failure::Unusable(message));
     }
     Ok(&id.name)
 }

@@ -11,13 +11,12 @@ use super::rows::{AuditedRow, Survey, for_all_rows, survey};
 use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
-use crate::config::{AnyConfig, PoisonPolicy};
+use crate::config::{Connector, PoisonPolicy};
 use crate::model::{AvroConverters, ErrorChain};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
 use crate::relay::replay::{Replay, Selection};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader, TopicState};
-use crate::source::postgres::SourceError;
 
 /// The result of a search.
 #[derive(Default)]
@@ -67,11 +66,11 @@ impl Matcher {
 
 impl Search {
     pub(super) async fn run(
-        config: &AnyConfig,
+        config: &Connector,
         rows: &mut Replay,
         assumptions: &Assumptions,
         trace: Option<Trace>,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let mut search = Self {
             trace,
             avro: rows.translator.avro_in_use(),
@@ -91,7 +90,7 @@ impl Search {
                     "more than {MAX_ROWS} rows have no record, too many to examine; select fewer, for example with \
                      --since"
                 );
-                return Err(SourceError::Unusable(message).into());
+                return Err(Failure::Unusable(message));
             }
             shard.index += 1;
         }
@@ -100,11 +99,11 @@ impl Search {
 
     async fn match_shard(
         &mut self,
-        config: &AnyConfig,
+        config: &Connector,
         rows: &mut Replay,
         assumptions: &Assumptions,
         mut ledger: Ledger,
-    ) -> Result<Ledger, RelayError> {
+    ) -> Result<Ledger, Failure> {
         if self.survey.rows == 0 && self.trace.is_none() {
             return Ok(ledger);
         }
@@ -174,13 +173,13 @@ impl Search {
     /// Opens the reader, and checks that it can read the topics.
     async fn connect(
         &mut self,
-        config: &AnyConfig,
+        config: &Connector,
         assumptions: &Assumptions,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         if let Some(topic) = &self.survey.topic_without_ids {
             let message =
                 format!("{topic} cannot be audited, because its records have no header 'id'");
-            return Err(SourceError::Unusable(message).into());
+            return Err(Failure::Unusable(message));
         }
         if self.reader.is_none() {
             self.reader = Some(open_topics(config, assumptions.limits).await?);
@@ -206,7 +205,7 @@ impl Search {
     /// Returns a timestamp that no record of the selected rows should precede.
     fn window_start(
         &self,
-        config: &AnyConfig,
+        config: &Connector,
         rows: &Replay,
         assumptions: &Assumptions,
     ) -> Option<i64> {
@@ -229,10 +228,10 @@ impl Search {
 
     async fn read(
         &mut self,
-        config: &AnyConfig,
+        config: &Connector,
         ledger: Ledger,
         window: TimeWindow,
-    ) -> Result<Ledger, RelayError> {
+    ) -> Result<Ledger, Failure> {
         let Some(reader) = &self.reader else {
             return Ok(ledger);
         };
@@ -262,10 +261,10 @@ impl Search {
 
 /// Returns the digests of the rows with these ids, in all outbox tables, that own a stray record.
 async fn find_owners(
-    config: &AnyConfig,
+    config: &Connector,
     ids: Vec<String>,
     ledger: &Ledger,
-) -> Result<HashSet<Digest>, RelayError> {
+) -> Result<HashSet<Digest>, Failure> {
     let selection = Selection {
         ids,
         ..Selection::default()

@@ -1,7 +1,7 @@
 //! Findings about the user's privileges, and about masked, encrypted or hidden data.
 
 use super::captured::CapturedTables;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::{Finding, Severity, TableName, sql};
 use crate::source::sqlserver::{CaptureInstance, ChangeLog, SqlServerError, bracketed, quoted};
 
@@ -33,7 +33,7 @@ async fn check_privileges(
 /// Reports the missing privileges without which the other checks cannot run.
 pub(super) async fn check_metadata(
     log: &ChangeLog,
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
 ) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     if !log.is_enabled().await? {
@@ -57,7 +57,7 @@ pub(super) async fn check_metadata(
 /// Reports a position table that exists but cannot be written.
 pub(super) async fn check_position_table(
     log: &ChangeLog,
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
 ) -> Result<Option<Finding>> {
     let table = &config.changes.kept_in;
     match log.positions(table, &config.name).await? {
@@ -123,7 +123,7 @@ pub(super) async fn check_source_tables(
 /// Reports change tables whose source table is hidden from the user, and may be an outbox.
 pub(super) fn check_visibility(
     instances: &[CaptureInstance],
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     user: &str,
 ) -> Option<Finding> {
     let hidden = instances.iter().filter(|instance| instance.table.is_none());

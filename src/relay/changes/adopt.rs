@@ -5,9 +5,9 @@ use serde_json::Value;
 use super::gaps::find_gaps;
 use super::preflight::CdcPreflight;
 use super::window::ChangeWindow;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::{Finding, Severity};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::sqlserver::{ChangeLog, LogPosition, StoredPosition, literal, quoted};
 
@@ -69,7 +69,7 @@ impl ChangesAdoption {
     ///
     /// # Errors
     /// Fails if the database cannot be read.
-    pub async fn inspect(config: &SqlServerConfig) -> Result<Self, RelayError> {
+    pub(crate) async fn assess(config: &SqlServerSettings) -> Result<Self, Failure> {
         let log = ChangeLog::connect(&config.source).await?;
         let database = log.canonical_name().await?;
         let preflight = CdcPreflight::run(&log, config, "").await?;
@@ -128,7 +128,7 @@ impl ChangesAdoption {
     }
 }
 
-fn takeover_statements(config: &SqlServerConfig, positions: &[StoredPosition]) -> String {
+fn takeover_statements(config: &SqlServerSettings, positions: &[StoredPosition]) -> String {
     let (position_table, connector) = (quoted(&config.changes.kept_in), literal(&config.name));
     let rows = positions.iter().map(|StoredPosition { table, position }| {
         format!("({connector}, {}, {})", table.0, position.literal())

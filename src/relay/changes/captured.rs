@@ -7,7 +7,7 @@ use crate::model::{
     Column, Finding, MatchError, Relation, RelationId, TableFacts, TableKind, TableName,
     TableSelection,
 };
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::sqlserver::{CaptureInstance, ChangeLog, LogPosition, SqlServerError, TableUse};
 use crate::translate::EventTranslator;
 
@@ -64,7 +64,7 @@ impl CapturedTables {
         log: &ChangeLog,
         selection: &TableSelection,
         translator: &mut EventTranslator,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let mut instances = log.instances().await?;
         let started = instances.iter().filter(|it| !it.start.is_none());
         let started: Vec<RelationId> = started.map(|it| it.source).collect();
@@ -143,7 +143,7 @@ async fn load_schema(
     instance: &CaptureInstance,
     selection: &TableSelection,
     translator: &mut EventTranslator,
-) -> Result<Option<CapturedSchema>, RelayError> {
+) -> Result<Option<CapturedSchema>, Failure> {
     let Some(table) = &instance.table else {
         return Ok(None);
     };

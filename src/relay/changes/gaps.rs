@@ -1,7 +1,7 @@
 //! Detection of events that are missing from the change tables.
 
 use super::captured::CapturedTables;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::{Finding, Fix, TableName};
 use crate::relay::recovery_command;
 use crate::source::sqlserver::{
@@ -28,7 +28,7 @@ pub(super) fn instances_with_gap<'t>(
 /// Reports events that were never read and are no longer in any change table.
 pub(super) async fn find_gaps(
     log: &ChangeLog,
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     tables: &CapturedTables,
     stored_positions: &[StoredPosition],
     position: LogPosition,
@@ -47,7 +47,7 @@ pub(super) async fn find_gaps(
 }
 
 fn gap_finding(
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     table: &TableName,
     oldest: &CaptureInstance,
     position: LogPosition,
@@ -72,7 +72,7 @@ fn gap_finding(
 /// Reports a stored position beyond the end of this database's transaction log. Such a position was
 /// copied along with the data, and all changes before it would be treated as delivered.
 pub(super) fn check_foreign_position(
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     tables: &CapturedTables,
     captured: LogPosition,
     position: LogPosition,
@@ -96,7 +96,7 @@ pub(super) fn check_foreign_position(
 }
 
 /// Returns the statement that makes the connector resume at this commit.
-fn resume_statement(config: &SqlServerConfig, commit: LogPosition) -> String {
+fn resume_statement(config: &SqlServerSettings, commit: LogPosition) -> String {
     format!(
         "UPDATE {} SET commit_lsn = {}, stored_at = SYSUTCDATETIME() WHERE connector = {};",
         quoted(&config.changes.kept_in),

@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 
 use super::preflight::CdcPreflight;
 use super::window::ChangeWindow;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::Lsn;
-use crate::relay::error::{EventLocation, PreflightError, RelayError};
+use crate::relay::error::{EventLocation, Failure, PreflightError};
 use crate::relay::event::{PeekedRecord, event_from_row};
 use crate::source::sqlserver::{ChangeLog, LogPosition};
 use crate::translate::Position;
@@ -16,10 +16,10 @@ use crate::translate::Position;
 ///
 /// # Errors
 /// Fails if the change tables cannot be read.
-pub async fn peek_changes(
-    config: &SqlServerConfig,
+pub(crate) async fn peek_changes(
+    config: &SqlServerSettings,
     visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let log = ChangeLog::connect(&config.source).await?;
     let mut preflight = CdcPreflight::run(&log, config, "").await?;
     if let Some(error) = PreflightError::from_findings(&preflight.findings) {

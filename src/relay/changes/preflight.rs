@@ -3,9 +3,9 @@
 use super::captured::CapturedTables;
 use super::gaps::{check_foreign_position, find_gaps};
 use super::{access, findings};
-use crate::config::{FirstChange, SqlServerConfig};
+use crate::config::{FirstChange, SqlServerSettings};
 use crate::model::{Finding, Severity, TableName, advice};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::translation::build_translator;
 use crate::source::poll::PollSource;
 use crate::source::sqlserver::{ChangeLog, LogPosition, StoredPosition};
@@ -25,9 +25,9 @@ pub(super) struct CdcPreflight {
 impl CdcPreflight {
     pub(super) async fn run(
         log: &ChangeLog,
-        config: &SqlServerConfig,
+        config: &SqlServerSettings,
         run_id: &str,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let origin = config.source.origin();
         let mut preflight = Self {
             tables: CapturedTables::default(),
@@ -122,7 +122,7 @@ impl CdcPreflight {
     /// recently captured position.
     pub(super) fn start_position(
         &self,
-        config: &SqlServerConfig,
+        config: &SqlServerSettings,
         newest: Option<LogPosition>,
     ) -> Option<LogPosition> {
         let oldest = self
@@ -144,7 +144,7 @@ impl CdcPreflight {
 }
 
 /// Inspects the change tables for `outboxd check`, without changing anything.
-pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
+pub(crate) async fn check_change_tables(config: &SqlServerSettings) -> Vec<Finding> {
     let check = async {
         let log = ChangeLog::connect(&config.source).await?;
         let missing_privileges = access::check_metadata(&log, config).await?;
@@ -182,7 +182,7 @@ pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
             );
             results.insert(0, Finding::ok(message));
         }
-        Ok::<_, RelayError>(results)
+        Ok::<_, Failure>(results)
     };
     check.await.unwrap_or_else(|error| {
         let diagnosis = error

@@ -10,11 +10,11 @@ use super::gaps::{check_foreign_position, find_gaps};
 use super::progress::CdcProgress;
 use super::skip::ChangeSkip;
 use super::window::ChangeWindow;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::{Begin, RelationId, Timestamp, UnsentReason, Xid, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth};
-use crate::relay::error::{EventLocation, PreflightError, RelayError};
+use crate::relay::error::{EventLocation, Failure, PreflightError};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::stop::Stop;
 use crate::source::sqlserver::{
@@ -29,7 +29,7 @@ const STORE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The read loop of one attempt. Its session holds the connector's lock.
 pub(super) struct ChangeReadLoop<'r, 'c> {
-    pub(super) config: &'c SqlServerConfig,
+    pub(super) config: &'c SqlServerSettings,
     pub(super) log: &'r ChangeLog,
     pub(super) tables: CapturedTables,
     pub(super) translator: EventTranslator,
@@ -50,7 +50,7 @@ pub(super) struct ChangeReadLoop<'r, 'c> {
 
 impl ChangeReadLoop<'_, '_> {
     /// Reads until a stop is requested, a skip is complete or an error occurs.
-    pub(super) async fn run(mut self) -> Result<(), RelayError> {
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
         match self.read_until_stopped().await {
             Ok(()) => self.drain().await,
             Err(error) if error.preserves_producer() => match self.drain().await {
@@ -62,12 +62,12 @@ impl ChangeReadLoop<'_, '_> {
         }
     }
 
-    async fn read_until_stopped(&mut self) -> Result<(), RelayError> {
+    async fn read_until_stopped(&mut self) -> Result<(), Failure> {
         while !self.stop.is_requested() {
             self.tick().await?;
             if Instant::now() >= self.next_poll {
                 match self.read().await {
-                    Err(RelayError::Overdue) if self.stop.is_requested() => break,
+                    Err(Failure::Overdue) if self.stop.is_requested() => break,
                     outcome => outcome?,
                 }
                 if self
@@ -97,7 +97,7 @@ impl ChangeReadLoop<'_, '_> {
     ///
     /// After the session ends, in-flight events could arrive after newer ones from another
     /// instance. Also, the events before a poison event would otherwise be resent on every attempt.
-    async fn drain(&mut self) -> Result<(), RelayError> {
+    async fn drain(&mut self) -> Result<(), Failure> {
         self.delivery.on_disconnected();
         let mut next_check = Instant::now();
         loop {
@@ -116,14 +116,14 @@ impl ChangeReadLoop<'_, '_> {
                 () = self.delivery.wait_for_report_eagerly() => {}
                 () = self.stop.overdue() => {
                     self.store().await?;
-                    return Err(RelayError::Overdue);
+                    return Err(Failure::Overdue);
                 }
             }
         }
     }
 
     /// Collects delivery reports and stores the position if it is due.
-    async fn tick(&mut self) -> Result<(), RelayError> {
+    async fn tick(&mut self) -> Result<(), Failure> {
         self.status.record_alive();
         self.delivery.tick();
         self.collect()?;
@@ -136,7 +136,7 @@ impl ChangeReadLoop<'_, '_> {
     }
 
     /// Collects delivery reports and updates the progress.
-    fn collect(&mut self) -> Result<(), RelayError> {
+    fn collect(&mut self) -> Result<(), Failure> {
         let outcome = self.delivery.collect();
         // Record progress even if collecting failed.
         self.progress
@@ -147,7 +147,7 @@ impl ChangeReadLoop<'_, '_> {
     }
 
     /// Sends everything that has been captured since the last poll.
-    async fn read(&mut self) -> Result<(), RelayError> {
+    async fn read(&mut self) -> Result<(), Failure> {
         let status = self.status;
         let captured = status.alive_during(self.log.capture_progress()).await?;
         let read_position = self.progress.read();
@@ -171,7 +171,7 @@ impl ChangeReadLoop<'_, '_> {
 
     /// Refreshes the change tables. Fails if a table is not being captured, because the position
     /// must not advance without it. The next attempt reports what is missing.
-    async fn refresh_tables(&mut self) -> Result<(), RelayError> {
+    async fn refresh_tables(&mut self) -> Result<(), Failure> {
         let previous_instances = self.tables.instances.clone();
         let selection = &self.config.source.tables;
         let refresh = self
@@ -197,7 +197,7 @@ impl ChangeReadLoop<'_, '_> {
         }
     }
 
-    async fn check_gaps(&self) -> Result<(), RelayError> {
+    async fn check_gaps(&self) -> Result<(), Failure> {
         let (read_position, tables) = (self.progress.read(), &self.tables);
         let search = find_gaps(
             self.log,
@@ -216,7 +216,7 @@ impl ChangeReadLoop<'_, '_> {
         &mut self,
         tables: &CapturedTables,
         until: LogPosition,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let status = self.status;
         let (after, max_bytes) = (self.progress.read(), self.config.delivery.max_read_bytes());
         let mut window = ChangeWindow::with_max_bytes(self.log, tables, after, until, max_bytes);
@@ -271,7 +271,7 @@ impl ChangeReadLoop<'_, '_> {
         relation: RelationId,
         change: &CapturedInsert,
         position: Position,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         // Already handled before the connection was lost in the middle of this transaction.
         if self.delivery.is_handled() {
             self.status.record_unsent(UnsentReason::AlreadySent, 1);
@@ -315,7 +315,7 @@ impl ChangeReadLoop<'_, '_> {
         Ok(())
     }
 
-    async fn store(&mut self) -> Result<(), RelayError> {
+    async fn store(&mut self) -> Result<(), Failure> {
         let Some(position) = self.progress.position_to_store() else {
             return Ok(());
         };
@@ -340,11 +340,11 @@ impl ChangeReadLoop<'_, '_> {
 /// possible to determine later which tables may have missing events.
 pub(super) async fn register_tables(
     log: &ChangeLog,
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     tables: &CapturedTables,
     positions: &mut Vec<StoredPosition>,
     position: LogPosition,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let oldest = tables.by_table().filter_map(<[_]>::first);
     for instance in oldest.filter(|entry| !entry.start.is_none() && entry.start <= position.next())
     {

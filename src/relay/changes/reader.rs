@@ -9,16 +9,16 @@ use super::progress::CdcProgress;
 use super::read_loop::{ChangeReadLoop, register_tables};
 use super::skip::ChangeSkip;
 use super::watch::CaptureMonitor;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
-use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::error::{Failure, PreflightError};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::sqlserver::{ChangeLog, SqlServerError};
 
 /// A connector that reads SQL Server change tables, with the state that outlives an attempt.
 pub(in crate::relay) struct ChangeReader<'c> {
-    config: &'c SqlServerConfig,
+    config: &'c SqlServerSettings,
     context: RunContext<'c>,
     /// The run ID sent in the context headers, analogous to a Debezium task ID.
     run_id: String,
@@ -34,7 +34,7 @@ pub(in crate::relay) struct ChangeReader<'c> {
 }
 
 impl<'c> ChangeReader<'c> {
-    pub(in crate::relay) fn new(config: &'c SqlServerConfig, context: RunContext<'c>) -> Self {
+    pub(in crate::relay) fn new(config: &'c SqlServerSettings, context: RunContext<'c>) -> Self {
         Self {
             config,
             context,
@@ -48,7 +48,7 @@ impl<'c> ChangeReader<'c> {
         }
     }
 
-    async fn open(&mut self) -> Result<(ChangeLog, CdcPreflight), RelayError> {
+    async fn open(&mut self) -> Result<(ChangeLog, CdcPreflight), Failure> {
         let config = self.config;
         let log = ChangeLog::connect(&config.source).await?;
         if !log.claim(&config.name).await? {
@@ -127,7 +127,7 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
     }
 
     /// Runs one attempt. Returns `Ok` only if a stop was requested or a skip is complete.
-    async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
+    async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
         let status = self.context.status;
         let open_future = Box::pin(self.open());
         let (log, preflight) = tokio::select! {
@@ -186,7 +186,7 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
         last_commit.is_some_and(|last| last <= self.progress.stored())
     }
 
-    async fn on_error(&mut self, error: &RelayError) {
+    async fn on_error(&mut self, error: &Failure) {
         if let Some(outcome) = self.producer.on_claim_lost(error).await {
             self.rewind(&outcome);
         }

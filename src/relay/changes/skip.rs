@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::preflight::CdcPreflight;
 use super::reader::ChangeReader;
 use super::window::ChangeWindow;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::ops::ConnectorStatus;
-use crate::relay::error::{PreflightError, RelayError, RunError};
+use crate::relay::error::{Failure, PreflightError, RunFailure};
 use crate::relay::event::event_from_row;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
@@ -51,7 +51,7 @@ pub(crate) enum ChangeSkipError {
     #[error("stopped before the skip was complete")]
     Interrupted,
     #[error(transparent)]
-    Run(RunError),
+    Run(RunFailure),
 }
 
 /// The progress of a skip request, which outlives an attempt.
@@ -100,7 +100,7 @@ impl ChangeSkip {
 /// Fails before anything is sent if an event is not pending, and otherwise like
 /// [`run`](crate::relay::run) with `outboxd.on.fatal=exit`.
 pub(crate) async fn skip_changes(
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     stop: &Stop,
     status: &ConnectorStatus,
     request: ChangeSkipRequest,
@@ -109,7 +109,7 @@ pub(crate) async fn skip_changes(
         targets = Box::pin(find_targets(config, &request)) => targets,
         () = stop.requested() => return Err(ChangeSkipError::Interrupted),
     };
-    let targets = targets.map_err(|error| ChangeSkipError::Run(RunError::Preflight(error)))?;
+    let targets = targets.map_err(|error| ChangeSkipError::Run(RunFailure::Preflight(error)))?;
     for event in &request.events {
         ensure_one_transaction(&targets, event, request.commit)?;
     }
@@ -138,9 +138,9 @@ pub(crate) async fn skip_changes(
 
 /// Returns the pending changes that match the request, with their ids.
 async fn find_targets(
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     request: &ChangeSkipRequest,
-) -> Result<BTreeMap<ChangePosition, String>, RelayError> {
+) -> Result<BTreeMap<ChangePosition, String>, Failure> {
     let log = ChangeLog::connect(&config.source).await?;
     let preflight = CdcPreflight::run(&log, config, "").await?;
     if let Some(error) = PreflightError::from_findings(&preflight.findings) {

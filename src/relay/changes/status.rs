@@ -1,9 +1,9 @@
 //! The status of a connector that reads change tables.
 
 use super::preflight::CdcPreflight;
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::{Finding, Severity};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::sqlserver::{CaptureInstance, CaptureProgress, ChangeLog, LogPosition};
 
 /// The status of a connector that reads change tables, as reported by `outboxd status`.
@@ -31,7 +31,7 @@ impl ChangeTableStatus {
     ///
     /// # Errors
     /// Fails if the database cannot be queried.
-    pub async fn query(config: &SqlServerConfig) -> Result<Self, RelayError> {
+    pub(crate) async fn read(config: &SqlServerSettings) -> Result<Self, Failure> {
         let log = ChangeLog::connect(&config.source).await?;
         let preflight = CdcPreflight::run(&log, config, "").await?;
         let captured = match log.is_enabled().await? {

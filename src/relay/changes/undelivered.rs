@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use super::gaps::instances_with_gap;
 use super::preflight::CdcPreflight;
 use super::window::ChangeWindow;
-use crate::config::SqlServerConfig;
-use crate::relay::error::RelayError;
+use crate::config::SqlServerSettings;
+use crate::relay::error::Failure;
 use crate::relay::event::event_from_row;
 use crate::source::sqlserver::{ChangeLog, LogPosition};
 
@@ -20,8 +20,8 @@ pub(in crate::relay) struct PositionSnapshot {
 impl PositionSnapshot {
     /// Reads the current position. Returns `None` if there are no change tables.
     pub(in crate::relay) async fn read(
-        config: &SqlServerConfig,
-    ) -> Result<Option<Self>, RelayError> {
+        config: &SqlServerSettings,
+    ) -> Result<Option<Self>, Failure> {
         let log = ChangeLog::connect(&config.source).await?;
         let preflight = CdcPreflight::run(&log, config, "").await?;
         if preflight.tables.instances.is_empty() {
@@ -51,7 +51,7 @@ impl PositionSnapshot {
     pub(in crate::relay) async fn for_each_event(
         &self,
         mut visit: impl FnMut(&[u8], bool),
-    ) -> Result<SystemTime, RelayError> {
+    ) -> Result<SystemTime, Failure> {
         let Self { log, preflight, .. } = self;
         let Some(capture_progress) = log.capture_progress().await? else {
             return Ok(SystemTime::UNIX_EPOCH);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::config::SqlServerConfig;
+use crate::config::SqlServerSettings;
 use crate::model::{CaptureView, scale_interval};
 use crate::ops::{CaptureMetrics, ConnectorStatus};
 use crate::source::sqlserver::{ChangeLog, LogPosition, SqlServerError};
@@ -23,7 +23,7 @@ pub(super) struct CaptureMonitor {
 }
 
 impl CaptureMonitor {
-    pub(super) fn start(config: &SqlServerConfig, status: &ConnectorStatus) -> Self {
+    pub(super) fn start(config: &SqlServerSettings, status: &ConnectorStatus) -> Self {
         let watcher = CaptureMonitorer {
             config: config.clone(),
             metrics: status.capture_metrics(),
@@ -38,7 +38,7 @@ impl CaptureMonitor {
 }
 
 struct CaptureMonitorer {
-    config: SqlServerConfig,
+    config: SqlServerSettings,
     metrics: CaptureMetrics,
     session: Option<ChangeLog>,
     /// The newest commit at the previous poll.

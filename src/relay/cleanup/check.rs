@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, TypeOid, advice, sql};
 use crate::source::postgres::{Database, SourceError, StreamFacts, quoted};
 
@@ -10,9 +10,9 @@ use crate::source::postgres::{Database, SourceError, StreamFacts, quoted};
 ///
 /// # Errors
 /// Fails if the server cannot be queried.
-pub async fn check_cleanup(
+pub(crate) async fn check_cleanup(
     database: &Database,
-    config: &Config,
+    config: &PostgresSettings,
     stream: &StreamFacts,
 ) -> Result<Vec<Finding>, SourceError> {
     let mut findings = Vec::new();

@@ -9,9 +9,10 @@ use super::proof::{Fingerprint, is_proof, verify_rows};
 use super::survey::CleanupTable;
 use crate::model::{Lsn, RelationId};
 use crate::relay::audit::proof::{Digest, Evidence};
+use crate::relay::error::Failure;
 use crate::relay::event::{RecordDecoder, event_from_row, selected};
 use crate::sink::ConsumedRecord;
-use crate::source::postgres::{Database, RowVersion, SourceError, StoredRow};
+use crate::source::postgres::{Database, RowVersion, StoredRow};
 use crate::translate::avro::{Form, UnresolvedSchema};
 use crate::translate::{EventTranslator, Position, TranslationFailure};
 
@@ -123,7 +124,7 @@ impl<'a> Deleter<'a> {
     pub(super) async fn delete_verified_rows(
         &mut self,
         records: &RecordBatch,
-    ) -> Result<u64, SourceError> {
+    ) -> Result<u64, Failure> {
         let mut total = 0;
         let rows = self.find_candidates(records).await?;
         let fingerprints = rows.iter().map(|row| &row.fingerprint);
@@ -162,10 +163,7 @@ impl<'a> Deleter<'a> {
         }
     }
 
-    async fn find_candidates(
-        &mut self,
-        records: &RecordBatch,
-    ) -> Result<Vec<Candidate>, SourceError> {
+    async fn find_candidates(&mut self, records: &RecordBatch) -> Result<Vec<Candidate>, Failure> {
         for _ in 0..SCHEMA_ROUNDS {
             let mut unresolved = Vec::new();
             let candidates = self.read_candidates(records, &mut unresolved).await?;
@@ -184,7 +182,7 @@ impl<'a> Deleter<'a> {
         &mut self,
         records: &RecordBatch,
         unresolved: &mut Vec<UnresolvedSchema>,
-    ) -> Result<Vec<Candidate>, SourceError> {
+    ) -> Result<Vec<Candidate>, Failure> {
         let mut candidates = Vec::new();
         for table in self.tables.iter() {
             // Rows written after the survey can route to any topic.

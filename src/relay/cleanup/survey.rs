@@ -7,9 +7,9 @@ use super::{CleanupTask, unix_millis};
 use crate::model::Column;
 use crate::ops::TableMetrics;
 use crate::relay::audit::TIME_ZONE_MS;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::replay::sole_timestamp_column;
-use crate::source::postgres::{Database, OutboxFacts, SourceError};
+use crate::source::postgres::{Database, OutboxFacts};
 use crate::translate::EventTranslator;
 
 /// The interval between surveys while the delivered topics reveal every new topic.
@@ -74,7 +74,7 @@ impl<'a> Surveyor<'a> {
     pub(super) async fn load_tables(
         &self,
         translator: &mut EventTranslator,
-    ) -> Result<Vec<CleanupTable>, RelayError> {
+    ) -> Result<Vec<CleanupTable>, Failure> {
         let stream = self.database.stream_facts(&self.task.config.source).await?;
         let sizes = self.database.table_sizes(&stream.tables).await?;
         let due_before = unix_millis(SystemTime::now() - self.interval);
@@ -114,7 +114,7 @@ impl<'a> Surveyor<'a> {
         &self,
         translator: &mut EventTranslator,
         table: &mut CleanupTable,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), Failure> {
         if table.has_deletions && !table.survey.is_settled {
             self.survey(translator, table).await?;
         }
@@ -125,7 +125,7 @@ impl<'a> Surveyor<'a> {
         &self,
         translator: &mut EventTranslator,
         table: &mut CleanupTable,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), Failure> {
         let (outbox, id) = (&table.outbox, table.outbox.table.id);
         let event_time = self.task.config.router.timestamp_column.clone();
         let is_creation_time = event_time.is_none();

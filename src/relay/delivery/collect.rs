@@ -6,7 +6,7 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, sleep_until};
 
 use super::Delivery;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::SinkError;
 
@@ -82,7 +82,7 @@ impl Delivery {
     pub(crate) async fn commit_during<T>(
         &mut self,
         work: impl Future<Output = T>,
-    ) -> Result<T, RelayError> {
+    ) -> Result<T, Failure> {
         let mut work = std::pin::pin!(work);
         while self.exactly_once.is_some() && self.in_flight() > 0 || self.has_transaction() {
             tokio::select! {
@@ -102,7 +102,7 @@ impl Delivery {
     ///
     /// # Errors
     /// Fails if the sink is unusable: a record failed permanently, or the client had a fatal error.
-    pub(crate) fn collect(&mut self) -> Result<(), RelayError> {
+    pub(crate) fn collect(&mut self) -> Result<(), Failure> {
         self.last_polled = Instant::now();
         self.batches.set_time(self.last_polled);
         self.sink.poll();

@@ -27,7 +27,7 @@ pub(crate) use writer::{Writer, namesake_warning};
 
 use super::Delivery;
 use crate::model::{ErrorClass, OutgoingRecord, Sequence};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::sink::{
     DeliveryFailure, DeliveryReport, KafkaTransactions, Reports, Sink, SinkError, SinkOptions,
     StoredValue,
@@ -217,10 +217,7 @@ impl ExactlyOnce {
     ///
     /// # Errors
     /// Fails if it cannot start, or another instance has stored a position since the last commit.
-    pub(super) async fn replace(
-        &mut self,
-        options: &SinkOptions,
-    ) -> Result<FencedSink, RelayError> {
+    pub(super) async fn replace(&mut self, options: &SinkOptions) -> Result<FencedSink, Failure> {
         let fenced = self.guarantee.start(options).await?;
         let Some(mut fenced) = fenced.filter(|it| it.exactly_once.stored == self.stored) else {
             let reason = "the stored position has changed".to_owned();
@@ -277,7 +274,7 @@ fn restart(reason: String) -> DeliveryFailure {
 }
 
 /// Returns a failure that an operator must resolve.
-fn refusal(reason: String) -> RelayError {
+fn refusal(reason: String) -> Failure {
     let summary = "cannot deliver exactly once";
     let failure = DeliveryFailure::unrelated_to_events(summary, reason, ErrorClass::Fatal);
     SinkError::Refused(failure).into()
@@ -293,7 +290,7 @@ pub(crate) fn is_own_position(value: &[u8]) -> bool {
 ///
 /// # Errors
 /// Fails if this version does not know the format. Ignoring the position would cause duplicates.
-fn parse_own_position<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, RelayError> {
+fn parse_own_position<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, Failure> {
     let value = serde_json::from_slice::<serde_json::Value>(value).ok();
     let value = value.filter(|value| value.get(FORMAT_FIELD) == Some(&FORMAT.into()));
     let position = value.and_then(|value| serde_json::from_value(value).ok());

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::config::{self, Common};
+use crate::config::{self, Settings};
 use crate::model::{ErrorChain, Header, OutgoingRecord, RepeatLimiter, Sequence};
 use crate::relay::delivery;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::sink::{Reports, Sink, SinkError, SinkOptions};
 use crate::source::HeartbeatTarget;
 use record::HeartbeatRecord;
@@ -33,10 +33,10 @@ impl Heartbeats {
     /// Fails if a transform cannot process the heartbeat record.
     pub(crate) fn start(
         heartbeat: &config::Heartbeat,
-        config: &Common,
+        config: &Settings,
         sink: &SinkOptions,
         database: Box<dyn HeartbeatTarget>,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let record = HeartbeatRecord::new(heartbeat, config)?;
         let task = HeartbeatTask {
             record,
@@ -98,7 +98,7 @@ impl HeartbeatTask {
 
     /// Runs the statement first, like `DatabaseHeartbeatImpl`, then sends the record even if the
     /// statement failed.
-    async fn emit(&mut self) -> Result<(), RelayError> {
+    async fn emit(&mut self) -> Result<(), Failure> {
         let action_result = self.execute_action().await;
         let send_result = self.send().await;
         if send_result.is_err()
@@ -109,14 +109,14 @@ impl HeartbeatTask {
         action_result.and(send_result)
     }
 
-    async fn execute_action(&self) -> Result<(), RelayError> {
+    async fn execute_action(&self) -> Result<(), Failure> {
         let Some(action) = &self.action else {
             return Ok(());
         };
         Ok(self.database.execute(action).await?)
     }
 
-    async fn send(&mut self) -> Result<(), RelayError> {
+    async fn send(&mut self) -> Result<(), Failure> {
         let Some(heartbeat) = &mut self.record else {
             return Ok(());
         };

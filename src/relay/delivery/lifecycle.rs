@@ -16,7 +16,7 @@ use super::spans::Spans;
 use crate::config::DeliveryOptions;
 use crate::model::ConfirmedLsn;
 use crate::ops::ConnectorStatus;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::sink::{DeliveryFailure, Reports, Sink, SinkError, SinkOptions, SizeLimits};
 use crate::translate::avro::SchemaCache;
 
@@ -108,7 +108,7 @@ impl Delivery {
     pub(crate) async fn replace_producer(
         &mut self,
         failure: &DeliveryFailure,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         limit_batch_size(&mut self.options, failure).await;
         self.size_limits
             .learn(&self.sink, &self.options, failure)
@@ -116,7 +116,7 @@ impl Delivery {
         self.reopen(failure.to_string()).await
     }
 
-    pub(super) async fn reopen(&mut self, reason: String) -> Result<(), RelayError> {
+    pub(super) async fn reopen(&mut self, reason: String) -> Result<(), Failure> {
         let (status, reason) = (self.status.clone(), Some(reason));
         let (options, limits) = (&self.options, &self.limits);
         let replacement = match &mut self.exactly_once {

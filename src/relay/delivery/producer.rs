@@ -11,7 +11,7 @@ use super::{Delivery, ResumeHistory, StuckEvent, Suspects};
 use crate::config::DeliveryOptions;
 use crate::model::{ConfirmedLsn, quantity};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::sink::{SinkError, SinkOptions};
 use crate::translate::avro::SchemaCache;
 
@@ -108,7 +108,7 @@ impl Producer {
         &mut self,
         limits: &DeliveryOptions,
         status: &ConnectorStatus,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let Some(fenced) = self.start_guarantee(status).await? else {
             return Ok(());
         };
@@ -124,10 +124,7 @@ impl Producer {
     ///
     /// # Errors
     /// See [`Guarantee::start`].
-    pub(crate) async fn test_guarantee(
-        &mut self,
-        status: &ConnectorStatus,
-    ) -> Result<(), RelayError> {
+    pub(crate) async fn test_guarantee(&mut self, status: &ConnectorStatus) -> Result<(), Failure> {
         if let Some(fenced) = self.start_guarantee(status).await? {
             fenced.close().await;
         }
@@ -137,7 +134,7 @@ impl Producer {
     async fn start_guarantee(
         &mut self,
         status: &ConnectorStatus,
-    ) -> Result<Option<FencedSink>, RelayError> {
+    ) -> Result<Option<FencedSink>, Failure> {
         self.close().await;
         let Some(guarantee) = &mut self.guarantee else {
             return Ok(None);
@@ -206,7 +203,7 @@ impl Producer {
     }
 
     /// Closes the delivery because `error` leaves the outcome of its records unknown (rule R3).
-    pub(crate) async fn discard(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
+    pub(crate) async fn discard(&mut self, error: &Failure) -> Option<DeliveryOutcome> {
         let delivery = self.delivery.take()?;
         let mut outcome = DeliveryOutcome::new(&delivery);
         if outcome.in_flight > 0 {
@@ -228,7 +225,7 @@ impl Producer {
             );
         }
         self.retire(delivery).await;
-        if let RelayError::Sink(SinkError::Refused(failure)) = error {
+        if let Failure::Sink(SinkError::Refused(failure)) = error {
             limit_batch_size(&mut self.options, failure).await;
         }
         Some(outcome)
@@ -239,7 +236,7 @@ impl Producer {
     /// Another instance may now deliver them, and records from this instance must not arrive after
     /// later ones, so the delivery is kept only if it has nothing in flight. The WAL relay's
     /// producer, in contrast, survives a lost connection (rule R4).
-    pub(crate) async fn on_claim_lost(&mut self, error: &RelayError) -> Option<DeliveryOutcome> {
+    pub(crate) async fn on_claim_lost(&mut self, error: &Failure) -> Option<DeliveryOutcome> {
         let delivery = self.delivery.as_mut()?;
         delivery.on_disconnected();
         let collect_result = match timeout(Self::DRAIN_TIMEOUT, delivery.drain()).await {

@@ -4,14 +4,14 @@ use std::time::Instant;
 
 use super::{DeferredRecord, Delivery, RowPosition, Suspects};
 use crate::model::{ErrorClass, OutgoingRecord};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::SinkError;
 
 /// The work to perform while a record is waiting for the brokers.
 pub(crate) trait WaitStrategy {
     /// Waits until delivery reports have been collected or other work is due.
-    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError>;
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure>;
 }
 
 impl Delivery {
@@ -20,7 +20,7 @@ impl Delivery {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub(crate) fn try_send(&mut self, record: &OutgoingRecord<'_>) -> Result<bool, RelayError> {
+    pub(crate) fn try_send(&mut self, record: &OutgoingRecord<'_>) -> Result<bool, Failure> {
         let is_enqueued = !self.is_isolating() && self.try_enqueue(record.size(), record)?;
         if is_enqueued {
             self.on_sent();
@@ -31,13 +31,13 @@ impl Delivery {
     /// Passes a record to the sink, waiting for capacity as long as necessary.
     ///
     /// # Errors
-    /// Returns [`RelayError::Unsendable`] if this record is rejected. Earlier records are
+    /// Returns [`Failure::Unsendable`] if this record is rejected. Earlier records are
     /// unaffected, and another record can be sent in place of this one.
     pub(crate) async fn send(
         &mut self,
         record: &OutgoingRecord<'_>,
         waiter: &mut impl WaitStrategy,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let size = record.size();
         let is_isolated = self.is_isolating();
         while is_isolated && self.has_earlier_in_flight() || !self.try_enqueue(size, record)? {
@@ -46,11 +46,11 @@ impl Delivery {
         while is_isolated && self.in_flight() > 0 {
             match waiter.wait(self).await {
                 Ok(()) => {}
-                Err(RelayError::Sink(SinkError::Refused(failure)))
+                Err(Failure::Sink(SinkError::Refused(failure)))
                     if failure.class() == ErrorClass::Poison =>
                 {
                     self.replace_producer(&failure).await?;
-                    return Err(RelayError::Unsendable(failure));
+                    return Err(Failure::Unsendable(failure));
                 }
                 Err(error) => {
                     // The record is in flight, regardless of why the wait ended, and the caller
@@ -69,12 +69,12 @@ impl Delivery {
         &mut self,
         size: usize,
         record: &OutgoingRecord<'_>,
-    ) -> Result<bool, RelayError> {
+    ) -> Result<bool, Failure> {
         if self.pending.is_none()
             && let Some(failure) = self.size_limits.check(record)
         {
             self.spans.on_rejected();
-            return Err(RelayError::Unsendable(failure));
+            return Err(Failure::Unsendable(failure));
         }
         let pending = self.pending.take();
         let sequence = match &pending {
@@ -116,7 +116,7 @@ impl Delivery {
                 // The record never reached the client, so another may take its place.
                 self.window.withdraw_last();
                 self.spans.on_rejected();
-                Err(RelayError::Unsendable(failure))
+                Err(Failure::Unsendable(failure))
             }
             Err(error) => Err(error.into()),
         }

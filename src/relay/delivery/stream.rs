@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::Delivery;
 use super::resume::Continuity;
 use crate::model::{Begin, Lsn, Timestamp};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::postgres::SystemIdentity;
 
 impl Delivery {
@@ -45,13 +45,13 @@ impl Delivery {
     }
 
     /// Starts a transaction.
-    pub(crate) fn begin(&mut self, begin: Begin) -> Result<(), RelayError> {
+    pub(crate) fn begin(&mut self, begin: Begin) -> Result<(), Failure> {
         self.begin_with_identity(begin, begin.commit_time)
     }
 
     /// Starts a non-transactional message, which is treated as its own transaction. Its timestamp
     /// is not part of its identity, because it changes when the message is resent.
-    pub(crate) fn begin_message(&mut self, begin: Begin) -> Result<(), RelayError> {
+    pub(crate) fn begin_message(&mut self, begin: Begin) -> Result<(), Failure> {
         let identity = Begin {
             commit_time: Timestamp(0),
             ..begin
@@ -59,11 +59,7 @@ impl Delivery {
         self.begin_with_identity(identity, begin.commit_time)
     }
 
-    fn begin_with_identity(
-        &mut self,
-        begin: Begin,
-        commit_time: Timestamp,
-    ) -> Result<(), RelayError> {
+    fn begin_with_identity(&mut self, begin: Begin, commit_time: Timestamp) -> Result<(), Failure> {
         self.window.begin()?;
         self.batches.begin(commit_time);
         self.resume.begin(begin);
@@ -90,7 +86,7 @@ impl Delivery {
     }
 
     /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
-    pub(crate) fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
+    pub(crate) fn commit(&mut self, end: Lsn) -> Result<(), Failure> {
         let confirmable = if self.is_tentative() { Lsn::ZERO } else { end };
         self.window.commit(confirmable)?;
         if let Some(stuck) = &mut self.stuck {

@@ -110,7 +110,7 @@ fn send_transaction(delivery: &mut Delivery) -> Vec<u64> {
     sent
 }
 
-fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), RelayError> {
+fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), Failure> {
     let report = DeliveryReport::delivered(Sequence(sequence));
     delivery.reports.put(report);
     delivery.collect()

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::{Delivery, DeliveryHealth, WaitStrategy};
 use crate::ops;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 
 /// A wait strategy that collects delivery reports until a stop is requested.
@@ -15,10 +15,10 @@ pub(crate) struct BrokerWait<'w, 'c> {
 }
 
 impl WaitStrategy for BrokerWait<'_, '_> {
-    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         tokio::select! {
             biased;
-            () = self.stop.requested() => return Err(RelayError::Overdue),
+            () = self.stop.requested() => return Err(Failure::Overdue),
             () = delivery.wait_for_report_eagerly() => {}
         }
         self.status.record_alive();
@@ -41,9 +41,9 @@ pub(crate) struct CheckedWait<'w, 'c, F> {
 
 impl<F> WaitStrategy for CheckedWait<'_, '_, F>
 where
-    F: AsyncFn(Option<Instant>) -> Result<(), RelayError>,
+    F: AsyncFn(Option<Instant>) -> Result<(), Failure>,
 {
-    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         if Instant::now() >= *self.next_check {
             Box::pin((self.check)(delivery.oldest())).await?;
             *self.next_check = Instant::now() + self.interval;

@@ -1,51 +1,29 @@
 //! Maps errors to runbooks.
 
+use std::error::Error;
+
 use crate::model::ErrorChain;
 use crate::ops::Runbook;
-use crate::relay::error::{EventRejection, RelayError, RunError};
+use crate::relay::error::{EventError, EventRejection, Failure, RunFailure};
 use crate::sink::{DeliveryFailure, SinkError};
-use crate::source::cosmos::CosmosError;
+use crate::source::DatabaseErrorKind;
 use crate::source::postgres::SourceError;
-use crate::source::sqlserver::SqlServerError;
 
-/// PostgreSQL has no free connection, is shutting down, has crashed, or is starting.
-const UNAVAILABLE_SQLSTATES: [&str; 4] = ["53300", "57P01", "57P02", "57P03"];
-
-impl RelayError {
+impl Failure {
     fn runbook(&self) -> Option<&'static str> {
-        if self.is_auth_failure() {
-            return Some("credentials");
+        match self {
+            Self::Database(error) => database_runbook(error.kind(), error.specific()),
+            Self::Unfit(error) => error.runbook(),
+            Self::Snapshot { why, .. } => why.runbook(),
+            Self::Sink(error) => sink_runbook(error),
+            Self::Unsendable(failure) => Some(delivery_runbook(failure)),
+            Self::Event(error) => Some(event_runbook(error)),
+            Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
+                Some("poison-event")
+            }
+            Self::Silent { .. } | Self::ServerGoing => Some("database-unavailable"),
+            _ => None,
         }
-        Some(match self {
-            Self::Unfit(error) => return error.runbook(),
-            Self::Snapshot { why, .. } => return why.runbook(),
-            Self::Sink(SinkError::Refused(failure)) | Self::Unsendable(failure) => {
-                delivery_runbook(failure)
-            }
-            Self::Sink(SinkError::Token(_)) => "credentials",
-            Self::Source(
-                SourceError::PublicationIsYoung { .. } | SourceError::RowFilter { .. },
-            ) => "publish-again",
-            Self::Event(error) if matches!(error.why, EventRejection::Schema(_)) => {
-                Runbook::SCHEMA_REGISTRY
-            }
-            Self::Event(_) | Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
-                "poison-event"
-            }
-            Self::Source(SourceError::Io { .. } | SourceError::NoServer(_))
-            | Self::Silent { .. }
-            | Self::ServerGoing
-            | Self::SqlServer(SqlServerError::Io { .. })
-            | Self::Cosmos(CosmosError::Unreachable { .. } | CosmosError::Unavailable { .. }) => {
-                "database-unavailable"
-            }
-            Self::Source(SourceError::Server { code, .. })
-                if UNAVAILABLE_SQLSTATES.contains(&code.as_str()) =>
-            {
-                "database-unavailable"
-            }
-            _ => return None,
-        })
     }
 
     /// Formats the error with its causes and a reference to its runbook.
@@ -54,22 +32,51 @@ impl RelayError {
     }
 }
 
-impl RunError {
+impl RunFailure {
     /// Formats the error with its causes and a reference to its runbook.
-    pub fn with_runbook(&self) -> String {
+    pub(crate) fn with_runbook(&self) -> String {
         let (Self::Preflight(error) | Self::Stopped(error)) = self;
         append_runbook(ErrorChain(self).to_string(), error.runbook())
     }
 }
 
-fn delivery_runbook(failure: &DeliveryFailure) -> &'static str {
+pub(crate) fn database_runbook(
+    kind: DatabaseErrorKind,
+    error: &(dyn Error + 'static),
+) -> Option<&'static str> {
+    match (kind, error.downcast_ref()) {
+        (DatabaseErrorKind::Login, _) => Some("credentials"),
+        (DatabaseErrorKind::Unavailable, _) => Some("database-unavailable"),
+        (_, Some(SourceError::PublicationIsYoung { .. } | SourceError::RowFilter { .. })) => {
+            Some("publish-again")
+        }
+        _ => None,
+    }
+}
+
+pub(crate) fn sink_runbook(error: &SinkError) -> Option<&'static str> {
+    match error {
+        SinkError::Refused(failure) => Some(delivery_runbook(failure)),
+        SinkError::Token(_) => Some("credentials"),
+        _ => None,
+    }
+}
+
+pub(crate) fn event_runbook(error: &EventError) -> &'static str {
+    match error.why {
+        EventRejection::Schema(_) => Runbook::SCHEMA_REGISTRY,
+        _ => "poison-event",
+    }
+}
+
+pub(crate) fn delivery_runbook(failure: &DeliveryFailure) -> &'static str {
     match failure.is_event_specific() {
         true => "poison-event",
         false => Runbook::select_for_reason(&failure.to_string()),
     }
 }
 
-fn append_runbook(message: String, runbook: Option<&str>) -> String {
+pub(crate) fn append_runbook(message: String, runbook: Option<&str>) -> String {
     match runbook {
         Some(runbook) => Runbook::append_reference(&message, runbook),
         None => message,
@@ -81,30 +88,32 @@ mod tests {
     use std::io::ErrorKind::ConnectionRefused;
 
     use super::*;
+    use crate::source::cosmos::CosmosError;
+    use crate::source::sqlserver::SqlServerError;
 
     #[test]
     fn every_unreachable_database_has_the_same_runbook() {
         let (server, doing) = ("db:1".to_owned(), "connecting");
         for error in [
-            RelayError::Source(SourceError::Io {
+            Failure::from(SourceError::Io {
                 server: server.clone(),
                 doing,
                 source: ConnectionRefused.into(),
             }),
-            RelayError::Source(SourceError::Server {
+            Failure::from(SourceError::Server {
                 doing,
                 message: "the database system is starting up".to_owned(),
                 code: "57P03".to_owned(),
                 routine: String::new(),
                 hint: String::new(),
             }),
-            RelayError::Silent { seconds: 60 },
-            RelayError::SqlServer(SqlServerError::Io {
+            Failure::Silent { seconds: 60 },
+            Failure::from(SqlServerError::Io {
                 server: server.clone(),
                 doing,
                 source: ConnectionRefused.into(),
             }),
-            RelayError::Cosmos(CosmosError::Unreachable {
+            Failure::from(CosmosError::Unreachable {
                 endpoint: server,
                 why: "timed out".to_owned(),
             }),

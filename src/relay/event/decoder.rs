@@ -7,8 +7,7 @@ use std::sync::Arc;
 use crate::convert::avro::{Flavour, ParsedSchema};
 use crate::model::{AvroConverter, AvroConverters};
 use crate::registry::{RegistryClient, RegistryError};
-use crate::relay::error::RelayError;
-use crate::source::postgres::SourceError;
+use crate::relay::error::Failure;
 use crate::translate::avro::{split_frame, to_readable};
 
 /// The cache of a decoder is cleared when the texts of its schemas exceed this size.
@@ -102,12 +101,12 @@ impl RecordDecoder {
     ///
     /// # Errors
     /// Fails if the registry could not be used, so that records may have been left undecoded.
-    pub(in crate::relay) fn check(&self) -> Result<(), RelayError> {
+    pub(in crate::relay) fn check(&self) -> Result<(), Failure> {
         let mut parts = self.key.iter().chain(&self.value);
         match parts.find_map(|part| part.failure.as_ref()) {
             Some(error) => {
                 let message = format!("cannot compare the records with their rows: {error}");
-                Err(SourceError::NotYet(message).into())
+                Err(Failure::NotYet(message))
             }
             None => Ok(()),
         }

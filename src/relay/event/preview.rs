@@ -3,7 +3,7 @@
 use super::unsent;
 use crate::model::{OutgoingRecord, SchemaSelection};
 use crate::registry::{Access, RegistryClient};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 use crate::translate::avro::{AvroSerializers, UnresolvedSchema};
 use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
 
@@ -33,7 +33,7 @@ impl PeekedRecord {
         event: &Event<'_>,
         position: Position,
         location: EventLocation,
-    ) -> Result<Option<Result<Self, String>>, RelayError> {
+    ) -> Result<Option<Result<Self, String>>, Failure> {
         let cause = loop {
             let cause = match translator.translate(event, position) {
                 Ok(None) => return Ok(None),
@@ -48,7 +48,7 @@ impl PeekedRecord {
             look_up(translator.avro(), *schema);
         };
         match unsent::to_event_error(translator, event, location, cause) {
-            error @ RelayError::Event(_) => Ok(Some(Err(error.to_string()))),
+            error @ Failure::Event(_) => Ok(Some(Err(error.to_string()))),
             error => Err(error),
         }
     }

@@ -10,7 +10,7 @@ use crate::ops::{ConnectorStatus, Runbook};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::schemas::request_schema;
 use crate::relay::delivery::{Delivery, WaitStrategy};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::sink::RetryDelay;
 
 /// The longest pause between attempts. It is short because an attempt costs one small request.
@@ -26,7 +26,7 @@ pub(super) async fn wait_for_schema(
     delivery: &mut Delivery,
     waiter: &mut impl WaitStrategy,
     status: &ConnectorStatus,
-) -> Result<Result<RegisteredSchema, SchemaRejection>, RelayError> {
+) -> Result<Result<RegisteredSchema, SchemaRejection>, Failure> {
     delivery.begin_schema_wait();
     let result = retry(request, delivery, waiter, status).await;
     delivery.end_schema_wait();
@@ -38,7 +38,7 @@ async fn retry(
     delivery: &mut Delivery,
     waiter: &mut impl WaitStrategy,
     status: &ConnectorStatus,
-) -> Result<Result<RegisteredSchema, SchemaRejection>, RelayError> {
+) -> Result<Result<RegisteredSchema, SchemaRejection>, Failure> {
     let (mut backoff, mut last_reason) = (Backoff::new(), None);
     loop {
         status.metrics().schema_requests.increment(1);

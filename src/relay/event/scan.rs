@@ -9,7 +9,7 @@ pub(in crate::relay) use send::{ScanProgress, ScanSender};
 use super::event_from_row;
 use crate::config::DeliveryOptions;
 use crate::model::{RelationId, TableName};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::table::{FetchSize, RowSelection, StoredRow, Table, TableReader};
 use crate::translate::{Event, EventTranslator};
 
@@ -44,7 +44,7 @@ pub(crate) struct ScannedRow {
 
 impl ScannedRow {
     /// Converts the row to an event.
-    pub(crate) fn event(&self) -> Result<Event<'_>, RelayError> {
+    pub(crate) fn event(&self) -> Result<Event<'_>, Failure> {
         Ok(event_from_row(self.relation, &self.row)?)
     }
 }
@@ -90,7 +90,7 @@ impl<'r> RowScan<'r> {
     pub(crate) async fn next(
         &mut self,
         translator: &mut EventTranslator,
-    ) -> Result<Option<ScannedRow>, RelayError> {
+    ) -> Result<Option<ScannedRow>, Failure> {
         loop {
             if let Some((relation, table)) = self.table {
                 if let Some(row) = self.buffered_rows.next() {
@@ -109,7 +109,7 @@ impl<'r> RowScan<'r> {
                 }
                 let fetched = self.reader.fetch(&mut self.fetch_size).await;
                 let fetched = fetched.map_err(|error| {
-                    RelayError::from(error).with_table_context(table, self.last_event_id.take())
+                    Failure::from(error).with_table_context(table, self.last_event_id.take())
                 })?;
                 if let Some(row) = fetched.last() {
                     let event = translator.identify(&event_from_row(relation, row)?);

@@ -3,7 +3,7 @@
 use crate::model::RegisteredSchema;
 use crate::registry::{Access, RegistryClient, RegistryError};
 use crate::relay::delivery::schemas::request_schema;
-use crate::source::postgres::SourceError;
+use crate::relay::error::Failure;
 use crate::translate::EventTranslator;
 use crate::translate::avro::UnresolvedSchema;
 
@@ -14,7 +14,7 @@ use crate::translate::avro::UnresolvedSchema;
 pub(in crate::relay) async fn resolve(
     translator: &mut EventTranslator,
     schema: UnresolvedSchema,
-) -> Result<(), SourceError> {
+) -> Result<(), Failure> {
     let response = request_schema(&schema.request).await;
     store(translator, schema, response)
 }
@@ -26,7 +26,7 @@ pub(in crate::relay) async fn resolve(
 pub(in crate::relay) fn resolve_blocking(
     translator: &mut EventTranslator,
     schema: UnresolvedSchema,
-) -> Result<(), SourceError> {
+) -> Result<(), Failure> {
     let client = RegistryClient::new(&schema.request.converter);
     let response = client.resolve(&schema.request, Access::ReadOnly);
     store(translator, schema, response)
@@ -36,13 +36,13 @@ fn store(
     translator: &mut EventTranslator,
     schema: UnresolvedSchema,
     response: Result<RegisteredSchema, RegistryError>,
-) -> Result<(), SourceError> {
+) -> Result<(), Failure> {
     let definition = match response {
         Ok(registered) => registered.definition,
         Err(error) if error.to_rejection().is_some() => None,
         Err(error) => {
             let message = format!("cannot compare the records with their rows: {error}");
-            return Err(SourceError::NotYet(message));
+            return Err(Failure::NotYet(message));
         }
     };
     translator.avro().compare_with(schema, definition.as_ref());

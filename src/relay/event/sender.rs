@@ -4,7 +4,7 @@ use crate::config::PoisonPolicy;
 use crate::model::TopicName;
 use crate::ops;
 use crate::relay::delivery::{Delivery, WaitStrategy};
-use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
+use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::relay::event::registry::wait_for_schema;
 use crate::relay::event::trace::{report_invalid_context, start_span};
 use crate::relay::event::unsent::{self, SendFailure};
@@ -24,13 +24,13 @@ impl<M: WaitStrategy> EventSender<'_, M> {
     /// Sends an event, or a dead letter in its place.
     ///
     /// # Errors
-    /// Returns [`RelayError::Event`] if neither can be sent. All earlier events have been enqueued.
+    /// Returns [`Failure::Event`] if neither can be sent. All earlier events have been enqueued.
     pub(crate) async fn send(
         &mut self,
         event: &Event<'_>,
         position: Position,
         location: EventLocation,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         if failpoint::withholds_event() {
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         event: &Event<'_>,
         position: Position,
         location: EventLocation,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         loop {
             let mut traceparent = String::new();
             let result = match self.translator.translate(event, position) {
@@ -137,12 +137,12 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         location: EventLocation,
         failure: SendFailure,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         // No record refers to the span, so it is discarded.
         self.delivery.spans.next = None;
         let error = unsent::to_event_error(self.translator, event, location, failure);
         let result = match (error, self.poison) {
-            (RelayError::Event(error), PoisonPolicy::DeadLetter(topic))
+            (Failure::Event(error), PoisonPolicy::DeadLetter(topic))
                 if error.is_caused_by_event() =>
             {
                 self.send_dead_letter(event, position, error, topic).await
@@ -154,7 +154,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             location,
             EventLocation::Table | EventLocation::Snapshot | EventLocation::Replay
         );
-        if let Err(error @ RelayError::Event(_)) = &result
+        if let Err(error @ Failure::Event(_)) = &result
             && !is_from_table
         {
             self.delivery.on_rejected(error.to_string());
@@ -170,7 +170,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         mut error: Box<EventError>,
         topic: &TopicName,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let mut dead_letter = unsent::build_dead_letter(self.translator, event, position, &error)?;
         let outcome = loop {
             let headers = dead_letter.headers();
@@ -178,7 +178,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             let result = self.delivery.send(&record, &mut self.waiter).await;
             match result {
                 Ok(()) => break Ok(()),
-                Err(RelayError::Unsendable(failure)) => {
+                Err(Failure::Unsendable(failure)) => {
                     if !failure.is_too_large() || !dead_letter.drop_largest() {
                         error.why = EventRejection::with_dead_letter(error.why, failure);
                         return Err(error.into());

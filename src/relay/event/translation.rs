@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::config::{Common, Config, ContextHeaders};
-use crate::relay::error::RelayError;
+use crate::config::{ContextHeaders, PostgresSettings, Settings};
+use crate::relay::error::Failure;
 use crate::source::SourceOrigin;
 use crate::source::poll::PollSource;
 use crate::translate::{EventTranslator, TranslatorConfig};
@@ -13,7 +13,10 @@ use crate::translate::{EventTranslator, TranslatorConfig};
 ///
 /// # Errors
 /// Fails if the header converter cannot serialise the context headers.
-pub(crate) fn translator(config: &Config, run_id: &str) -> Result<EventTranslator, RelayError> {
+pub(crate) fn translator(
+    config: &PostgresSettings,
+    run_id: &str,
+) -> Result<EventTranslator, Failure> {
     build_translator(config, config.source.origin(), run_id)
 }
 
@@ -22,10 +25,10 @@ pub(crate) fn translator(config: &Config, run_id: &str) -> Result<EventTranslato
 /// # Errors
 /// See [`translator`].
 pub(crate) fn build_translator(
-    config: &Common,
+    config: &Settings,
     origin: SourceOrigin<'_>,
     run_id: &str,
-) -> Result<EventTranslator, RelayError> {
+) -> Result<EventTranslator, Failure> {
     let context = match &config.context_headers {
         None => Vec::new(),
         Some(context) => {
@@ -35,7 +38,7 @@ pub(crate) fn build_translator(
         }
     };
     let translator = EventTranslator::new(build_rules(config, origin, &context));
-    let mut translator = translator.map_err(RelayError::ContextHeaders)?;
+    let mut translator = translator.map_err(Failure::ContextHeaders)?;
     if origin.has_large_objects() {
         translator.expect_large_objects();
     }
@@ -44,14 +47,14 @@ pub(crate) fn build_translator(
 
 /// Returns the translation rules of a configuration.
 pub(crate) fn rules<'c>(
-    config: &Config,
+    config: &PostgresSettings,
     context_headers: &'c [(&'c str, String)],
 ) -> TranslatorConfig<'c> {
     build_rules(config, config.source.origin(), context_headers)
 }
 
 fn build_rules<'c>(
-    config: &Common,
+    config: &Settings,
     origin: SourceOrigin<'_>,
     context_headers: &'c [(&'c str, String)],
 ) -> TranslatorConfig<'c> {

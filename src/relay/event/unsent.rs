@@ -1,8 +1,7 @@
 //! Errors and dead letters for events that cannot be sent.
 
 use crate::relay::delivery::dead_letter::DeadLetter;
-use crate::relay::error::{EventError, EventLocation, EventRejection, RelayError};
-use crate::source::postgres::SourceError;
+use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::translate::avro::UnresolvedSchema;
 use crate::translate::{Event, EventTranslator, Position, RecordError, TranslationFailure};
 
@@ -13,7 +12,7 @@ pub(crate) enum SendFailure {
     /// The event can be sent once its schema's ID is known.
     Unresolved(Box<UnresolvedSchema>),
     /// The failure is unrelated to the event.
-    Other(RelayError),
+    Other(Failure),
 }
 
 impl From<TranslationFailure> for SendFailure {
@@ -31,10 +30,10 @@ impl From<TranslationFailure> for SendFailure {
     }
 }
 
-impl From<RelayError> for SendFailure {
-    fn from(error: RelayError) -> Self {
+impl From<Failure> for SendFailure {
+    fn from(error: Failure) -> Self {
         match error {
-            RelayError::Unsendable(failure) => Self::Event(EventRejection::Record(failure)),
+            Failure::Unsendable(failure) => Self::Event(EventRejection::Record(failure)),
             error => Self::Other(error),
         }
     }
@@ -46,12 +45,12 @@ pub(crate) fn to_event_error(
     event: &Event<'_>,
     location: EventLocation,
     failure: SendFailure,
-) -> RelayError {
+) -> Failure {
     let cause = match failure {
         SendFailure::Event(cause) => cause,
         SendFailure::Unresolved(schema) => {
             let message = format!("the schema ID for {} is not known", schema.request.subject);
-            return SourceError::NotYet(message).into();
+            return Failure::NotYet(message);
         }
         SendFailure::Other(error) => return error,
     };
@@ -77,7 +76,7 @@ pub(crate) fn build_dead_letter(
     event: &Event<'_>,
     position: Position,
     error: &EventError,
-) -> Result<DeadLetter, RelayError> {
+) -> Result<DeadLetter, Failure> {
     let (key, value) = translator.raw_key_and_payload(event);
     let from_record = match translator.translate(event, position) {
         Ok(Some(translated)) => Some(DeadLetter::from_record(&translated.record())),

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::check_namesakes;
-use crate::config::{Config, RelayMode};
+use crate::config::{PostgresSettings, RelayMode};
 use crate::model::{Finding, Fix, Severity, advice};
 use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
 use crate::relay::log::gaps::Stored;
@@ -88,7 +88,7 @@ pub(crate) async fn check_exactly_once(mode: RelayMode<'_>) -> GuaranteeReport {
 }
 
 /// Returns whether the database remembers exactly-once delivery. Other findings report its errors.
-async fn was_provided(config: &Config) -> Result<bool, SourceError> {
+async fn was_provided(config: &PostgresSettings) -> Result<bool, SourceError> {
     let database = Database::connect(&config.source).await?;
     let publication = database.stream_facts(&config.source).await?.publication;
     let comment = publication.and_then(|publication| publication.comment);

@@ -2,20 +2,20 @@
 
 use std::fmt::Display;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, advice};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::translation::translator;
 use crate::source::postgres::{Backend, Database};
 
 /// Returns a warning for each outbox with such rows. A column of type `oid` needs no search, and is
 /// reported with the table's other columns.
-pub(crate) async fn check_large_objects(config: &Config) -> Vec<Finding> {
+pub(crate) async fn check_large_objects(config: &PostgresSettings) -> Vec<Finding> {
     let result = search_outboxes(config).await;
     result.unwrap_or_else(|error| vec![unknown("the outbox tables", &error)])
 }
 
-async fn search_outboxes(config: &Config) -> Result<Vec<Finding>, RelayError> {
+async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Failure> {
     let database = Database::connect_with(&config.source, Backend::Any).await?;
     let mut findings = Vec::new();
     if !database.has_large_objects().await? {

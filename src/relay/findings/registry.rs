@@ -4,7 +4,7 @@ mod fitness;
 
 use std::sync::Arc;
 
-use crate::config::Common;
+use crate::config::Settings;
 use crate::model::{AvroConverter, Finding, SchemaSelection, Severity, TopicName, advice};
 use crate::ops::Runbook;
 use crate::registry::{RegistryClient, RegistryError};
@@ -15,7 +15,10 @@ use fitness::EventForm;
 const MAX_TOPICS: usize = 20;
 
 /// Checks that each converter's registry can be used, and has the schemas that it must have.
-pub(crate) async fn check_registries(config: &Common, routed_topics: &[TopicName]) -> Vec<Finding> {
+pub(crate) async fn check_registries(
+    config: &Settings,
+    routed_topics: &[TopicName],
+) -> Vec<Finding> {
     let chain = &config.transforms;
     let destination = |topic: &TopicName| {
         let mut record = TransformRecord {

@@ -7,11 +7,11 @@ use tokio::time::sleep;
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
-use crate::config::{AnyConfig, Config};
+use crate::config::{Connector, PostgresSettings};
 use crate::model::{Lsn, RelationId, Xid, quantity, scale_interval};
 use crate::relay::audit::{Assumptions, Audit, Limits, MissingEvent, Omission, id_column};
 use crate::relay::delivery::exactly_once::is_own_position;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
@@ -45,10 +45,10 @@ pub(crate) struct GapAudit {
 impl GapAudit {
     /// Audits a gap without changing anything. `on_missing` receives each missing event, in order.
     pub(crate) async fn run(
-        config: &Config,
+        config: &PostgresSettings,
         gap: &Gap,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Progress, RelayError> {
+    ) -> Result<Progress, Failure> {
         if let Some(reason) = wait_until_auditable(config, gap, false).await? {
             return Ok(Progress::Waiting(reason));
         }
@@ -59,11 +59,11 @@ impl GapAudit {
     /// Audits a gap after [`wait_until_auditable`]. `stream` is given if this process reads the
     /// slot, and the audit then stays within its [`Limits`].
     pub(super) async fn run_with(
-        config: &Config,
+        config: &PostgresSettings,
         gap: &Gap,
         stream: Option<&Gaps>,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let limits = stream.map(|_| Limits::new(config));
         let source = &config.source;
         let database = Database::connect(source).await?;
@@ -77,7 +77,7 @@ impl GapAudit {
         if gap.system != now.reads.system {
             (gap.since.xid, gap.scope) = (None, None);
         }
-        let any_config = AnyConfig::Postgres(config.clone());
+        let any_config = Connector::Postgres(config.clone());
         let mut rows = open_rows(config, &gap, stream.is_none()).await?;
         let (may_be_older, doubt, range) = match &gap.scope {
             Some(scope) => {
@@ -120,7 +120,8 @@ impl GapAudit {
             *missing.entry(event.table.to_string()).or_default() += 1;
             on_missing(event);
         };
-        let audit = Audit::run_with(&any_config, rows, &assumptions, &mut count_missing).await?;
+        let audit =
+            Audit::perform_with(&any_config, rows, &assumptions, &mut count_missing).await?;
         let mut result = Self {
             audit,
             doubt,
@@ -154,11 +155,11 @@ impl GapAudit {
     /// Returns the smallest range of transactions that contains the unresolved rows.
     async fn narrow(
         &self,
-        config: &Config,
+        config: &PostgresSettings,
         gap: &Gap,
         range: (u32, Option<u32>),
         may_be_older: bool,
-    ) -> Result<Option<Scope>, RelayError> {
+    ) -> Result<Option<Scope>, Failure> {
         let mut rows = open_rows(config, gap, false).await?;
         restrict(&mut rows, Some(range), gap);
         let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
@@ -257,10 +258,10 @@ fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationI
 
 /// Waits until a gap can be audited, or returns the reason that this may take long.
 pub(super) async fn wait_until_auditable(
-    config: &Config,
+    config: &PostgresSettings,
     gap: &Gap,
     needs_stream: bool,
-) -> Result<Option<String>, RelayError> {
+) -> Result<Option<String>, Failure> {
     if let Some(problem) = &gap.ongoing {
         return Ok(Some(format!("it has not ended. {problem}")));
     }
@@ -276,10 +277,10 @@ pub(super) async fn wait_until_auditable(
 /// Waits until the statistics include every transaction that wrote in the gap. With `needs_stream`,
 /// also waits until the slot has passed them. Returns a reason at once if one is still open.
 async fn wait_for_writers(
-    config: &Config,
+    config: &PostgresSettings,
     gap: &Gap,
     needs_stream: bool,
-) -> Result<Option<String>, RelayError> {
+) -> Result<Option<String>, Failure> {
     let source = &config.source;
     let database = Database::connect(source).await?;
     let outboxes = database.stream_facts(source).await?.tables;
@@ -299,13 +300,20 @@ async fn wait_for_writers(
     Ok(None)
 }
 
-async fn has_slot_passed(config: &Config, position: Option<Lsn>) -> Result<bool, RelayError> {
+async fn has_slot_passed(
+    config: &PostgresSettings,
+    position: Option<Lsn>,
+) -> Result<bool, Failure> {
     let database = Database::connect(&config.source).await?;
     let slot = database.slot_facts(&config.source.slot).await?;
     Ok(slot.is_some_and(|slot| slot.confirmed_flush_lsn >= position))
 }
 
-async fn open_rows(config: &Config, gap: &Gap, is_ordered: bool) -> Result<Replay, RelayError> {
+async fn open_rows(
+    config: &PostgresSettings,
+    gap: &Gap,
+    is_ordered: bool,
+) -> Result<Replay, Failure> {
     let selection = Selection {
         except: Vec::from_iter(gap.skipped.clone()),
         ..Selection::default()
@@ -336,7 +344,12 @@ fn restrict(rows: &mut Replay, range: Option<(u32, Option<u32>)>, gap: &Gap) {
 }
 
 /// Returns what the gap and the stream imply about the gap's rows.
-fn assume(config: &Config, gap: &Gap, may_be_older: bool, stream: Option<&Gaps>) -> Assumptions {
+fn assume(
+    config: &PostgresSettings,
+    gap: &Gap,
+    may_be_older: bool,
+    stream: Option<&Gaps>,
+) -> Assumptions {
     let (streamed, is_complete) = stream.map(|gaps| gaps.streamed_during(gap)).unzip();
     let has_delivery_timestamps = config.router.timestamp_column.is_none();
     Assumptions {
@@ -353,7 +366,11 @@ fn assume(config: &Config, gap: &Gap, may_be_older: bool, stream: Option<&Gaps>)
 }
 
 /// Returns whether Debezium's stored offset accounts for the slot's move.
-async fn was_read_by_debezium(config: &Config, gap: &Gap, limits: Option<Limits>) -> bool {
+async fn was_read_by_debezium(
+    config: &PostgresSettings,
+    gap: &Gap,
+    limits: Option<Limits>,
+) -> bool {
     let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;
     };

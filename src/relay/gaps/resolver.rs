@@ -10,11 +10,11 @@ use tracing::Instrument;
 use super::audit::{GapAudit, wait_until_auditable};
 use super::outcome::Outcome;
 use super::schedule::{MAX_ATTEMPTS, Schedule};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::convert::STACK_BYTES;
 use crate::model::{ErrorChain, ErrorClass, GapAuditOptions};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::relay::log::gaps::{BackfillState, Gap, Gaps};
 
@@ -23,14 +23,14 @@ static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
 
 #[derive(Clone)]
 struct Resolver {
-    config: Config,
+    config: PostgresSettings,
     status: ConnectorStatus,
     gaps: Gaps,
 }
 
 /// Starts the task. Dropping the returned set stops it.
 pub(in crate::relay) fn start(
-    config: &Config,
+    config: &PostgresSettings,
     status: &ConnectorStatus,
     gaps: &Gaps,
 ) -> JoinSet<()> {
@@ -70,22 +70,18 @@ impl Resolver {
 
     /// Audits a gap on a thread of its own, so that reading its rows does not delay the stream.
     /// Dropping the future stops the thread.
-    async fn resolve_on_thread(
-        &self,
-        gap: &Gap,
-        schedule: &Schedule,
-    ) -> Result<Schedule, RelayError> {
+    async fn resolve_on_thread(&self, gap: &Gap, schedule: &Schedule) -> Result<Schedule, Failure> {
         let (resolver, gap, mut schedule) = (self.clone(), gap.clone(), schedule.clone());
         let (mut sender, receiver) = oneshot::channel();
         let span = tracing::Span::current();
         let audit = move || {
             let mut builder = tokio::runtime::Builder::new_current_thread();
-            let runtime = builder.enable_all().build().map_err(RelayError::Runtime);
+            let runtime = builder.enable_all().build().map_err(Failure::Runtime);
             let result = runtime.and_then(|runtime| {
                 runtime.block_on(async {
                     tokio::select! {
                         result = Box::pin(resolver.resolve(gap, &mut schedule)).instrument(span) => result,
-                        () = sender.closed() => Err(RelayError::Overdue),
+                        () = sender.closed() => Err(Failure::Overdue),
                     }
                 })
             });
@@ -93,11 +89,11 @@ impl Resolver {
             let _ = sender.send(result.map(|()| schedule));
         };
         let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-        thread.spawn(audit).map_err(RelayError::Runtime)?;
-        receiver.await.unwrap_or(Err(RelayError::Overdue))
+        thread.spawn(audit).map_err(Failure::Runtime)?;
+        receiver.await.unwrap_or(Err(Failure::Overdue))
     }
 
-    async fn resolve(&self, mut gap: Gap, schedule: &mut Schedule) -> Result<(), RelayError> {
+    async fn resolve(&self, mut gap: Gap, schedule: &mut Schedule) -> Result<(), Failure> {
         let original = gap.clone();
         let outcome = tokio::select! {
             biased;
@@ -121,7 +117,7 @@ impl Resolver {
         &self,
         gap: &mut Gap,
         schedule: &mut Schedule,
-    ) -> Result<Option<Outcome>, RelayError> {
+    ) -> Result<Option<Outcome>, Failure> {
         match wait_until_auditable(&self.config, gap, true).await {
             Ok(None) => {}
             Ok(Some(reason)) => {
@@ -189,7 +185,7 @@ impl Resolver {
         gap: &Gap,
         outcome: Outcome,
         schedule: &mut Schedule,
-    ) -> Result<bool, RelayError> {
+    ) -> Result<bool, Failure> {
         let describe = |gap: &Gap| gap.view(&self.config, self.gaps.can_store()).description;
         let audited = match &outcome {
             Outcome::Open(audited) => Some(&**audited),

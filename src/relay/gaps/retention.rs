@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 
 use super::sample::find_tails;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::Xid;
 use crate::relay::audit::Limits;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::log::gaps::{BackfillState, Gap};
 use crate::relay::replay::Replay;
 use crate::source::postgres::{
@@ -66,13 +66,13 @@ impl Changes {
 /// Returns a reason if the gap may contain events that have no row. `rows` reads all outbox tables,
 /// and `changes` covers the transactions before `next_xid`.
 pub(super) async fn find_doubt(
-    config: &Config,
+    config: &PostgresSettings,
     gap: &Gap,
     (database, outboxes, rows): (&Database, &[OutboxFacts], &Replay),
     changes: &Changes,
     next_xid: Xid,
     limits: Option<Limits>,
-) -> Result<Option<String>, RelayError> {
+) -> Result<Option<String>, Failure> {
     let source = &config.source;
     let tables: Vec<_> = outboxes
         .iter()
@@ -105,7 +105,7 @@ pub(super) async fn find_doubt(
 async fn find_empty_table(
     database: &Database,
     tables: &[&OutboxFacts],
-) -> Result<Option<String>, RelayError> {
+) -> Result<Option<String>, Failure> {
     let ids: Vec<_> = tables.iter().map(|outbox| outbox.table.id).collect();
     let unused = database.unused_tables(&ids).await?;
     for OutboxFacts { table, .. } in tables {
@@ -124,7 +124,7 @@ async fn find_deletions(
     changes: &Changes,
     next_xid: Xid,
     limits: Option<Limits>,
-) -> Result<Option<String>, RelayError> {
+) -> Result<Option<String>, Failure> {
     if !changes.may_have_deleted {
         return Ok(None);
     }

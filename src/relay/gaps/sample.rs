@@ -8,7 +8,7 @@ use std::collections::{BinaryHeap, HashMap};
 
 use crate::model::{RelationId, TypeOid, Xid};
 use crate::relay::audit::{CLOCK_SKEW_MS, Limits, Omission, TIME_ZONE_MS};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::log::gaps::Gap;
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::source::postgres::{
@@ -21,7 +21,7 @@ pub(super) async fn find_tails(
     tables: &[&SelectedRows],
     gap: &Gap,
     limits: Limits,
-) -> Result<HashMap<RelationId, RowCondition>, RelayError> {
+) -> Result<HashMap<RelationId, RowCondition>, Failure> {
     let ids: Vec<_> = tables.iter().map(|it| it.table.relation.id).collect();
     let sizes = database.count_pages(&ids).await?;
     let first_pages = divide_scan(&sizes, limits.table_bytes);
@@ -83,7 +83,7 @@ pub(super) async fn restrict_to_limits(
     end: Xid,
     may_be_older: bool,
     limits: Limits,
-) -> Result<Option<Omission>, RelayError> {
+) -> Result<Option<Omission>, Failure> {
     // The second session must not queue behind DDL that waits for the first.
     rows.reader.release_locks().await?;
     let mut tails = find_tails(&database, &Vec::from_iter(&rows.tables), gap, limits).await?;

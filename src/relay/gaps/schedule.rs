@@ -7,8 +7,9 @@ use tokio::time::timeout;
 use super::audit::GapAudit;
 use super::outcome::Outcome;
 use crate::model::{ErrorChain, scale_interval};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::log::gaps::Gap;
+use crate::source::postgres::SourceError;
 
 /// The bounds of the delay between audits of a gap. It doubles, because each audit scans a table.
 const MIN_DELAY: Duration = Duration::from_secs(10);
@@ -48,7 +49,7 @@ impl Schedule {
         &mut self,
         gap: &Gap,
         is_rerouted: bool,
-        audit: impl Future<Output = Result<GapAudit, RelayError>>,
+        audit: impl Future<Output = Result<GapAudit, Failure>>,
     ) -> Option<Outcome> {
         let mut outcome = match timeout(AUDIT_TIMEOUT, audit).await {
             Ok(Ok(result)) => {
@@ -76,9 +77,10 @@ impl Schedule {
     }
 
     /// Returns the outcome of a failed audit, unless it must be repeated.
-    pub(super) fn on_error(&mut self, gap: &Gap, error: &RelayError) -> Option<Outcome> {
+    pub(super) fn on_error(&mut self, gap: &Gap, error: &Failure) -> Option<Outcome> {
         let reason = ErrorChain(error).to_string();
-        let is_migration = matches!(error, RelayError::Source(error) if error.is_undefined_name());
+        let postgres = error.database_error().and_then(|it| it.downcast_ref());
+        let is_migration = postgres.is_some_and(SourceError::is_undefined_name);
         // The stream has logged in, so the credentials may be in the middle of a rotation.
         if error.class().is_transient() || error.is_auth_failure() {
             self.back_off();
@@ -116,7 +118,6 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::postgres::SourceError;
 
     fn gap_after_kill(attempts: u32) -> Gap {
         Gap {

@@ -8,9 +8,9 @@ use super::findings;
 use super::findings::SlotUse;
 use super::peek::peek;
 use super::slot_guard::check_slot_owner;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, Lsn, Severity};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::postgres::{Database, SlotFacts};
 use overlap::{Overlap, StoredOffset};
@@ -58,7 +58,7 @@ impl Adoption {
     ///
     /// # Errors
     /// Fails if the database cannot be queried.
-    pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
+    pub(crate) async fn assess(config: &PostgresSettings) -> Result<Self, Failure> {
         Ok(Box::pin(Handover::inspect(config)).await?.adoption)
     }
 
@@ -78,7 +78,7 @@ impl Handover {
     ///
     /// # Errors
     /// Fails if the database cannot be queried.
-    pub(crate) async fn inspect(config: &Config) -> Result<Self, RelayError> {
+    pub(crate) async fn inspect(config: &PostgresSettings) -> Result<Self, Failure> {
         let database = Database::connect(&config.source).await?;
         let facts = database.facts(&config.source).await?;
         let mut obstacles = findings::check_database(&facts, config, SlotUse::Unknown);
@@ -114,7 +114,11 @@ impl Handover {
     }
 
     /// Compares the offset with the slot and the events that it retains.
-    async fn compare(&mut self, config: &Config, stored: &StoredOffset) -> Result<(), RelayError> {
+    async fn compare(
+        &mut self,
+        config: &PostgresSettings,
+        stored: &StoredOffset,
+    ) -> Result<(), Failure> {
         self.is_own_position = stored.last_row.is_some();
         let Some(confirmed) = self.adoption.confirmed() else {
             return Ok(());

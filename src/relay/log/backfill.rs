@@ -10,11 +10,11 @@ use std::collections::HashSet;
 
 use super::findings::NewOutboxes;
 use super::gaps::{Backfill, BackfillState, Gap, Gaps, Stored};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::DeliveryHealth;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::source::postgres::{Database, OutboxFacts, RowReader, Server, SourceError, StreamFacts};
 
@@ -23,7 +23,7 @@ const MAX_BATCH: usize = 200;
 
 /// The backfill of one connector, which runs while this process holds the slot.
 pub(crate) struct Backfiller<'c> {
-    pub(super) config: &'c Config,
+    pub(super) config: &'c PostgresSettings,
     pub(super) server: &'c Server,
     pub(super) gaps: &'c Gaps,
     pub(super) run_id: &'c str,
@@ -45,7 +45,7 @@ impl Backfiller<'_> {
     ///
     /// # Errors
     /// Fails only if a published table may have unsent rows, so that the stream must not continue.
-    pub(super) async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), RelayError> {
+    pub(super) async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), Failure> {
         let stream = match self.inspect().await {
             Ok(stream) => stream,
             Err(error) if self.gaps.has_pending_backfill() => return Err(error.into()),
@@ -90,7 +90,7 @@ impl Backfiller<'_> {
         gap: Gap,
         stream: &StreamFacts,
         health: &mut DeliveryHealth<'_>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let (uncommitted, reason) = match self.begin(batch, gap).await {
             Ok(uncommitted) => (uncommitted, "it is locked by a long transaction".to_owned()),
             Err(error) => (None, ErrorChain(&error).to_string()),
@@ -183,7 +183,7 @@ impl Backfiller<'_> {
         stream: &StreamFacts,
         reader: RowReader,
         health: &mut DeliveryHealth<'_>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let (source, names) = (&self.config.source, list_names(&gap.tables));
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
@@ -197,7 +197,7 @@ impl Backfiller<'_> {
                     false => BackfillState::Failed,
                 }
             }
-            Err(error) if error.class().is_transient() || matches!(error, RelayError::Sink(_)) => {
+            Err(error) if error.class().is_transient() || matches!(error, Failure::Sink(_)) => {
                 return Err(error);
             }
             Err(error) => {

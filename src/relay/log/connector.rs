@@ -16,20 +16,20 @@ use super::publication_start::PublicationStartCache;
 use super::resumption::Resumption;
 use super::skip_state::SkipState;
 use super::slot_guard::SlotGuard;
-use crate::config::{Config, RelayMode};
+use crate::config::{PostgresSettings, RelayMode};
 use crate::model::{ErrorChain, ErrorClass, Lsn, quantity};
 use crate::ops;
 use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::Producer;
 use crate::relay::delivery::exactly_once::Guarantee;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::postgres::KnownOutboxes;
 
 /// A WAL-streaming connector, with the state that persists across attempts.
 pub(in crate::relay) struct WalConnector<'c> {
-    config: &'c Config,
+    config: &'c PostgresSettings,
     stop: &'c Stop,
     status: &'c ops::ConnectorStatus,
     /// The server monitor, which runs regardless of the relay's state.
@@ -72,7 +72,7 @@ pub(in crate::relay) struct WalConnector<'c> {
 
 impl<'c> WalConnector<'c> {
     pub(in crate::relay) fn new(
-        config: &'c Config,
+        config: &'c PostgresSettings,
         context: RunContext<'c>,
         gaps: Gaps,
         start_tasks: &'c (dyn Fn() -> JoinSet<()> + Sync),
@@ -133,7 +133,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         }
     }
 
-    async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
+    async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
         let outcome = Box::pin(self.stream(stop)).await;
         self.gaps.on_disconnected(self.producer.confirmed().lsn());
         outcome
@@ -158,7 +158,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         skip_state.is_some_and(SkipState::is_done)
     }
 
-    async fn on_error(&mut self, error: &RelayError) {
+    async fn on_error(&mut self, error: &Failure) {
         if error.class() == ErrorClass::Poison {
             self.record_stop_cause(error);
         }
@@ -166,7 +166,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
             self.producer
                 .set_rewind_reason(ErrorChain(error).to_string());
         }
-        if matches!(error, RelayError::Silent { .. }) {
+        if matches!(error, Failure::Silent { .. }) {
             self.consecutive_timeouts += 1;
         }
         let Some(delivery) = self.producer.current() else {

@@ -1,7 +1,7 @@
 //! Finds the tables whose rows a slot's reader is shown to deliver (rule R16).
 
 use super::gaps::Stored;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::source::postgres::{Database, OutboxFacts, SourceError};
 
@@ -11,7 +11,7 @@ use crate::source::postgres::{Database, OutboxFacts, SourceError};
 /// tables. If the reader is outboxd, it must not discard the table's inserts, or have a gap in them.
 pub(crate) async fn streamed_tables(
     database: &Database,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Result<Vec<TableName>, SourceError> {
     if !config.is_set("slot.name") {
         return Ok(Vec::new());

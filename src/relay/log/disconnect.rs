@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::error::{Failure, PreflightError};
 
 /// The reason a healthy stream must be closed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl DisconnectSignal {
 
     /// Waits until the stream must be closed, and returns the reason. `oldest` is the time at which
     /// the oldest in-flight event became pending. Cancel-safe.
-    pub(crate) async fn wait(&self, oldest: Option<Instant>) -> RelayError {
+    pub(crate) async fn wait(&self, oldest: Option<Instant>) -> Failure {
         let mut observations = self.observations.clone();
         loop {
             let deadline = match observations.borrow_and_update().as_ref() {
@@ -75,7 +75,7 @@ impl DisconnectSignal {
                 }
             };
             tokio::select! {
-                () = expiry => return RelayError::ServerGoing,
+                () = expiry => return Failure::ServerGoing,
                 Ok(()) = observations.changed() => {}
             }
         }
@@ -99,7 +99,7 @@ mod tests {
         value: Option<DisconnectReason>,
         oldest: Option<Instant>,
         grace_period: Duration,
-    ) -> Poll<RelayError> {
+    ) -> Poll<Failure> {
         let (_sender, observations) =
             watch::channel(value.map(|value| StreamObservation { stream: 2, value }));
         let disconnect = DisconnectSignal::new(observations, 2, grace_period);

@@ -1,6 +1,6 @@
 //! Extracts events from pgoutput messages.
 
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::postgres::pgoutput::{Message, OldRow};
 use crate::translate::{Event, EventMessage, EventRow, EventTranslator};
 
@@ -38,7 +38,7 @@ pub(crate) fn event_from_message(message: Message<'_>) -> Option<Event<'_>> {
 pub(crate) fn is_counted(
     translator: &EventTranslator,
     message: &Message<'_>,
-) -> Result<bool, RelayError> {
+) -> Result<bool, Failure> {
     Ok(match message {
         Message::Logical(message) => translator.accepts_prefix(message.prefix)?,
         Message::Insert { relation, .. } => translator.should_count_rows(*relation),

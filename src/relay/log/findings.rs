@@ -25,11 +25,11 @@ pub(super) use other_tables::describe_ignored_tables;
 pub(super) use schema_guard::SchemaGuard;
 pub use server::{check_standbys, check_synchronous_standby_names};
 pub use slot::existing_rows_warning;
-pub use slot_history::check_slot_history;
+pub(crate) use slot_history::check_slot_history;
 pub use slot_use::SlotUse;
 pub(super) use warning_log::WarningLog;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::Finding;
 use crate::source::postgres::{Facts, ServerFacts, StreamFacts};
 
@@ -39,7 +39,11 @@ pub fn check_server(server: &ServerFacts) -> Vec<Finding> {
 }
 
 /// Runs all database checks.
-pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+pub(crate) fn check_database(
+    facts: &Facts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
     let mut findings = server::findings(&facts.server, facts.stream.slot.as_ref());
     findings.extend(first_start::findings(facts, &config.source));
     findings.extend(role::findings(facts, &config.source));
@@ -48,7 +52,11 @@ pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<
 }
 
 /// Checks the slot, publication and tables, which can change while the relay runs (rule R8).
-pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+pub(crate) fn check_stream(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
     let mut findings = check_slot(stream, config, slot_use);
     // Listed in the order in which they should be fixed.
     findings.extend(table::findings(stream, config));
@@ -59,7 +67,11 @@ pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) ->
 }
 
 /// Checks only the slot.
-pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+pub(crate) fn check_slot(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
     slot::findings(stream, config, slot_use)
 }
 

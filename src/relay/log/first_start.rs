@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Lsn, MAX_LISTED_NAMES, UnsentReason, quantity};
 use crate::ops;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::source::postgres::lock_wait::with_blocker_reports;
 use crate::source::postgres::{
@@ -38,11 +38,11 @@ pub(crate) struct PendingSnapshot {
 /// # Errors
 /// Fails if the server rejects a statement.
 pub(crate) async fn run_first_start(
-    config: &Config,
+    config: &PostgresSettings,
     session: Database,
     stream: &StreamFacts,
     status: &ops::ConnectorStatus,
-) -> Result<Option<PendingSnapshot>, RelayError> {
+) -> Result<Option<PendingSnapshot>, Failure> {
     let (source, identity) = (&config.source, config.identity());
     let backend = session.backend().await?;
     let setup = async {
@@ -61,7 +61,7 @@ pub(crate) async fn run_first_start(
         remember_slot(&session, source).await?;
         status.record_unsent(UnsentReason::NotInSnapshot, total);
         log_slot_created(source, lsn, existing_rows.as_deref());
-        Ok::<_, RelayError>(None)
+        Ok::<_, Failure>(None)
     };
     let count = await_reporting_blockers(source, session.server(), backend, status, setup).await?;
     Ok(count.map(|(count, total)| PendingSnapshot {
@@ -80,7 +80,7 @@ impl PendingSnapshot {
         self,
         source: &SourceOptions,
         status: &ops::ConnectorStatus,
-    ) -> Result<Snapshot, RelayError> {
+    ) -> Result<Snapshot, Failure> {
         let server = self.session.server().clone();
         let snapshot_session = SnapshotSession::open(source, &server).await?;
         let backend = snapshot_session.backend();
@@ -101,7 +101,7 @@ pub(crate) async fn persist_slot(
     source: &SourceOptions,
     stop: &Stop,
     status: &ops::ConnectorStatus,
-) -> Result<Database, RelayError> {
+) -> Result<Database, Failure> {
     let slot = &source.slot;
     let (mut temporary_slot, session) = snapshot.finish().await?;
     let mut last_message = String::new();
@@ -135,7 +135,7 @@ pub(crate) async fn persist_slot(
         }
         tokio::select! {
             () = sleep(SLOT_RETRY_INTERVAL) => {}
-            () = stop.requested() => return Err(RelayError::Overdue),
+            () = stop.requested() => return Err(Failure::Overdue),
         }
     }
     if source.failover
@@ -200,7 +200,7 @@ async fn count_existing_rows(
     database: &Database,
     options: &SourceOptions,
     tables: &[OutboxFacts],
-) -> Result<(Option<String>, u64), RelayError> {
+) -> Result<(Option<String>, u64), Failure> {
     let (mut counts, mut total) = (Vec::new(), 0);
     let mut tables = database.outboxes_with_data(tables).await?.into_iter();
     while counts.len() < MAX_LISTED_NAMES

@@ -28,7 +28,7 @@ pub(in crate::relay) use gap::{AuditResult, Backfill, BackfillState, Scope};
 pub(in crate::relay) use store::{Dismissal, Stored, decode};
 pub(super) use tracker::{Exclusion, Occasion};
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Begin, ErrorChain, Lsn, RelationId, TableName, Xid};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::{IdHash, IdSet};
@@ -47,7 +47,7 @@ const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(in crate::relay) struct Gaps(Arc<Shared>);
 
 struct Shared {
-    config: Config,
+    config: PostgresSettings,
     status: ConnectorStatus,
     tracker: Mutex<Tracker>,
     /// Incremented by every change that makes an observation in progress obsolete.
@@ -62,7 +62,7 @@ struct Shared {
 }
 
 impl Gaps {
-    pub(in crate::relay) fn new(config: &Config, status: &ConnectorStatus) -> Self {
+    pub(in crate::relay) fn new(config: &PostgresSettings, status: &ConnectorStatus) -> Self {
         let destination = format!("{} {}", config.sink, config.router.route);
         let mut tracker = Tracker::default();
         tracker.settings = Settings {

@@ -20,7 +20,7 @@ use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, ErrorClass, Finding, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
@@ -70,7 +70,7 @@ struct CurrentStream {
 impl ServerMonitor {
     /// Starts the monitor task.
     pub(crate) fn start(
-        config: &Config,
+        config: &PostgresSettings,
         status: &ConnectorStatus,
         schema_guard: SchemaGuard,
         gaps: Gaps,
@@ -145,7 +145,7 @@ impl ServerMonitor {
 }
 
 struct MonitorTask {
-    config: Config,
+    config: PostgresSettings,
     status: ConnectorStatus,
     session: Option<Database>,
     connected_at: Instant,

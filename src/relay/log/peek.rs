@@ -11,9 +11,9 @@ use tokio::time::timeout;
 
 use self::changes::ChangeReader;
 use super::relations::SessionCatalog;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::{PeekedRecord, translation};
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
@@ -44,10 +44,10 @@ pub struct PeekedEvent {
 ///
 /// # Errors
 /// Fails if the slot does not exist or the database cannot be read.
-pub async fn peek(
-    config: &Config,
+pub(crate) async fn peek(
+    config: &PostgresSettings,
     on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let source = &config.source;
     let database = Database::connect(source).await?;
     let slot = database.slot_facts(&source.slot).await?;
@@ -64,12 +64,12 @@ pub async fn peek(
 
 /// Invokes the callback for each event in a slot copy, up to the WAL position `end`.
 pub(in crate::relay) async fn peek_copy(
-    config: &Config,
+    config: &PostgresSettings,
     database: Database,
     copy: SlotCopy,
     end: Lsn,
     on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let source = &config.source;
     let mut translator = translation::translator(config, &uuid::Uuid::now_v7().to_string())?;
     let facts = database.stream_facts(source).await?;
@@ -103,7 +103,7 @@ impl SlotReader<'_> {
         mut stream: ReplicationStream,
         mut inbound: Inbound,
         on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         stream.send(ConfirmedLsn::NONE, true).await?;
         loop {
             let mut is_reply_requested = false;
@@ -137,12 +137,10 @@ impl SlotReader<'_> {
             }
             let event = stream.event(&mut inbound);
             let transaction = self.changes.transaction.map(Position::commit_lsn);
-            match event
-                .map_err(|error| RelayError::from_stream_error(error, transaction, &stream))?
-            {
+            match event.map_err(|error| Failure::from_stream_error(error, transaction, &stream))? {
                 StreamEvent::NeedsMore => {}
                 StreamEvent::Passed => continue,
-                StreamEvent::Ended => return Err(RelayError::StreamEnded),
+                StreamEvent::Ended => return Err(Failure::StreamEnded),
             }
             if is_reply_requested {
                 stream.send(ConfirmedLsn::NONE, false).await?;

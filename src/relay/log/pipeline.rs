@@ -18,7 +18,7 @@ use crate::model::{Lsn, RateLimit, Relation, RelationId, TableSelection, UnsentR
 use crate::ops;
 use crate::relay::delivery::ack::ProtocolViolation;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::ids::IdHash;
 use crate::relay::failpoint::{self, CrashPoint};
@@ -74,11 +74,11 @@ impl Pipeline<'_> {
     ///
     /// # Errors
     /// Fails if the stream or the producer fails. Unconfirmed events are sent again.
-    pub(crate) async fn run(mut self, mut inbound: Inbound) -> Result<(), RelayError> {
+    pub(crate) async fn run(mut self, mut inbound: Inbound) -> Result<(), Failure> {
         match self.relay(&mut inbound).await {
             Ok(()) => self.finish(inbound).await,
             // An unsent event was abandoned. If the timeout has expired too, this fails at once.
-            Err(RelayError::Overdue) if self.can_stop() => self.finish(inbound).await,
+            Err(Failure::Overdue) if self.can_stop() => self.finish(inbound).await,
             Err(error) if error.recurs_at_position() => {
                 // The earlier events are valid. Confirming them lets the server release their WAL.
                 // It also keeps the next run from rereading them with a configuration that may
@@ -99,7 +99,7 @@ impl Pipeline<'_> {
     }
 
     /// Relays until the pipeline can stop.
-    async fn relay(&mut self, inbound: &mut Inbound) -> Result<(), RelayError> {
+    async fn relay(&mut self, inbound: &mut Inbound) -> Result<(), Failure> {
         loop {
             self.delivery.tick();
             loop {
@@ -126,7 +126,7 @@ impl Pipeline<'_> {
             match self.upstream.event(inbound)? {
                 StreamEvent::NeedsMore => {}
                 StreamEvent::Passed => continue,
-                StreamEvent::Ended => return Err(RelayError::StreamEnded),
+                StreamEvent::Ended => return Err(Failure::StreamEnded),
             }
             self.upstream.pause_if_busy();
             self.delivery.collect()?;
@@ -143,7 +143,7 @@ impl Pipeline<'_> {
             tokio::select! {
                 biased;
                 () = self.stop.requested(), if !is_stopping => {}
-                () = self.stop.overdue(), if is_stopping => return Err(RelayError::Overdue),
+                () = self.stop.overdue(), if is_stopping => return Err(Failure::Overdue),
                 error = self.disconnect.wait(self.delivery.oldest()) => return Err(error),
                 error = self.monitor.preflight_error() => return Err(error.into()),
                 () = self.delivery.wait_for_report() => {}
@@ -157,7 +157,7 @@ impl Pipeline<'_> {
 
     /// Publishes new outboxes and sends their rows. The stream is not read meanwhile, so their
     /// streamed events follow, and no other instance can take the slot.
-    async fn backfill(&mut self) -> Result<(), RelayError> {
+    async fn backfill(&mut self) -> Result<(), Failure> {
         if self.delivery.exactly_once.is_some() {
             // An open Kafka transaction would block consumers for the whole time.
             self.drain().await?;
@@ -174,17 +174,17 @@ impl Pipeline<'_> {
         self.upstream.reset_idle_timer();
         match outcome {
             // The stored gap makes the next stream start with the same rows.
-            Err(RelayError::Overdue) => Ok(()),
+            Err(Failure::Overdue) => Ok(()),
             outcome => outcome,
         }
     }
 
     /// Reports any delivery problem, and fails if the server has been unresponsive for too long.
-    fn check_health(&mut self) -> Result<(), RelayError> {
+    fn check_health(&mut self) -> Result<(), Failure> {
         let idle_time = self.upstream.idle_time();
         let seconds = idle_time.as_secs();
         if idle_time >= self.response_timeout {
-            return Err(RelayError::Silent { seconds });
+            return Err(Failure::Silent { seconds });
         }
         let problem = if self.upstream.is_response_overdue() {
             Some("PostgreSQL is not responding".to_owned())
@@ -204,7 +204,7 @@ impl Pipeline<'_> {
         !self.delivery.is_inside_sent_transaction() && (self.stop.is_requested() || is_done)
     }
 
-    async fn handle(&mut self, data: &[u8]) -> Result<(), RelayError> {
+    async fn handle(&mut self, data: &[u8]) -> Result<(), Failure> {
         match walmsg::parse(data).map_err(SourceError::from)? {
             WalMessage::XLogData(message) => self.handle_change(message).await,
             WalMessage::Keepalive(keepalive) => {
@@ -231,7 +231,7 @@ impl Pipeline<'_> {
         }
     }
 
-    async fn handle_change(&mut self, change: XLogData<'_>) -> Result<(), RelayError> {
+    async fn handle_change(&mut self, change: XLogData<'_>) -> Result<(), Failure> {
         match pgoutput::decode(change.data).map_err(SourceError::from)? {
             Message::Begin(begin) => {
                 self.begin(begin, &[])?;
@@ -254,7 +254,7 @@ impl Pipeline<'_> {
     }
 
     /// Starts a transaction, or a non-transactional message with this content.
-    fn begin(&mut self, begin: Begin, content: &[u8]) -> Result<(), RelayError> {
+    fn begin(&mut self, begin: Begin, content: &[u8]) -> Result<(), Failure> {
         self.transaction = Some(Position { begin, sequence: 0 });
         if let Some(journal) = self.delivery.wal_journal() {
             journal.begin(begin, content);
@@ -268,7 +268,7 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    fn commit(&mut self, end: Lsn) -> Result<(), RelayError> {
+    fn commit(&mut self, end: Lsn) -> Result<(), Failure> {
         let transaction = self.transaction.take();
         self.upstream.on_position(end);
         if let Some(journal) = self.delivery.wal_journal() {
@@ -286,7 +286,7 @@ impl Pipeline<'_> {
         &mut self,
         message: LogicalMessage<'_>,
         send_time: Timestamp,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         if !self.translator.accepts_prefix(message.prefix)? {
             self.status.record_unsent(UnsentReason::OtherMessage, 1);
             return Ok(());
@@ -301,11 +301,7 @@ impl Pipeline<'_> {
     }
 
     /// Handles a row message, or an equivalent message, within a transaction.
-    async fn handle_row_message(
-        &mut self,
-        message: Message<'_>,
-        lsn: Lsn,
-    ) -> Result<(), RelayError> {
+    async fn handle_row_message(&mut self, message: Message<'_>, lsn: Lsn) -> Result<(), Failure> {
         failpoint::maybe_crash(CrashPoint::AfterDecode);
         let is_counted = events::is_counted(&self.translator, &message)?;
         let is_message = matches!(message, Message::Logical(_));
@@ -339,14 +335,14 @@ impl Pipeline<'_> {
     }
 
     /// Returns the position of the current event.
-    pub(crate) fn position(&self) -> Result<Position, RelayError> {
+    pub(crate) fn position(&self) -> Result<Position, Failure> {
         Ok(self
             .transaction
             .ok_or(ProtocolViolation::EventOutsideTransaction)?)
     }
 
     /// Returns the event that a message contains, if any.
-    fn extract_event<'m>(&mut self, message: Message<'m>) -> Result<Option<Event<'m>>, RelayError> {
+    fn extract_event<'m>(&mut self, message: Message<'m>) -> Result<Option<Event<'m>>, Failure> {
         let updated_relation = match &message {
             Message::Update { relation, .. } => Some(*relation),
             _ => None,
@@ -366,7 +362,7 @@ impl Pipeline<'_> {
     }
 
     /// Applies a table's new schema, querying the catalog if necessary.
-    async fn handle_relation(&mut self, relation: &Relation) -> Result<(), RelayError> {
+    async fn handle_relation(&mut self, relation: &Relation) -> Result<(), Failure> {
         let catalog = MonitorCatalog {
             monitor: self.monitor,
             server: self.server,
@@ -380,12 +376,12 @@ impl Pipeline<'_> {
 
     /// Handles an update of an outbox row, which is an application error
     /// (`EventRouterDelegate`, `table.op.invalid.behavior`).
-    fn handle_update(&mut self, relation: RelationId) -> Result<(), RelayError> {
+    fn handle_update(&mut self, relation: RelationId) -> Result<(), Failure> {
         let Some(table) = self.translator.outbox_name(relation)? else {
             return Ok(());
         };
         if self.on_update == OnUpdate::Fatal {
-            return Err(RelayError::Updated {
+            return Err(Failure::Updated {
                 table: table.clone(),
                 lsn: self.position()?.commit_lsn(),
             });
@@ -405,7 +401,7 @@ impl Pipeline<'_> {
     }
 
     /// Waits until no events are in flight.
-    async fn drain(&mut self) -> Result<(), RelayError> {
+    async fn drain(&mut self) -> Result<(), Failure> {
         while self.delivery.in_flight() > 0 && !self.delivery.is_finished() {
             wait_for_reports(
                 &mut self.upstream,
@@ -419,14 +415,14 @@ impl Pipeline<'_> {
     }
 
     /// Drains in-flight events, reports the final position and closes the stream.
-    async fn finish(mut self, inbound: Inbound) -> Result<(), RelayError> {
+    async fn finish(mut self, inbound: Inbound) -> Result<(), Failure> {
         self.drain().await?;
         let confirmed = self.delivery.confirmed();
         let close_stream = self.upstream.finish(inbound, confirmed);
         tokio::select! {
             outcome = close_stream => Ok(outcome?),
-            () = self.stop.overdue() => Err(RelayError::Overdue),
-            () = sleep(self.response_timeout) => Err(RelayError::Silent {
+            () = self.stop.overdue() => Err(Failure::Overdue),
+            () = sleep(self.response_timeout) => Err(Failure::Silent {
                 seconds: self.response_timeout.as_secs(),
             }),
         }
@@ -437,8 +433,8 @@ impl Pipeline<'_> {
     /// Enqueues an event, or its dead letter.
     ///
     /// # Errors
-    /// Returns [`RelayError::Event`] if the event cannot be sent. All earlier events are enqueued.
-    pub(crate) async fn enqueue_event(&mut self, event: &Event<'_>) -> Result<(), RelayError> {
+    /// Returns [`Failure::Event`] if the event cannot be sent. All earlier events are enqueued.
+    pub(crate) async fn enqueue_event(&mut self, event: &Event<'_>) -> Result<(), Failure> {
         let position = self.position()?;
         if self.should_skip(event, position) {
             return Ok(());

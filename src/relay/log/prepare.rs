@@ -10,11 +10,11 @@ use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{PendingSnapshot, run_first_start};
 use super::gaps::{Gaps, Occasion};
 use super::slot_guard::{SlotGuard, record_owner};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, Lsn};
 use crate::ops;
 use crate::relay::delivery::standby_check;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::postgres::lock_wait::inspect_server;
 use crate::source::postgres::{
     Database, OutboxFacts, PublicationFacts, Server, SlotHistory, SlotHolder, SourceError,
@@ -57,14 +57,14 @@ pub(crate) struct PreparedStream {
 /// # Errors
 /// Fails, without creating or altering anything, if a finding prevents streaming.
 pub(crate) async fn prepare(
-    config: &Config,
+    config: &PostgresSettings,
     (slot_use, last_backend_pid): (SlotUse, Option<i32>),
     warning_log: &mut WarningLog,
     slot_guard: &mut SlotGuard,
     schema_guard: &SchemaGuard,
     gaps: &Gaps,
     status: &ops::ConnectorStatus,
-) -> Result<PreparedStream, RelayError> {
+) -> Result<PreparedStream, Failure> {
     let options = &config.source;
     let database = Database::connect(options).await?;
     let report_wait = |reason: &str| {
@@ -148,7 +148,7 @@ pub(crate) async fn prepare(
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.
 async fn stand_by(
     database: &Database,
-    config: &Config,
+    config: &PostgresSettings,
     holder: &SlotHolder,
     last_backend_pid: Option<i32>,
     status: &ops::ConnectorStatus,

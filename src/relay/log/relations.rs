@@ -5,7 +5,7 @@
 use crate::model::{
     Relation, RelationId, SlotName, TableFacts, TableKind, TableSelection, TypeNames, Xid,
 };
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
 use crate::translate::EventTranslator;
 
@@ -53,7 +53,7 @@ pub(super) async fn apply_relation(
     outboxes: &mut KnownOutboxes,
     selection: &TableSelection,
     catalog: &impl Catalog,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let lineage = match outboxes.recognize(relation, selection)? {
         Some(lineage) => lineage,
         None => {

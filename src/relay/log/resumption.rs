@@ -6,11 +6,11 @@ use super::disconnect::DisconnectSignal;
 use super::gaps::Stored;
 use super::prepare::PreparedStream;
 use super::upstream::Upstream;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, ErrorChain};
 use crate::relay::delivery::exactly_once::{Divergence, Journal, WalJournal, WalOrigin};
 use crate::relay::delivery::{Delivery, Producer};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::supervisor::RunContext;
 use crate::source::postgres::{Database, Server, SourceOptions, timeline_history};
 
@@ -27,7 +27,7 @@ impl Resumption {
         &mut self,
         source: &SourceOptions,
         server: &Server,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let Some(divergence) = &mut self.divergence else {
             return Ok(());
         };
@@ -50,7 +50,7 @@ impl Resumption {
         &mut self,
         delivery: &mut Delivery,
         origin: WalOrigin,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         if let Some(exactly_once) = &mut delivery.exactly_once {
             let stored = exactly_once.stored_position();
             let journal = WalJournal::resume(origin, stored, &mut self.divergence)?;
@@ -71,9 +71,9 @@ impl Resumption {
 pub(super) async fn fence(
     producer: &mut Producer,
     RunContext { status, stop, .. }: RunContext<'_>,
-    (config, prepared): (&Config, &PreparedStream),
+    (config, prepared): (&PostgresSettings, &PreparedStream),
     (upstream, disconnect): (&mut Upstream, &DisconnectSignal),
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let fence = Box::pin(async {
         let was_provided = recall_guarantee(producer, config, prepared);
         producer.fence(&config.delivery, status).await?;
@@ -83,13 +83,13 @@ pub(super) async fn fence(
             let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
             Stored::update(&database, &config.source, remember).await?;
         }
-        Ok::<_, RelayError>(())
+        Ok::<_, Failure>(())
     });
     let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
     tokio::select! {
         outcome = fence => outcome?,
         error = disconnect.wait(Some(Instant::now())) => return Err(error),
-        () = stop.requested() => return Err(RelayError::Overdue),
+        () = stop.requested() => return Err(Failure::Overdue),
     }
     upstream.reset_idle_timer();
     Ok(())
@@ -100,15 +100,15 @@ pub(super) async fn fence(
 pub(super) async fn before_snapshot(
     producer: &mut Producer,
     RunContext { status, stop, .. }: RunContext<'_>,
-    (config, prepared): (&Config, &PreparedStream),
-) -> Result<(), RelayError> {
+    (config, prepared): (&PostgresSettings, &PreparedStream),
+) -> Result<(), Failure> {
     if !producer.is_exactly_once() {
         return Ok(());
     }
     recall_guarantee(producer, config, prepared);
     tokio::select! {
         outcome = status.alive_during(Box::pin(producer.test_guarantee(status))) => outcome?,
-        () = stop.requested() => return Err(RelayError::Overdue),
+        () = stop.requested() => return Err(Failure::Overdue),
     }
     if producer.is_exactly_once() {
         tracing::info!(
@@ -120,7 +120,11 @@ pub(super) async fn before_snapshot(
 }
 
 /// Returns whether the publication's comment records exactly-once delivery, and tells the producer.
-fn recall_guarantee(producer: &mut Producer, config: &Config, prepared: &PreparedStream) -> bool {
+fn recall_guarantee(
+    producer: &mut Producer,
+    config: &PostgresSettings,
+    prepared: &PreparedStream,
+) -> bool {
     let publication = prepared.publication.as_ref();
     let comment = publication.and_then(|it| it.comment.as_deref());
     let stored = Stored::parse(comment, &config.source.slot);

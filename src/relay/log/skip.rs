@@ -6,12 +6,12 @@ use super::connector::WalConnector;
 use super::gaps::{Gaps, record_skip};
 use super::pipeline::Pipeline;
 use super::skip_state::{SkipRequest, SkipState};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, WaitStrategy};
-use crate::relay::error::{RelayError, RunError, SkipError};
+use crate::relay::error::{Failure, RunFailure, SkipError};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
 use crate::sink::RetryDelay;
@@ -29,15 +29,15 @@ const MAX_ATTEMPTS: u32 = 10;
 /// # Errors
 /// Fails like [`run`](crate::relay::run) with `outboxd.on.fatal=exit`, or if the event is not
 /// found.
-pub async fn skip(
-    config: &Config,
+pub(crate) async fn skip(
+    config: &PostgresSettings,
     stop: &Stop,
     status: &ops::ConnectorStatus,
     request: SkipRequest,
-) -> Result<bool, RunError> {
+) -> Result<bool, RunFailure> {
     ensure_pending(config, &request)
         .await
-        .map_err(RunError::Preflight)?;
+        .map_err(RunFailure::Preflight)?;
     let transaction = request.event.is_none().then_some(request.lsn);
     let skip_state = Some(SkipState::new(request));
     let connector = WalConnector::new(
@@ -54,14 +54,14 @@ pub async fn skip(
     let connector = supervise(connector, ProcessMode::Alone).await?;
     if let (Some(commit), true) = (transaction, connector.is_done()) {
         let result = advance_past(config, commit).await;
-        result.map_err(|error| RunError::Stopped(error.into()))?;
+        result.map_err(|error| RunFailure::Stopped(error.into()))?;
     }
     Ok(connector.is_done())
 }
 
 /// Advances the slot past the transaction. Retries because another instance that is failing on the
 /// same transaction may hold the slot briefly.
-async fn advance_past(config: &Config, commit: Lsn) -> Result<(), SourceError> {
+async fn advance_past(config: &PostgresSettings, commit: Lsn) -> Result<(), SourceError> {
     let database = Database::connect(&config.source).await?;
     let mut backoff = Backoff::new();
     let mut attempts = 1..MAX_ATTEMPTS;
@@ -79,17 +79,15 @@ async fn advance_past(config: &Config, commit: Lsn) -> Result<(), SourceError> {
 impl Pipeline<'_> {
     /// Adds the current transaction, if any, to a server error. If that transaction is to be
     /// skipped, drains the earlier events instead.
-    pub(crate) async fn handle_error(mut self, error: RelayError) -> Result<(), RelayError> {
+    pub(crate) async fn handle_error(mut self, error: Failure) -> Result<(), Failure> {
         let transaction = self.transaction.map(Position::commit_lsn);
-        let error = match error {
-            RelayError::Source(error) => {
-                RelayError::from_stream_error(error, transaction, self.upstream.stream())
-            }
-            error => error,
+        let error = match error.into_postgres() {
+            Ok(error) => Failure::from_stream_error(error, transaction, self.upstream.stream()),
+            Err(other) => other,
         };
         let skip_state = self.skip_state.take();
         let (lsn, skip_state) = match (&error, skip_state) {
-            (RelayError::Unreadable { lsn, .. }, Some(skip_state))
+            (Failure::Unreadable { lsn, .. }, Some(skip_state))
                 if skip_state.targets_transaction(*lsn) =>
             {
                 (lsn, skip_state)
@@ -120,16 +118,16 @@ impl Pipeline<'_> {
 }
 
 /// Checks that the slot has not yet passed the event.
-async fn ensure_pending(config: &Config, request: &SkipRequest) -> Result<(), RelayError> {
+async fn ensure_pending(config: &PostgresSettings, request: &SkipRequest) -> Result<(), Failure> {
     let database = Database::connect(&config.source).await?;
     let slot = database.slot_facts(&config.source.slot).await?;
     let Some(slot) = slot else {
-        return Err(RelayError::Skip(SkipError::NoSlot {
+        return Err(Failure::Skip(SkipError::NoSlot {
             slot: config.source.slot.to_string(),
         }));
     };
     match slot.confirmed_flush_lsn {
-        Some(confirmed) if confirmed > request.lsn => Err(RelayError::Skip(SkipError::Confirmed {
+        Some(confirmed) if confirmed > request.lsn => Err(Failure::Skip(SkipError::Confirmed {
             lsn: request.lsn,
             confirmed,
         })),

@@ -1,8 +1,8 @@
 //! Keeps a connector away from another connector's slot (rule R17).
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, Severity, sql};
-use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
 use crate::source::postgres::{Database, SlotOwner, owner_record_sql};
 
@@ -10,7 +10,7 @@ const SEPARATION: &str = "give this connector its own name, slot.name and public
 
 /// Compares the connector with the slot's reader or, if that does not identify itself, with the
 /// connector on record.
-pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &Config) -> Option<Finding> {
+pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &PostgresSettings) -> Option<Finding> {
     let (source, own) = (&config.source, config.identity());
     let slot = Resource {
         name: format!("replication slot {}", source.slot),
@@ -59,9 +59,9 @@ impl SlotGuard {
     pub(super) fn admit(
         &mut self,
         owner: &SlotOwner,
-        config: &Config,
+        config: &PostgresSettings,
         has_streamed: bool,
-    ) -> Result<Option<Finding>, RelayError> {
+    ) -> Result<Option<Finding>, Failure> {
         let finding = check_slot_owner(owner, config);
         let is_refusal = |finding: &Finding| finding.severity == Severity::Error;
         let mut refusal = finding.clone().filter(is_refusal);
@@ -87,8 +87,8 @@ impl SlotGuard {
 pub(super) async fn record_owner(
     database: &Database,
     owner: &SlotOwner,
-    config: &Config,
-) -> Result<(), RelayError> {
+    config: &PostgresSettings,
+) -> Result<(), Failure> {
     let (source, own) = (&config.source, config.identity());
     match &owner.recorded {
         Some((recorded, _)) if recorded.is_replica_of(&own) => Ok(()),

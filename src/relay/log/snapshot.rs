@@ -8,7 +8,7 @@ use crate::config::{DeliveryOptions, PoisonPolicy};
 use crate::model::{ErrorClass, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
@@ -35,18 +35,18 @@ impl InitialSnapshot<'_> {
     /// Sends the rows, waits until all are acknowledged, and creates the slot.
     ///
     /// # Errors
-    /// Returns the error that interrupted the snapshot, wrapped in [`RelayError::Snapshot`] if it
+    /// Returns the error that interrupted the snapshot, wrapped in [`Failure::Snapshot`] if it
     /// is permanent and rows were already sent.
     pub(crate) async fn send(
         mut self,
         rows: PendingSnapshot,
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let mut sent_rows = 0;
         let outcome = self.send_and_create_slot(rows, delivery, translator, &mut sent_rows);
         outcome.await.map_err(|error| match error.class() {
-            ErrorClass::Fatal if sent_rows > 0 => RelayError::Snapshot {
+            ErrorClass::Fatal if sent_rows > 0 => Failure::Snapshot {
                 rows: sent_rows,
                 why: Box::new(error),
             },
@@ -60,7 +60,7 @@ impl InitialSnapshot<'_> {
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let (source, status, total) = (self.source, self.status, rows.total);
         let count = match source.tables.mapping().snapshot_filter {
             Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
@@ -69,7 +69,7 @@ impl InitialSnapshot<'_> {
         let start_snapshot = Box::pin(rows.begin(source, status));
         let snapshot = tokio::select! {
             result = status.alive_during(start_snapshot) => result?,
-            () = self.stop.requested() => return Err(RelayError::Overdue),
+            () = self.stop.requested() => return Err(Failure::Overdue),
         };
         let lsn = snapshot.consistent_point();
         tracing::info!(
@@ -106,7 +106,7 @@ impl InitialSnapshot<'_> {
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let publication = self.prepared.publication.as_ref();
         let outboxes = snapshot
             .rows()

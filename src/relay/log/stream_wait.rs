@@ -5,7 +5,7 @@ use tokio::time::sleep_until;
 use super::disconnect::DisconnectSignal;
 use super::upstream::Upstream;
 use crate::relay::delivery::{Delivery, DeliveryHealth, WaitStrategy};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 
 /// A strategy for waiting on the broker during streaming. The socket is not read, which applies
@@ -18,13 +18,13 @@ pub(super) struct StreamWait<'w, 'c> {
 }
 
 impl WaitStrategy for StreamWait<'_, '_> {
-    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         // The event has not been sent, so a stop need not wait for the registry.
         if delivery.is_waiting_for_schema()
             && self.stop.is_requested()
             && !delivery.is_inside_sent_transaction()
         {
-            return Err(RelayError::Overdue);
+            return Err(Failure::Overdue);
         }
         wait_for_reports(self.upstream, delivery, self.stop, self.disconnect).await?;
         self.upstream.reset_idle_timer();
@@ -39,10 +39,10 @@ pub(crate) async fn wait_for_reports(
     delivery: &mut Delivery,
     stop: &Stop,
     disconnect: &DisconnectSignal,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     tokio::select! {
         biased;
-        () = stop.overdue() => return Err(RelayError::Overdue),
+        () = stop.overdue() => return Err(Failure::Overdue),
         error = disconnect.wait(delivery.oldest()) => return Err(error),
         () = sleep_until(upstream.due_at(delivery.confirmed())) => {}
         () = delivery.wait_for_report_eagerly() => {}

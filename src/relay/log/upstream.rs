@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::source::postgres::{Inbound, ReplicationStream, SourceError, StreamEvent};
 use feedback::Feedback;
@@ -124,11 +124,11 @@ impl Upstream {
     }
 
     /// Awaits work unrelated to the stream or the broker, while continuing to send status updates.
-    pub(crate) async fn report_while<T, E: Into<RelayError>>(
+    pub(crate) async fn report_while<T, E: Into<Failure>>(
         &mut self,
         confirmed: ConfirmedLsn,
         work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, RelayError> {
+    ) -> Result<T, Failure> {
         tokio::pin!(work);
         loop {
             tokio::select! {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::config::{OnRefusal, Polling};
 use crate::model::{Finding, advice, quantity};
 use crate::ops::QueueMetrics;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::DatabaseError;
 use crate::source::poll::{Backlog, PollSession, StrandedRows, StrandedScan, TableMapping};
 
@@ -26,7 +26,7 @@ impl BacklogReport {
     pub(crate) async fn fetch(
         session: &dyn PollSession,
         table: &TableMapping,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let backlog = session.backlog(table).await?;
         let rejected = match backlog.pending {
             0 => 0,

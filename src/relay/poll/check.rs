@@ -6,7 +6,7 @@ use super::retention;
 use super::table_guard::TableGuard;
 use crate::config::{PollConfig, Polling};
 use crate::model::{Finding, Severity, advice};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::poll::{OpenTransaction, PollSession, TableMapping};
 use crate::source::report_during;
 
@@ -36,7 +36,7 @@ pub(crate) async fn check_polled_tables(
 }
 
 /// Returns a finding that explains why the tables cannot be inspected, with a fix.
-pub(crate) fn diagnose_polled_tables(error: &RelayError, config: PollConfig<'_>) -> Finding {
+pub(crate) fn diagnose_polled_tables(error: &Failure, config: PollConfig<'_>) -> Finding {
     match error.database_error() {
         Some(cause) => config.source.diagnose(cause, error.class()),
         None => Finding::error(format!("{error}."), advice("correct the configuration")),
@@ -46,7 +46,7 @@ pub(crate) fn diagnose_polled_tables(error: &RelayError, config: PollConfig<'_>)
 async fn check_session(
     session: &dyn PollSession,
     config: PollConfig<'_>,
-) -> Result<(Vec<Finding>, Vec<String>), RelayError> {
+) -> Result<(Vec<Finding>, Vec<String>), Failure> {
     let mut findings = session.check_server().await?;
     let mut planner = Planner::new(config, "")?;
     let inspection = session.inspect(config.polling, &mut planner).await?;
@@ -80,7 +80,7 @@ async fn check_session(
     Ok((findings, routes))
 }
 
-fn unknown(question: &str, error: &RelayError) -> Finding {
+fn unknown(question: &str, error: &Failure) -> Finding {
     Finding::warning(
         format!("It is unknown whether {question}: {error}."),
         advice("fix the cause, and run outboxd check again"),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::poll::findings::default_mark_in_effect;
 use crate::source::poll::{DoubtfulRow, PollSession, TableMapping};
 
@@ -58,7 +58,7 @@ impl DefaultMark {
         &mut self,
         session: &dyn PollSession,
         table: &TableMapping,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         if *self == Self::Trusted || !table.has_default_mark() {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 
 use crate::config::PollConfig;
 use crate::model::{Finding, advice};
-use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::error::{Failure, PreflightError};
 use crate::relay::event::translation::build_translator;
 use crate::source::poll::{EventColumns, EventPlanner, Inspection, PollSession, TableMapping};
 use crate::source::table::Table;
@@ -24,7 +24,7 @@ impl PolledOutboxes {
     ///
     /// # Errors
     /// Fails if the database is unavailable or no table can be polled.
-    pub(crate) async fn open(config: PollConfig<'_>) -> Result<Self, RelayError> {
+    pub(crate) async fn open(config: PollConfig<'_>) -> Result<Self, Failure> {
         let session = config.source.connect().await?;
         let mut planner = Planner::new(config, &uuid::Uuid::now_v7().to_string())?;
         let Inspection { tables, findings } = session.inspect(config.polling, &mut planner).await?;
@@ -49,7 +49,7 @@ pub(crate) struct Planner {
 
 impl Planner {
     /// Creates a planner. `run_id` identifies this process in the context headers.
-    pub(crate) fn new(config: PollConfig<'_>, run_id: &str) -> Result<Self, RelayError> {
+    pub(crate) fn new(config: PollConfig<'_>, run_id: &str) -> Result<Self, Failure> {
         let translator = build_translator(config.common, config.source.origin(), run_id)?;
         Ok(Self {
             translator,

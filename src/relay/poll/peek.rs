@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use super::PolledOutboxes;
 use crate::config::{OnRefusal, PollConfig};
 use crate::model::Lsn;
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{PeekedRecord, event_from_row};
 use crate::source::poll::{Batch, Cursor, ReadRequest, RowSet, Share};
 use crate::source::table::FetchSize;
@@ -23,7 +23,7 @@ const PAGE_SIZE: usize = 50;
 pub(crate) async fn peek_pending_rows(
     config: PollConfig<'_>,
     visit: &mut dyn FnMut(Result<PeekedRecord, String>) -> ControlFlow<()>,
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     let PolledOutboxes {
         session,
         tables,

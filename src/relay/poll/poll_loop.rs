@@ -19,7 +19,7 @@ use crate::config::{PoisonPolicy, Polling};
 use crate::model::{ErrorClass, scale_interval};
 use crate::ops;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::sink::SinkError;
 use crate::source::DatabaseError;
@@ -78,7 +78,7 @@ const REORDERING_DELAY: Duration = Duration::from_millis(250);
 const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 impl PollLoop<'_, '_> {
-    pub(super) async fn run(mut self) -> Result<LoopExit, RelayError> {
+    pub(super) async fn run(mut self) -> Result<LoopExit, Failure> {
         let mut next_mark = Instant::now();
         while !self.stop.is_requested() {
             let started = Instant::now();
@@ -133,8 +133,8 @@ impl PollLoop<'_, '_> {
                 continue;
             }
             match self.mark_and_send(should_mark, next).await {
-                Err(RelayError::Overdue) if self.stop.is_requested() => break,
-                Err(RelayError::Sink(SinkError::Full)) if self.hold_topic(true) => {
+                Err(Failure::Overdue) if self.stop.is_requested() => break,
+                Err(Failure::Sink(SinkError::Full)) if self.hold_topic(true) => {
                     return Ok(LoopExit::TopicHeld);
                 }
                 outcome => outcome?,
@@ -166,7 +166,7 @@ impl PollLoop<'_, '_> {
     }
 
     /// Collects delivery reports and updates the unmarked rows.
-    fn collect(&mut self) -> Result<(), RelayError> {
+    fn collect(&mut self) -> Result<(), Failure> {
         let outcome = self.delivery.collect();
         // Record progress even if collecting failed.
         self.unmarked.set_in_flight(self.delivery.in_flight());
@@ -187,7 +187,7 @@ impl PollLoop<'_, '_> {
         Ok(())
     }
 
-    async fn refresh(&mut self) -> Result<(), RelayError> {
+    async fn refresh(&mut self) -> Result<(), Failure> {
         if Instant::now() >= self.next_claim {
             self.claim().await?;
         }
@@ -237,7 +237,7 @@ impl PollLoop<'_, '_> {
     }
 
     /// Refreshes the backlog and request charge metrics.
-    async fn refresh_metrics(&mut self) -> Result<(), RelayError> {
+    async fn refresh_metrics(&mut self) -> Result<(), Failure> {
         for table in self.tables.iter_mut() {
             let measure = async {
                 table.report_rows(self.session, self.polling).await?;
@@ -286,7 +286,7 @@ impl PollLoop<'_, '_> {
     }
 
     /// Waits for the rows in flight, marks them, and removes them from the stored position.
-    async fn finish(mut self) -> Result<(), RelayError> {
+    async fn finish(mut self) -> Result<(), Failure> {
         self.delivery.on_disconnected();
         loop {
             self.collect()?;
@@ -306,7 +306,7 @@ impl PollLoop<'_, '_> {
             }
             tokio::select! {
                 () = self.delivery.wait_for_report_eagerly() => {}
-                () = self.stop.overdue() => return Err(RelayError::Overdue),
+                () = self.stop.overdue() => return Err(Failure::Overdue),
             }
         }
     }
@@ -314,7 +314,7 @@ impl PollLoop<'_, '_> {
 
 /// Fails if row locks have been held for too long, because they block other sessions and vacuum.
 /// `oldest` is the time at which the oldest row in flight was sent.
-fn check_lock_time(holds_locks: bool, oldest: Option<Instant>) -> Result<(), RelayError> {
+fn check_lock_time(holds_locks: bool, oldest: Option<Instant>) -> Result<(), Failure> {
     const MAX_LOCK_TIME: Duration = Duration::from_secs(30);
     match oldest {
         Some(since) if holds_locks && since.elapsed() > MAX_LOCK_TIME => Err(DatabaseError::new(

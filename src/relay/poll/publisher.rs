@@ -13,7 +13,7 @@ use crate::model::ErrorClass;
 use crate::relay::delivery::exactly_once::{Guarantee, Journal, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::poll::PollSession;
@@ -61,7 +61,7 @@ impl<'c> Publisher<'c> {
         session: &dyn PollSession,
         is_same_session: bool,
         stop: &Stop,
-    ) -> Result<Option<(CatalogWatch, EventTranslator)>, RelayError> {
+    ) -> Result<Option<(CatalogWatch, EventTranslator)>, Failure> {
         let (status, run_id) = (self.context.status, self.run_id.to_string());
         let inspection = Box::pin(self.tables.inspect(InspectionContext {
             session,
@@ -79,7 +79,7 @@ impl<'c> Publisher<'c> {
     }
 
     /// Runs the loop on one session, through migrations and held topics, until a stop or an error.
-    async fn publish(&mut self, session: &dyn PollSession, stop: &Stop) -> Result<(), RelayError> {
+    async fn publish(&mut self, session: &dyn PollSession, stop: &Stop) -> Result<(), Failure> {
         let (config, status) = (self.config.common, self.context.status);
         let Some((mut catalog, mut translator)) = self.inspect(session, false, stop).await? else {
             return Ok(());
@@ -165,7 +165,7 @@ impl<'c> Publisher<'c> {
     }
 
     /// Replaces the producer with a transactional one, and resumes from the stored position.
-    async fn fence(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+    async fn fence(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
         let (limits, status) = (&self.config.common.delivery, self.context.status);
         if let Err(error) = self.producer.fence(limits, status).await {
             // A refusal at the first claim is a failure to start.
@@ -185,7 +185,7 @@ impl<'c> Publisher<'c> {
     }
 
     /// Ends the transaction that holds row locks, if there is one, after marking its delivered rows.
-    async fn mark_and_unlock(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+    async fn mark_and_unlock(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
         let PolledTables { list, unmarked, .. } = &mut self.tables;
         if self.config.polling.instances != Instances::Any {
             return Ok(());
@@ -204,7 +204,7 @@ impl<'c> Publisher<'c> {
     /// Returns whether a statement failed, the session is still usable, and the tables have changed.
     async fn is_caused_by_migration(
         &mut self,
-        error: &RelayError,
+        error: &Failure,
         session: &dyn PollSession,
         catalog: &mut CatalogWatch,
     ) -> bool {
@@ -244,10 +244,7 @@ impl<'c> Publisher<'c> {
         tables.for_each(|table| table.metrics.clear_backlog());
     }
 
-    fn start_heartbeats(
-        &self,
-        session: &dyn PollSession,
-    ) -> Result<Option<Heartbeats>, RelayError> {
+    fn start_heartbeats(&self, session: &dyn PollSession) -> Result<Option<Heartbeats>, Failure> {
         let config = self.config.common;
         let heartbeat_config = config.heartbeat.as_ref().zip(session.heartbeat_target());
         let start = |(heartbeat, target)| {
@@ -287,12 +284,12 @@ impl<'c> Relay<'c> for Publisher<'c> {
     }
 
     /// Runs one attempt. Returns `Ok` only if a stop was requested.
-    async fn attempt(&mut self, stop: &Stop) -> Result<(), RelayError> {
+    async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
         let connect = Box::pin(async {
             let session = self.config.source.connect().await?;
             session.prepare_for_delivery(self.run_id).await?;
             session.identify(&self.guard.identity).await?;
-            Ok::<_, RelayError>(session)
+            Ok::<_, Failure>(session)
         });
         let session = tokio::select! {
             result = self.context.status.alive_during(connect) => result?,
@@ -309,7 +306,7 @@ impl<'c> Relay<'c> for Publisher<'c> {
         std::mem::take(&mut self.has_progressed)
     }
 
-    async fn on_error(&mut self, error: &RelayError) {
+    async fn on_error(&mut self, error: &Failure) {
         let outcome = self.producer.on_claim_lost(error).await;
         self.on_producer_closed(outcome);
         self.clear_backlog();

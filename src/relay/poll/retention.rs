@@ -5,10 +5,10 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use super::outboxes::Planner;
-use crate::config::{Common, PollConfig};
+use crate::config::{PollConfig, Settings};
 use crate::model::{ErrorClass, Finding, Severity, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::poll::{Keep, PollSession, Purge, PurgedPage, RowId, TableMapping};
 
 const KEEP_DAYS: &str = "outboxd.poll.keep.days";
@@ -33,7 +33,7 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    pub(super) fn new(config: &Common, now: Instant) -> Self {
+    pub(super) fn new(config: &Settings, now: Instant) -> Self {
         Self {
             is_configured: config.is_set(KEEP_DAYS),
             expired_count: Some(0),
@@ -53,7 +53,7 @@ impl Retention {
         session: &dyn PollSession,
         table: &TableMapping,
         metrics: &QueueMetrics,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let started = Instant::now();
         while started >= self.next_run {
             if started.elapsed() >= TIME_SLICE {
@@ -132,9 +132,9 @@ fn finding(table: &TableMapping, rows: u64, is_configured: bool) -> Option<Findi
 
 /// Returns a finding for the result of counting the rows that `run` would delete now.
 pub(crate) fn expired_rows_finding(
-    config: &Common,
+    config: &Settings,
     table: &TableMapping,
-    expired_count: Result<u64, RelayError>,
+    expired_count: Result<u64, Failure>,
 ) -> Option<Finding> {
     match expired_count {
         Ok(rows) => finding(table, rows, config.is_set(KEEP_DAYS)),
@@ -151,7 +151,7 @@ pub(crate) fn expired_rows_finding(
 /// Reports the number of rows that `run` would delete from a table now.
 pub(super) async fn preview(
     session: &dyn PollSession,
-    config: &Common,
+    config: &Settings,
     table: &TableMapping,
 ) -> Option<Finding> {
     let count = async {
@@ -169,7 +169,7 @@ pub(super) async fn preview(
 }
 
 /// Connects and reports the number of expired rows in every table that can be polled.
-pub(crate) async fn preview_retention(config: PollConfig<'_>) -> Result<Vec<Finding>, RelayError> {
+pub(crate) async fn preview_retention(config: PollConfig<'_>) -> Result<Vec<Finding>, Failure> {
     let session = config.source.connect().await?;
     let mut planner = Planner::new(config, "")?;
     let mut findings = Vec::new();

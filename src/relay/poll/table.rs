@@ -16,7 +16,7 @@ use crate::config::{Instances, PollConfig, Polling};
 use crate::convert;
 use crate::model::{KeySource, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::poll::{
     Backlog, Batch, Cursor, PollSession, PolledRow, ReadRequest, Rejection, RowHandle, RowSet,
     Share, TableMapping,
@@ -121,14 +121,14 @@ impl PolledTable {
     }
 
     /// Returns the value of the column that selects the row's topic.
-    pub(super) fn route<'r>(&self, row: &'r PolledRow) -> Result<&'r str, RelayError> {
+    pub(super) fn route<'r>(&self, row: &'r PolledRow) -> Result<&'r str, Failure> {
         let mut columns = self.mapping.relation().columns.iter();
         let index = columns.position(|it| it.name == self.mapping.event_columns().route);
         let value = index.map(|index| row.values.get(index)).transpose()?;
         Ok(value.flatten().unwrap_or_default())
     }
 
-    pub(super) fn key<'r>(&self, row: &'r PolledRow) -> Result<Option<Cow<'r, str>>, RelayError> {
+    pub(super) fn key<'r>(&self, row: &'r PolledRow) -> Result<Option<Cow<'r, str>>, Failure> {
         let columns = self.mapping.event_columns();
         let value = || row.values.get(columns.key_index);
         Ok(match &columns.key_source {
@@ -142,7 +142,7 @@ impl PolledTable {
     }
 
     /// Returns the time at which a row was created, if the table records it.
-    pub(super) fn created_at(&self, row: &PolledRow) -> Result<Option<Timestamp>, RelayError> {
+    pub(super) fn created_at(&self, row: &PolledRow) -> Result<Option<Timestamp>, Failure> {
         let Some(created_index) = self.mapping.created() else {
             return Ok(None);
         };
@@ -208,7 +208,7 @@ impl PolledTable {
         limit: usize,
         in_flight: &RowSet,
         held_routes: Vec<&str>,
-    ) -> Result<Vec<PolledRow>, RelayError> {
+    ) -> Result<Vec<PolledRow>, Failure> {
         let held = self.blocked.held(held_routes);
         // Such rows can be released at any time, and must not be overtaken then.
         if !held.is_empty() {
@@ -284,7 +284,7 @@ impl PolledTable {
         session: &dyn PollSession,
         row: &RowHandle,
         reason: &str,
-    ) -> Result<Option<i32>, RelayError> {
+    ) -> Result<Option<i32>, Failure> {
         self.cursor.expect_change(row.id());
         let count = self.blocked.count_attempt(row.id());
         let rejection = Rejection { reason, count };
@@ -294,10 +294,7 @@ impl PolledTable {
     }
 
     /// Refreshes the backlog metrics, and returns the number of dead rows.
-    pub(super) async fn measure_backlog(
-        &self,
-        session: &dyn PollSession,
-    ) -> Result<u64, RelayError> {
+    pub(super) async fn measure_backlog(&self, session: &dyn PollSession) -> Result<u64, Failure> {
         let Backlog {
             pending,
             dead,
@@ -314,7 +311,7 @@ impl PolledTable {
         &mut self,
         session: &dyn PollSession,
         polling: &Polling,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let dead = self.measure_backlog(session).await?;
         let finding = dead_rows_finding(&self.mapping, dead, polling);
         self.dead_log.report(self.mapping.name(), "dead", finding);
@@ -335,7 +332,7 @@ impl PolledTable {
     pub(super) async fn check_other_instances(
         &mut self,
         session: &dyn PollSession,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         self.frozen_instance = session.find_frozen_instance(&self.mapping).await?;
         Ok(())
     }
@@ -344,7 +341,7 @@ impl PolledTable {
     pub(super) async fn check_default_mark(
         &mut self,
         session: &dyn PollSession,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         match self.share.is_empty() {
             true => Ok(()),
             false => self.default_mark.examine(session, &self.mapping).await,
@@ -352,7 +349,7 @@ impl PolledTable {
     }
 
     /// Continues the search for stranded rows and the deletion of expired ones, if they are due.
-    pub(super) async fn maintain(&mut self, session: &dyn PollSession) -> Result<(), RelayError> {
+    pub(super) async fn maintain(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
         if Instant::now() >= self.stranded.next_run() {
             self.stranded.run(session, &self.mapping).await?;
             self.record_stranded_rows();
@@ -376,7 +373,7 @@ impl PolledTable {
         &mut self,
         session: &dyn PollSession,
         has_unmarked_rows: bool,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let now = Instant::now();
         if self.surplus > 0 && !has_unmarked_rows {
             session.release(&mut self.share, self.surplus).await?;

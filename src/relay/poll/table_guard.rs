@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::table::PolledTable;
 use crate::config::{Instances, PollConfig};
 use crate::model::{ConnectorIdentity, Finding, RelationId, Severity, advice, list_names};
-use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
 use crate::source::poll::{Peer, PollSession, TableMapping};
 
@@ -98,7 +98,7 @@ impl TableGuard {
         &mut self,
         session: &dyn PollSession,
         tables: &[&TableMapping],
-    ) -> Result<Vec<Overlap>, RelayError> {
+    ) -> Result<Vec<Overlap>, Failure> {
         if tables.is_empty() {
             return Ok(Vec::new());
         }
@@ -126,7 +126,7 @@ impl TableGuard {
         session: &dyn PollSession,
         tables: &mut Vec<TableMapping>,
         is_registered: impl Fn(RelationId) -> bool,
-    ) -> Result<Vec<Finding>, RelayError> {
+    ) -> Result<Vec<Finding>, Failure> {
         let existing: HashSet<RelationId> = tables.iter().map(|it| it.relation().id).collect();
         self.rivals.retain_mut(|Overlap { peer, .. }| {
             (peer.tables).retain(|id| existing.contains(id) && !self.own_tables.contains(id));
@@ -150,7 +150,7 @@ impl TableGuard {
         &mut self,
         session: &dyn PollSession,
         tables: &[PolledTable],
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let is_publishing = |table: &&PolledTable| !table.share.is_empty();
         let published: HashSet<_> = tables
             .iter()

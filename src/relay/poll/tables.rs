@@ -11,7 +11,7 @@ use super::upkeep::Activity;
 use crate::config::PollConfig;
 use crate::model::{Finding, Severity, scale_interval};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::{PreflightError, RelayError};
+use crate::relay::error::{Failure, PreflightError};
 use crate::source::poll::{Inspection, PollSession};
 use crate::translate::EventTranslator;
 
@@ -47,10 +47,7 @@ impl CatalogWatch {
     }
 
     /// Returns whether the tables must be inspected again.
-    pub(super) async fn is_outdated(
-        &mut self,
-        session: &dyn PollSession,
-    ) -> Result<bool, RelayError> {
+    pub(super) async fn is_outdated(&mut self, session: &dyn PollSession) -> Result<bool, Failure> {
         self.checked_at = Instant::now();
         let is_retry_due = self.inspected_at.elapsed() >= scale_interval(PROBLEM_INTERVAL);
         Ok(self.problem.is_some() && is_retry_due
@@ -76,7 +73,7 @@ impl PolledTables {
     pub(super) async fn inspect(
         &mut self,
         context: InspectionContext<'_>,
-    ) -> Result<(CatalogWatch, EventTranslator), RelayError> {
+    ) -> Result<(CatalogWatch, EventTranslator), Failure> {
         let InspectionContext {
             session, config, ..
         } = context;
@@ -157,7 +154,7 @@ impl PolledTables {
 ///
 /// # Errors
 /// Fails instead if no table is left, or the connector has yet to start.
-fn find_problem(inspection: &Inspection, has_started: bool) -> Result<Option<String>, RelayError> {
+fn find_problem(inspection: &Inspection, has_started: bool) -> Result<Option<String>, Failure> {
     match PreflightError::from_findings(&inspection.findings) {
         Some(error) if !has_started || inspection.tables.is_empty() => Err(error.into()),
         error => Ok(error.map(|error| error.to_string())),

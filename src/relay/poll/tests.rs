@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::{Publisher, peek_pending_rows};
-use crate::config::{self, Config, Environment, PollConfig};
+use crate::config::{self, Environment, PollConfig, PostgresSettings};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
@@ -30,7 +30,7 @@ const ROUTE: &str = "claim";
 const INVALID_ROUTE: &str = "not a topic!";
 
 struct TestConnector {
-    config: Config,
+    config: PostgresSettings,
     table: MemorySource,
 }
 
@@ -38,7 +38,8 @@ impl TestConnector {
     fn new(settings: &[&str]) -> Self {
         let mut file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
         writeln!(file, "{SETTINGS}{}", settings.join("\n")).unwrap();
-        let loaded = config::load(file.path(), None, &[], &Environment::default()).unwrap();
+        let loaded =
+            config::load_connector(file.path(), None, &[], &Environment::default()).unwrap();
         let config = loaded.config.into_postgres().unwrap();
         let table = MemorySource::new(config.source.tables.clone());
         Self { config, table }

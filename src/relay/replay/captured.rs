@@ -2,8 +2,8 @@
 
 use super::selection::{SelectionColumns, sole_timestamp_column};
 use super::{Replay, SelectedRows, Selection};
-use crate::config::SqlServerConfig;
-use crate::relay::error::RelayError;
+use crate::config::SqlServerSettings;
+use crate::relay::error::Failure;
 use crate::relay::event::translation::build_translator;
 use crate::source::poll::{Keep, PollSource, QueueColumns, QueueOptions};
 use crate::source::sqlserver::{Database, RowReader, SqlServerError, TableUse};
@@ -11,9 +11,9 @@ use crate::source::table::{OutboxFacts, RowSelection};
 
 /// Finds the selected events in the captured SQL Server tables.
 pub(super) async fn find(
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     selection: &Selection,
-) -> Result<Replay, RelayError> {
+) -> Result<Replay, Failure> {
     let origin = config.source.origin();
     let mut translator = build_translator(config, origin, "")?;
     let database = Database::connect(&config.source).await?;
@@ -52,13 +52,13 @@ pub(super) async fn find(
 }
 
 async fn select_rows(
-    config: &SqlServerConfig,
+    config: &SqlServerSettings,
     selection: &Selection,
     database: &Database,
     outbox: OutboxFacts,
     id: &str,
     key: &str,
-) -> Result<SelectedRows, RelayError> {
+) -> Result<SelectedRows, Failure> {
     let options = QueueOptions {
         // Replay does not mark rows.
         keep: Keep::NotAtAll,

@@ -6,9 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::{Replay, SelectedRows};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::router::Selector;
-use crate::source::postgres::SourceError;
 use crate::source::table::{RowCondition, StoredRow, TableReader};
 
 /// Restricts a replay to the events that have one of these keys.
@@ -19,7 +18,7 @@ pub(super) async fn restrict_to_keys(
     replay: &mut Replay,
     selector: &Selector,
     keys: &[String],
-) -> Result<(), RelayError> {
+) -> Result<(), Failure> {
     for mut rows in std::mem::take(&mut replay.tables) {
         let relation = &rows.table.relation;
         let translator = &mut replay.translator;
@@ -50,7 +49,7 @@ struct KeySearch<'s> {
 
 impl KeySearch<'_> {
     /// Adds a condition for the matching rows of one table. Returns whether there are any.
-    async fn restrict(&self, rows: &mut SelectedRows) -> Result<bool, RelayError> {
+    async fn restrict(&self, rows: &mut SelectedRows) -> Result<bool, Failure> {
         let max_ids = self.reader.max_listed_ids();
         let (mut ids, mut is_exact) = (BTreeSet::new(), true);
         self.visit(rows, |id, has_key| match id {
@@ -84,7 +83,7 @@ impl KeySearch<'_> {
         &self,
         rows: &SelectedRows,
         mut visit: impl FnMut(Option<&str>, bool) + Send,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let mut on_row = |row: &StoredRow| {
             let key = self.selector.key(row.get(1)?.map(str::as_bytes));
             let key = key.ok().flatten();
@@ -98,9 +97,9 @@ impl KeySearch<'_> {
         Ok(visit.await?)
     }
 
-    fn error(&self, rows: &SelectedRows, reason: &str) -> RelayError {
+    fn error(&self, rows: &SelectedRows, reason: &str) -> Failure {
         let (table, selector) = (rows.table.name(), self.selector);
         let message = format!("cannot select the events of {table} by key {selector}: {reason}");
-        SourceError::Unusable(message).into()
+        Failure::Unusable(message)
     }
 }

@@ -2,15 +2,15 @@
 
 use super::selection::{SelectionColumns, sole_timestamp_column};
 use super::{Replay, SelectedRows, Selection};
-use crate::config::Config;
-use crate::relay::error::RelayError;
+use crate::config::PostgresSettings;
+use crate::relay::error::Failure;
 use crate::relay::log::row_order::{RowOrder, describe_guesses};
 use crate::source::poll::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
 
 /// Finds the selected events in the tables that the slot streams.
-pub(super) async fn find(config: &Config, filter: &Selection) -> Result<Replay, RelayError> {
+pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Result<Replay, Failure> {
     let database = Database::connect(&config.source).await?;
     let stream = database.facts(&config.source).await?.stream;
     let publication = stream.publication.as_ref();
@@ -41,11 +41,11 @@ pub(super) async fn find(config: &Config, filter: &Selection) -> Result<Replay, 
 
 /// Selects the rows of one table, in no particular order.
 fn select_rows(
-    config: &Config,
+    config: &PostgresSettings,
     filter: &Selection,
     outbox: OutboxFacts,
     publication: Option<&PublicationFacts>,
-) -> Result<SelectedRows, RelayError> {
+) -> Result<SelectedRows, Failure> {
     let router = config.router.with_detected_columns(&outbox.relation());
     let configured_column = filter
         .time_column

@@ -6,14 +6,11 @@
 use super::selection::SelectionColumns;
 use super::{Replay, SelectedRows, Selection};
 use crate::config::PollConfig;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::poll::PolledOutboxes;
 use crate::source::table::RowSelection;
 
-pub(super) async fn find(
-    config: PollConfig<'_>,
-    selection: &Selection,
-) -> Result<Replay, RelayError> {
+pub(super) async fn find(config: PollConfig<'_>, selection: &Selection) -> Result<Replay, Failure> {
     let PolledOutboxes {
         session, tables, ..
     } = PolledOutboxes::open(config).await?;

@@ -1,8 +1,7 @@
 //! Criteria that select the events to replay.
 
 use crate::model::{TableName, TypeOid, Xid};
-use crate::relay::error::RelayError;
-use crate::source::postgres::SourceError;
+use crate::relay::error::Failure;
 use crate::source::table::{OutboxFacts, RowCondition};
 
 /// The criteria for events to resend. An event must meet all criteria that are set.
@@ -39,7 +38,7 @@ impl Selection {
         &self,
         table: &TableName,
         columns: &SelectionColumns<'_>,
-    ) -> Result<Vec<RowCondition>, RelayError> {
+    ) -> Result<Vec<RowCondition>, Failure> {
         let mut conditions = Vec::new();
         let since_xid = self.since_xid.map(Xid);
         conditions.extend(since_xid.map(RowCondition::SinceTransaction));
@@ -65,7 +64,7 @@ impl Selection {
                 "table {table} does not have exactly one timestamp column that can be a row's creation time, so row \
                  age cannot be determined; specify a column with --time-column"
             );
-            return Err(SourceError::Unusable(message).into());
+            return Err(Failure::Unusable(message));
         };
         let since = self.since.clone().map(|text| RowCondition::Since {
             column: column.clone(),

@@ -4,9 +4,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use crate::config::{AnyConfig, OnFatal};
+use crate::config::{Connector, OnFatal};
 use crate::ops::{self, DesiredState};
-use crate::relay::error::{RelayError, RunError};
+use crate::relay::error::{Failure, RunFailure};
 use crate::relay::run::run;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::ProcessMode;
@@ -17,10 +17,10 @@ use crate::relay::supervisor::ProcessMode;
 /// Returns the error of the first connector that fails with `outboxd.on.fatal=exit`, after stopping
 /// the others gracefully. Without that setting, a failed connector stays in the failed state and
 /// periodically checks whether the cause is fixed, even if it has never streamed.
-pub async fn run_all(
-    connectors: Vec<(AnyConfig, ops::ConnectorStatus)>,
+pub(crate) async fn run_all(
+    connectors: Vec<(Connector, ops::ConnectorStatus)>,
     shutdown_token: CancellationToken,
-) -> Result<(), RunError> {
+) -> Result<(), RunFailure> {
     let mut tasks = JoinSet::new();
     for (config, status) in connectors {
         let stop = Stop::new(shutdown_token.clone(), config.delivery.shutdown_timeout);
@@ -43,24 +43,24 @@ pub async fn run_all(
 
 /// Runs a connector on its own thread, because a relay sleeps between reads of a busy stream.
 fn run_on_thread(
-    config: &AnyConfig,
+    config: &Connector,
     stop: &Stop,
     status: &ops::ConnectorStatus,
-) -> Result<(), RunError> {
+) -> Result<(), RunFailure> {
     // Use the error level so that no log filter disables the span.
     let span = tracing::error_span!("relay", connector = %config.name);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| RunError::Preflight(RelayError::Runtime(error)))?;
+        .map_err(|error| RunFailure::Preflight(Failure::Runtime(error)))?;
     runtime.block_on(run_one(config, stop, status).instrument(span))
 }
 
 async fn run_one(
-    config: &AnyConfig,
+    config: &Connector,
     stop: &Stop,
     status: &ops::ConnectorStatus,
-) -> Result<(), RunError> {
+) -> Result<(), RunFailure> {
     loop {
         let desired_state = status.desired_state();
         let result = run(config, stop, status, ProcessMode::Others).await;
@@ -77,7 +77,7 @@ async fn run_one(
 /// Keeps the connector in the failed state until a stop or restart is requested. An automatic retry
 /// would resend the whole snapshot.
 async fn stay_failed(
-    error: &RunError,
+    error: &RunFailure,
     status: &ops::ConnectorStatus,
     stop: &Stop,
     desired_state: DesiredState,

@@ -1,7 +1,7 @@
 //! Cosmos DB errors and their classification.
 
 use crate::model::ErrorClass;
-use crate::source::DatabaseError;
+use crate::source::{DatabaseError, DatabaseErrorKind};
 use crate::token::TokenError;
 
 /// A Cosmos DB error. Never contains an account key or document content.
@@ -95,8 +95,19 @@ impl CosmosError {
     }
 }
 
+impl CosmosError {
+    pub(crate) fn kind(&self) -> DatabaseErrorKind {
+        match self {
+            Self::Login { .. } => DatabaseErrorKind::Login,
+            Self::Unreachable { .. } | Self::Unavailable { .. } => DatabaseErrorKind::Unavailable,
+            _ => DatabaseErrorKind::Other,
+        }
+    }
+}
+
 impl From<CosmosError> for DatabaseError {
     fn from(error: CosmosError) -> Self {
-        Self::new(error.class(), error)
+        let kind = error.kind();
+        Self::new(error.class(), error).with_kind(kind)
     }
 }

@@ -10,8 +10,8 @@ use super::connect::connection::ServerMessage;
 use super::connect::tls;
 use super::stream::pgoutput::DecodeError;
 use crate::model::{ErrorClass, Lsn, MatchError, PublicationName, SlotName, TableName};
-use crate::source::DatabaseError;
 use crate::source::table::InvalidRow;
+use crate::source::{DatabaseError, DatabaseErrorKind};
 
 /// An error from the PostgreSQL source.
 #[derive(Debug, thiserror::Error)]
@@ -343,9 +343,25 @@ fn classify_sqlstate(code: &str) -> ErrorClass {
     }
 }
 
+impl SourceError {
+    pub(crate) fn kind(&self) -> DatabaseErrorKind {
+        /// The server has no free connection, is shutting down, has crashed, or is starting.
+        const UNAVAILABLE: [&str; 4] = ["53300", "57P01", "57P02", "57P03"];
+        match self {
+            _ if self.is_login() => DatabaseErrorKind::Login,
+            Self::Io { .. } | Self::NoServer(_) => DatabaseErrorKind::Unavailable,
+            Self::Server { code, .. } if UNAVAILABLE.contains(&code.as_str()) => {
+                DatabaseErrorKind::Unavailable
+            }
+            _ => DatabaseErrorKind::Other,
+        }
+    }
+}
+
 impl From<SourceError> for DatabaseError {
     fn from(error: SourceError) -> Self {
-        Self::new(error.class(), error)
+        let kind = error.kind();
+        Self::new(error.class(), error).with_kind(kind)
     }
 }
 

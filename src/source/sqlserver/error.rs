@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::model::ErrorClass;
-use crate::source::DatabaseError;
+use crate::source::{DatabaseError, DatabaseErrorKind};
 use crate::token::TokenError;
 
 /// An error from SQL Server or from the connection to it.
@@ -175,9 +175,20 @@ fn hint(number: u32) -> String {
     format!("; {advice}")
 }
 
+impl SqlServerError {
+    pub(crate) fn kind(&self) -> DatabaseErrorKind {
+        match self {
+            _ if self.is_login_failure() => DatabaseErrorKind::Login,
+            Self::Io { .. } => DatabaseErrorKind::Unavailable,
+            _ => DatabaseErrorKind::Other,
+        }
+    }
+}
+
 impl From<SqlServerError> for DatabaseError {
     fn from(error: SqlServerError) -> Self {
-        Self::new(error.class(), error)
+        let kind = error.kind();
+        Self::new(error.class(), error).with_kind(kind)
     }
 }
 

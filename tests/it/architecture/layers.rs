@@ -45,7 +45,16 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 15] = [
     (
         "compat",
         &[
-            "model", "token", "source", "router", "convert", "sink", "config", "ops", "relay",
+            "model",
+            "token",
+            "source",
+            "router",
+            "convert",
+            "sink",
+            "translate",
+            "config",
+            "ops",
+            "relay",
         ],
     ),
 ];
@@ -79,7 +88,8 @@ const SOURCE_LAYERS: [&[&str]; 4] = [
     &["error", "origin", "peer", "waiting"],
 ];
 /// The items that `source/mod.rs` re-exports from the shared submodules.
-const SOURCE_REEXPORTS: [&str; 4] = [
+const SOURCE_REEXPORTS: [&str; 5] = [
+    "DatabaseErrorKind",
     "DatabaseError",
     "HeartbeatTarget",
     "SourceOrigin",

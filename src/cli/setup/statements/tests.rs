@@ -13,7 +13,7 @@ fn steps_with(overrides: &[&str]) -> Vec<SetupStep> {
         .chain(overrides)
         .map(|o| (*o).to_owned())
         .collect();
-    let config = config::load(&file, None, &overrides, &config::Environment::default())
+    let config = config::load_connector(&file, None, &overrides, &config::Environment::default())
         .unwrap()
         .config
         .into_postgres();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{FORMAT, parse_own_position, refusal};
 use crate::model::{RelationId, short_digest};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::source::poll::{RowDigest, RowHandle, RowId};
 
 /// The number of digests that keeps a position below Kafka's default size limit. It is twice
@@ -85,7 +85,7 @@ impl RowJournal {
     ///
     /// # Errors
     /// Fails if the position cannot be parsed.
-    pub(crate) fn resume(stored: Option<&[u8]>) -> Result<Self, RelayError> {
+    pub(crate) fn resume(stored: Option<&[u8]>) -> Result<Self, Failure> {
         let mut journal = Self::default();
         let Some(stored) = stored else {
             return Ok(journal);

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::transactions::Transactions;
 use super::{ExactlyOnce, Journal, Writer, is_own_position, namesake_warning, refusal, restart};
 use crate::config::RelayMode;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{
     KafkaOptions, KafkaTransactions, PositionTopic, Reports, Sink, SinkError, SinkOptions,
@@ -84,7 +84,7 @@ impl Guarantee {
     pub(in crate::relay::delivery) async fn start(
         &mut self,
         options: &SinkOptions,
-    ) -> Result<Option<FencedSink>, RelayError> {
+    ) -> Result<Option<FencedSink>, Failure> {
         let SinkOptions::Kafka(kafka) = options else {
             return Ok(None);
         };
@@ -172,7 +172,7 @@ impl Guarantee {
         &self,
         kafka: &KafkaOptions,
         cause: &TransactionSetupError,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let (option, topic) = (TransactionOptions::FALLBACK, &self.topic.name);
         if !self.options.may_fall_back {
             return Err(refusal(format!("{cause}; {option} is none")));
@@ -213,6 +213,6 @@ fn is_transient(error: &TransactionSetupError) -> bool {
     matches!(error, TransactionSetupError::Transient(_))
 }
 
-fn transient(error: &TransactionSetupError) -> RelayError {
+fn transient(error: &TransactionSetupError) -> Failure {
     SinkError::Refused(restart(error.to_string())).into()
 }

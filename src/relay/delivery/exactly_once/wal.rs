@@ -16,7 +16,7 @@ use openssl::sha::sha256;
 use super::restart;
 use super::wal_position::{self, DebeziumFields, MessageType, OwnFields, StoredPosition};
 use crate::model::{Begin, Lsn, UnsentReason, Xid};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::sink::SinkError;
 use crate::source::postgres::{SystemIdentity, TimelineSwitch};
 
@@ -127,7 +127,7 @@ impl WalJournal {
         origin: WalOrigin,
         stored: Option<&[u8]>,
         divergence: &mut Option<Divergence>,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         let resumed_from = stored.unwrap_or_default().to_vec();
         divergence.take_if(|divergence| divergence.position != resumed_from);
         let mut delivered_from = origin.start;
@@ -213,7 +213,7 @@ impl WalJournal {
     ///
     /// # Errors
     /// Fails if rows were skipped that may not have been delivered.
-    pub(crate) fn on_row(&mut self, lsn: Lsn, is_message: bool) -> Result<bool, RelayError> {
+    pub(crate) fn on_row(&mut self, lsn: Lsn, is_message: bool) -> Result<bool, Failure> {
         let Some(Transaction { begin, .. }) = self.transaction else {
             return Ok(false);
         };
@@ -269,7 +269,7 @@ impl WalJournal {
     ///
     /// # Errors
     /// Fails if rows were skipped that may not have been delivered.
-    pub(crate) fn on_keepalive(&mut self, position: Lsn) -> Result<(), RelayError> {
+    pub(crate) fn on_keepalive(&mut self, position: Lsn) -> Result<(), Failure> {
         let Skip::Until { anchor, .. } = &self.skip else {
             return Ok(());
         };
@@ -280,7 +280,7 @@ impl WalJournal {
         }
     }
 
-    fn on_anchor_passed(&mut self) -> Result<(), RelayError> {
+    fn on_anchor_passed(&mut self) -> Result<(), Failure> {
         if self.is_tentative() {
             self.has_diverged = true;
             return Err(not_in_wal());
@@ -337,7 +337,7 @@ impl Skip {
         origin: &WalOrigin,
         position: &[u8],
         divergence: &mut Option<Divergence>,
-    ) -> Result<Self, RelayError> {
+    ) -> Result<Self, Failure> {
         if own.system_id != origin.system.system_id || own.slot != origin.slot {
             tracing::warn!(
                 "The position in Kafka belongs to another database system or slot, and is ignored. Delivery \
@@ -426,7 +426,7 @@ impl Anchor {
     }
 }
 
-fn not_in_wal() -> RelayError {
+fn not_in_wal() -> Failure {
     let reason = "the position in Kafka is not in the server's WAL".to_owned();
     SinkError::Refused(restart(reason)).into()
 }

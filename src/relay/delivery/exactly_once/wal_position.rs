@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{FORMAT, is_own_position, parse_own_position};
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 
 /// The fields that Debezium reads (`PostgresOffsetContext`). They name a WAL record, all of whose
 /// rows Debezium skips when it resumes.
@@ -91,7 +91,7 @@ pub(super) fn serialize(debezium: DebeziumFields, own: OwnFields) -> Option<Vec<
 ///
 /// # Errors
 /// Fails if the position is outboxd's, but its format is unknown.
-pub(super) fn parse(value: &[u8]) -> Result<Option<StoredPosition>, RelayError> {
+pub(super) fn parse(value: &[u8]) -> Result<Option<StoredPosition>, Failure> {
     #[derive(Deserialize)]
     struct SnapshotFields {
         snapshot: Option<serde::de::IgnoredAny>,

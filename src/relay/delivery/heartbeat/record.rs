@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::config::{self, Common};
+use crate::config::{self, Settings};
 use crate::convert::{self, Data, Piece};
 use crate::model::{Header, TopicName};
 use crate::relay::delivery::schemas::request_schema;
-use crate::relay::error::{HeartbeatError, RelayError};
+use crate::relay::error::{Failure, HeartbeatError};
 use crate::router::{ChainError, HeaderSource, PreRouteOutcome, RouteError, TransformRecord};
-use crate::source::postgres::SourceError;
 use crate::translate::TranslationFailure;
 use crate::translate::avro::{AvroSerializers, Form};
 use crate::translate::write_part;
@@ -28,7 +27,7 @@ impl HeartbeatRecord {
     /// Builds the record. The transforms apply as usual, but the router leaves it unchanged.
     pub(super) fn new(
         heartbeat: &config::Heartbeat,
-        config: &Common,
+        config: &Settings,
     ) -> Result<Option<Self>, HeartbeatError> {
         let chain = &config.transforms;
         let mut record = TransformRecord::bare(heartbeat.topic.as_str().to_owned());
@@ -80,7 +79,7 @@ impl HeartbeatRecord {
     }
 
     /// Returns the key and value for the current time, and requests their schema IDs if necessary.
-    pub(super) async fn serialize(&mut self) -> Result<[Option<Vec<u8>>; 2], RelayError> {
+    pub(super) async fn serialize(&mut self) -> Result<[Option<Vec<u8>>; 2], Failure> {
         let failure = loop {
             match self.try_serialize() {
                 Ok(parts) => return Ok(parts),
@@ -95,7 +94,9 @@ impl HeartbeatRecord {
                 Err(other) => break format!("{other:?}"),
             }
         };
-        Err(SourceError::NotYet(format!("could not serialise the record: {failure}")).into())
+        Err(Failure::NotYet(format!(
+            "could not serialise the record: {failure}"
+        )))
     }
 
     fn try_serialize(&mut self) -> Result<[Option<Vec<u8>>; 2], TranslationFailure> {

@@ -6,7 +6,7 @@ use super::{RowScan, ScannedRow};
 use crate::model::{ErrorClass, Lsn, TableName};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, WaitStrategy};
-use crate::relay::error::{EventError, EventLocation, RelayError};
+use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::sink::{RetryDelay, SinkError};
 use crate::translate::Position;
@@ -66,13 +66,13 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     /// the scan, unless a callback for rejected events is given.
     ///
     /// # Errors
-    /// Returns the error that aborted the scan, or [`RelayError::Overdue`] if a stop was requested.
+    /// Returns the error that aborted the scan, or [`Failure::Overdue`] if a stop was requested.
     pub(crate) async fn send_all(
         mut self,
         mut rows: RowScan<'_>,
         on_progress: &mut dyn FnMut(ScanProgress<'_>),
         mut on_rejected: Option<&mut dyn FnMut(&EventError)>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let mut skipped = 0;
         // `lsn` is not needed here: rows are identified by their index alone.
         let Position { begin, .. } = Position::from_table_row(Lsn::ZERO, 0);
@@ -92,7 +92,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             };
             match (outcome, &mut on_rejected) {
                 (Ok(()), _) => {}
-                (Err(RelayError::Event(error)), Some(on_rejected))
+                (Err(Failure::Event(error)), Some(on_rejected))
                     if error.is_caused_by_event() || !self.waits_for_destination =>
                 {
                     // The rejected row was pushed last and is not in flight.
@@ -123,7 +123,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         self.in_flight_bytes -= row.map_or(0, |row| row.row.size());
     }
 
-    async fn next(&mut self, rows: &mut RowScan<'_>) -> Result<Option<ScannedRow>, RelayError> {
+    async fn next(&mut self, rows: &mut RowScan<'_>) -> Result<Option<ScannedRow>, Failure> {
         if let Some(row) = self.retry_queue.pop_front() {
             return Ok(Some(row));
         }
@@ -135,11 +135,11 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         } = &mut self.sender;
         tokio::select! {
             row = status.alive_during(rows.next(translator)) => row,
-            () = waiter.stop.requested() => Err(RelayError::Overdue),
+            () = waiter.stop.requested() => Err(Failure::Overdue),
         }
     }
 
-    async fn send_row(&mut self, row: ScannedRow) -> Result<(), RelayError> {
+    async fn send_row(&mut self, row: ScannedRow) -> Result<(), Failure> {
         self.sender.delivery.tick();
         let outcome = self.send_event(&row).await;
         if outcome.is_err() {
@@ -153,13 +153,13 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         outcome
     }
 
-    async fn send_event(&mut self, row: &ScannedRow) -> Result<(), RelayError> {
+    async fn send_event(&mut self, row: &ScannedRow) -> Result<(), Failure> {
         let position = Position::from_table_row(self.lsn, row.number);
         let event = row.event()?;
         self.sender.send(&event, position, self.location).await
     }
 
-    async fn wait(&mut self) -> Result<(), RelayError> {
+    async fn wait(&mut self) -> Result<(), Failure> {
         let EventSender {
             delivery, waiter, ..
         } = &mut self.sender;
@@ -179,11 +179,9 @@ impl<'s, 'c> ScanSender<'s, 'c> {
 
     /// Requeues undelivered rows ahead of unread ones if `error` is recoverable. A new producer
     /// resends them. If one of them was rejected, they are sent one at a time to identify it.
-    async fn retry(&mut self, error: RelayError) -> Result<(), RelayError> {
+    async fn retry(&mut self, error: Failure) -> Result<(), Failure> {
         match error {
-            RelayError::Sink(SinkError::Refused(failure))
-                if failure.class() != ErrorClass::Fatal =>
-            {
+            Failure::Sink(SinkError::Refused(failure)) if failure.class() != ErrorClass::Fatal => {
                 if failure.class() != ErrorClass::Poison {
                     self.back_off(failure.to_string(), failure.pause()).await?;
                 }
@@ -193,7 +191,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                     delivery.isolate_next(self.in_flight.len());
                 }
             }
-            RelayError::Event(error) if !error.is_caused_by_event() => {
+            Failure::Event(error) if !error.is_caused_by_event() => {
                 // Otherwise each retry would report the producer's reason, which names no event.
                 self.sender.delivery.set_stall_reason(error.to_string());
                 self.back_off(error.to_string(), RetryDelay::Long).await?;
@@ -208,7 +206,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     }
 
     /// Reports a transient problem and backs off.
-    async fn back_off(&mut self, reason: String, delay: RetryDelay) -> Result<(), RelayError> {
+    async fn back_off(&mut self, reason: String, delay: RetryDelay) -> Result<(), Failure> {
         let BrokerWait {
             health,
             stop,
@@ -217,7 +215,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         health.report(Some(reason));
         tokio::select! {
             () = status.alive_during(tokio::time::sleep(self.backoff.next(delay))) => Ok(()),
-            () = stop.requested() => Err(RelayError::Overdue),
+            () = stop.requested() => Err(Failure::Overdue),
         }
     }
 }

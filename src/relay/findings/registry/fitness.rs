@@ -1,6 +1,6 @@
 //! Findings about an Avro converter that can send no event.
 
-use crate::config::Common;
+use crate::config::Settings;
 use crate::convert::avro::{Options, Outline, ParsedSchema};
 use crate::model::{
     AvroConverter, Column, Finding, KeySource, SchemaDefinition, SchemaSelection, Severity,
@@ -19,7 +19,7 @@ pub(super) struct EventForm {
 }
 
 impl EventForm {
-    pub(super) fn of(config: &Common) -> Self {
+    pub(super) fn of(config: &Settings) -> Self {
         Self {
             router: config.router.clone(),
             is_expanded: config.expansion.is_some(),

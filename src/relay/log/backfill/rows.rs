@@ -3,7 +3,7 @@
 use super::Backfiller;
 use crate::model::{UnsentReason, Xid, quantity};
 use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
-use crate::relay::error::{EventError, EventLocation, RelayError};
+use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::event::{EventSender, translation};
 use crate::relay::log::first_start::COUNT_LIMIT;
@@ -27,7 +27,7 @@ impl Backfiller<'_> {
         stream: &StreamFacts,
         reader: &RowReader,
         health: &mut DeliveryHealth<'_>,
-    ) -> Result<Sent, RelayError> {
+    ) -> Result<Sent, Failure> {
         let (config, status) = (self.config, self.status);
         let tables = self.select_rows(gap, stream, reader).await?;
         let mut translator = translation::translator(config, self.run_id)?;
@@ -89,7 +89,7 @@ impl Backfiller<'_> {
         gap: &Gap,
         stream: &StreamFacts,
         reader: &RowReader,
-    ) -> Result<Vec<(Table, RowSelection)>, RelayError> {
+    ) -> Result<Vec<(Table, RowSelection)>, Failure> {
         let (source, router) = (&self.config.source, &self.config.router);
         let outboxes = stream.tables.iter().filter(|it| gap.covers(&it.table.name));
         let ids = outboxes.clone().map(|outbox| outbox.table.id);

@@ -1,12 +1,12 @@
 //! One attempt of a connector: preflight, snapshot and stream.
 
 use super::WalConnector;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Lsn, RateLimit, list_names};
 use crate::relay::delivery::DeliveryHealth;
 use crate::relay::delivery::exactly_once::WalOrigin;
 use crate::relay::delivery::heartbeat::Heartbeats;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::event::translation;
 use crate::relay::log::backfill::Backfiller;
 use crate::relay::log::findings::SlotUse;
@@ -23,7 +23,7 @@ use crate::translate::EventTranslator;
 
 impl WalConnector<'_> {
     /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested.
-    pub(super) async fn stream(&mut self, stop: &Stop) -> Result<(), RelayError> {
+    pub(super) async fn stream(&mut self, stop: &Stop) -> Result<(), Failure> {
         let source = &self.config.source;
         let slot_use = match self.has_streamed {
             true => SlotUse::InThisProcess,
@@ -56,7 +56,7 @@ impl WalConnector<'_> {
             Box::pin(self.resumption.prepare(source, server)).await?;
             let identity = self.config.identity();
             let start = ReplicationStream::start_as(Some(&identity), source, server, timeout);
-            Ok::<_, RelayError>(start.await?)
+            Ok::<_, Failure>(start.await?)
         };
         let (stream, inbound, system) = tokio::select! {
             result = self.status.alive_during(start_stream) => result?,
@@ -155,15 +155,16 @@ impl WalConnector<'_> {
         let _heartbeats = heartbeats.transpose()?;
         let _tasks = (self.start_tasks)();
         log_stream_start(self.config, &prepared);
-        match pipeline.run(inbound).await {
-            Err(RelayError::Source(error)) => {
+        match pipeline.run(inbound).await.map_err(Failure::into_postgres) {
+            Err(Ok(error)) => {
                 let (server, slot) = (&prepared.server, prepared.confirmed);
                 let annotate = self
                     .publication_start
                     .annotate_error(error, source, server, slot);
                 Err(self.status.alive_during(annotate).await.into())
             }
-            outcome => outcome,
+            Err(Err(other)) => Err(other),
+            Ok(()) => Ok(()),
         }
     }
 
@@ -173,7 +174,7 @@ impl WalConnector<'_> {
         prepared: &PreparedStream,
         rows: PendingSnapshot,
         stop: &Stop,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let source = &self.config.source;
         let mut translator = self.translator()?;
         let limits = &self.config.delivery;
@@ -197,13 +198,13 @@ impl WalConnector<'_> {
         Ok(())
     }
 
-    fn translator(&self) -> Result<EventTranslator, RelayError> {
+    fn translator(&self) -> Result<EventTranslator, Failure> {
         translation::translator(self.config, &self.run_id)
     }
 }
 
 /// Logs a one-line summary of the source and destination.
-fn log_stream_start(config: &Config, prepared: &PreparedStream) {
+fn log_stream_start(config: &PostgresSettings, prepared: &PreparedStream) {
     let source = &config.source;
     let tables = prepared.tables.iter().map(|outbox| &outbox.table.name);
     let mut outboxes = Vec::from_iter((!prepared.tables.is_empty()).then(|| list_names(tables)));

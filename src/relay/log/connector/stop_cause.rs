@@ -2,23 +2,23 @@
 
 use super::WalConnector;
 use crate::model::{Lsn, UnsentReason};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 
 impl WalConnector<'_> {
     /// Records the event that stopped the connector.
-    pub(super) fn record_stop_cause(&mut self, error: &RelayError) {
-        if let RelayError::Event(event) = error {
+    pub(super) fn record_stop_cause(&mut self, error: &Failure) {
+        if let Failure::Event(event) = error {
             self.gaps.on_poison_event(&event.event);
         }
         self.stopped_at = match error {
-            RelayError::Event(event) => match event.at {
+            Failure::Event(event) => match event.at {
                 EventLocation::Transaction(lsn) | EventLocation::Message(lsn) => Some(lsn),
                 EventLocation::Snapshot
                 | EventLocation::Replay
                 | EventLocation::Table
                 | EventLocation::ChangeTable => None,
             },
-            RelayError::Unreadable { lsn, .. } => Some(*lsn),
+            Failure::Unreadable { lsn, .. } => Some(*lsn),
             _ => None,
         };
     }

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use super::new_outboxes::NewOutboxes;
 use super::{other_tables, publication, published, table};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, Severity};
 use crate::relay::log::gaps::Exclusion;
 use crate::source::postgres::{OutboxFacts, StreamFacts};
@@ -17,7 +17,11 @@ fn is_error(finding: &Finding) -> bool {
 }
 
 /// Returns the reason that an outbox's events do not reach the stream, if there is one.
-fn check_streamed(outbox: &OutboxFacts, stream: &StreamFacts, config: &Config) -> Vec<Finding> {
+fn check_streamed(
+    outbox: &OutboxFacts,
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+) -> Vec<Finding> {
     let mut findings = table::check_wal_logging(outbox, stream, config);
     findings.retain(is_error);
     findings.extend(publication::check_membership(outbox, stream, config));
@@ -25,7 +29,10 @@ fn check_streamed(outbox: &OutboxFacts, stream: &StreamFacts, config: &Config) -
 }
 
 /// Returns the outboxes whose events do not reach the stream.
-pub(in crate::relay::log) fn exclusions(stream: &StreamFacts, config: &Config) -> Vec<Exclusion> {
+pub(in crate::relay::log) fn exclusions(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+) -> Vec<Exclusion> {
     let new_outboxes = NewOutboxes::find(stream, config);
     let exclusions = stream.tables.iter().filter_map(|outbox| {
         Some(Exclusion {
@@ -42,7 +49,7 @@ pub(in crate::relay::log) fn exclusions(stream: &StreamFacts, config: &Config) -
 pub(in crate::relay::log) fn isolate(
     findings: &mut [Finding],
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<String> {
     if stream.slot.is_none() || !findings.iter().any(is_error) {
         return Vec::new();

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::{published, table};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{RelationId, Severity};
 use crate::relay::log::gaps::Stored;
 use crate::source::postgres::{
@@ -18,7 +18,7 @@ use crate::source::postgres::{
 pub(in crate::relay::log) struct NewOutboxes(HashSet<RelationId>);
 
 impl NewOutboxes {
-    pub(in crate::relay::log) fn find(stream: &StreamFacts, config: &Config) -> Self {
+    pub(in crate::relay::log) fn find(stream: &StreamFacts, config: &PostgresSettings) -> Self {
         let source = &config.source;
         let publication = stream.publication.as_ref().filter(|publication| {
             source.autocreate == PublicationAutocreate::Filtered

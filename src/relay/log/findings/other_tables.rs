@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::table::describe_event_columns;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, MAX_LISTED_NAMES, TableName, WorkTable, advice, list_names};
 use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
-pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
+pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<Finding> {
     let mut findings: Vec<Finding> = describe_ignored_tables(stream)
         .into_iter()
         .map(Finding::ok)
@@ -34,7 +34,7 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
 pub(super) fn incomplete_outboxes_finding(
     stream: &StreamFacts,
     outboxes: &[&OutboxFacts],
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     let others = group_by_kind(stream).remove(&TableKind::Unreadable)?;
     let has_sibling = |other: &&OtherTable| {
@@ -93,7 +93,7 @@ fn format_ignored(others: &[&OtherTable], reason: IgnoreReason) -> String {
 }
 
 /// Reports tables for which Debezium sends raw changes, which consumers would no longer receive.
-fn unrouted_tables_finding(others: &[&OtherTable], config: &Config) -> Option<Finding> {
+fn unrouted_tables_finding(others: &[&OtherTable], config: &PostgresSettings) -> Option<Finding> {
     let finding = Finding::error(
         format!(
             "Debezium sends every change to {} unmodified (topics {}), but outboxd sends only outbox events.",
@@ -109,7 +109,10 @@ fn unrouted_tables_finding(others: &[&OtherTable], config: &Config) -> Option<Fi
 }
 
 /// Reports outboxes whose rows Debezium does not treat as events.
-fn unmatched_predicate_finding(outboxes: &[&OtherTable], config: &Config) -> Option<Finding> {
+fn unmatched_predicate_finding(
+    outboxes: &[&OtherTable],
+    config: &PostgresSettings,
+) -> Option<Finding> {
     let finding = Finding::error(
         format!(
             "The event router's predicate does not match changes to {} (topics {}), although the outbox columns \
@@ -125,19 +128,19 @@ fn unmatched_predicate_finding(outboxes: &[&OtherTable], config: &Config) -> Opt
     (!outboxes.is_empty()).then(|| finding.defer_to_stream())
 }
 
-fn resembles_outbox(other: &OtherTable, config: &Config) -> bool {
+fn resembles_outbox(other: &OtherTable, config: &PostgresSettings) -> bool {
     let has_column = |name: &str| other.columns.iter().any(|column| column == name);
     config.source.tables.resembles_outbox(has_column)
 }
 
 /// Returns the topic names before routing.
-fn topics(others: &[&OtherTable], config: &Config) -> String {
+fn topics(others: &[&OtherTable], config: &PostgresSettings) -> String {
     let topic = |other: &&OtherTable| format!("{}.{}", config.topic_prefix, other.name);
     list_names(others.iter().map(topic))
 }
 
 /// Reports tables that the router cannot read. Debezium's task fails on their first row.
-fn unreadable_tables_finding(others: &[&OtherTable], config: &Config) -> Finding {
+fn unreadable_tables_finding(others: &[&OtherTable], config: &PostgresSettings) -> Finding {
     let actual_columns = match others {
         [other] => format!(". Available columns: {}", other.columns.join(", ")),
         _ => String::new(),
@@ -157,7 +160,7 @@ fn unreadable_tables_finding(others: &[&OtherTable], config: &Config) -> Finding
 }
 
 /// Returns advice on how to exclude these tables.
-fn exclusion_advice(others: &[&OtherTable], config: &Config) -> String {
+fn exclusion_advice(others: &[&OtherTable], config: &PostgresSettings) -> String {
     let patterns: Vec<String> = others.iter().map(|other| pattern(&other.name)).collect();
     let setting = match others.len() {
         0..=MAX_LISTED_NAMES => format!("outboxd.tables.ignored={}", patterns.join(",")),

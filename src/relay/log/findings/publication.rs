@@ -3,7 +3,7 @@
 use super::alteration::{is_created_on_startup, publish_inserts};
 use super::new_outboxes::NewOutboxes;
 use super::published;
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, advice, sql};
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
@@ -12,13 +12,13 @@ use crate::source::postgres::{
     publication_creation,
 };
 
-fn missed_events_advice(config: &Config) -> String {
+fn missed_events_advice(config: &PostgresSettings) -> String {
     let command = recovery_command::missing_events_command(config, None);
     format!("then check which events were missed: {command}")
 }
 
 /// Checks that the publication publishes the inserts of every outbox (rule R8).
-pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
+pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<Finding> {
     let source = &config.source;
     let check_published = |outbox| published::findings(outbox, stream, config);
     let Some(publication) = &stream.publication else {
@@ -62,7 +62,7 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
     findings
 }
 
-fn missing_publication_finding(stream: &StreamFacts, config: &Config) -> Finding {
+fn missing_publication_finding(stream: &StreamFacts, config: &PostgresSettings) -> Finding {
     let source = &config.source;
     let name = &source.publication;
     if stream.slot.is_some() {
@@ -114,7 +114,7 @@ fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
 pub(super) fn check_membership(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     let publication = stream.publication.as_ref();
     let publication = publication.filter(|it| it.published_as(outbox).is_none())?;

@@ -4,7 +4,7 @@ mod columns;
 mod identity;
 
 use super::alteration::{has_only_outboxes, set_option};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, advice, sql};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted};
 use columns::{affected_statements, check_unpublished_columns};
@@ -15,7 +15,7 @@ use identity::{check_identity_columns, check_missing_identity};
 pub(super) fn findings(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<Finding> {
     let mut findings = check_unpublished_columns(outbox, stream, config);
     let Some(publication) = &stream.publication else {
@@ -47,7 +47,7 @@ fn check_partitions(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     if publication.via_root {
         return None;
@@ -79,7 +79,7 @@ fn check_row_filter(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     let filter = table.row_filter.as_ref()?;
     let non_identity_column = outbox.identity.as_ref().and_then(|identity| {

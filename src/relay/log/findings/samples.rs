@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::config::{self, Config};
+use crate::config::{self, PostgresSettings};
 use crate::model::{Column, Finding, Lsn, RelationId, Severity, SlotName, TableName, TypeOid};
 use crate::source::postgres::{
     CapturedTable, Facts, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, RoleFacts,
@@ -10,7 +10,7 @@ use crate::source::postgres::{
 };
 
 /// Returns the example connector's configuration, with a dedicated role, slot and publication.
-pub(super) fn config() -> Config {
+pub(super) fn config() -> PostgresSettings {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
     let overrides = [
         "bootstrap.servers=localhost:9092",
@@ -20,7 +20,7 @@ pub(super) fn config() -> Config {
         "publication.name=claims_pub",
     ]
     .map(str::to_owned);
-    config::load(&file, None, &overrides, &config::Environment::default())
+    config::load_connector(&file, None, &overrides, &config::Environment::default())
         .expect("a valid configuration")
         .config
         .into_postgres()

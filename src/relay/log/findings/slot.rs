@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, SlotName, TableName, advice, sql};
 use crate::relay::log::findings::SlotUse;
 use crate::relay::recovery_command;
@@ -12,7 +12,11 @@ use crate::source::postgres::{
 };
 
 /// Reports every state in which the slot is unusable, or soon will be (rule R8).
-pub(super) fn findings(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+pub(super) fn findings(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
     let source = &config.source;
     let name = &source.slot;
     let Some(slot) = &stream.slot else {
@@ -36,7 +40,11 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config, slot_use: SlotUse)
     findings
 }
 
-fn missing_slot_finding(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Finding {
+fn missing_slot_finding(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Finding {
     let source = &config.source;
     let (name, publication) = (&source.slot, &source.publication);
     let has_mark = |facts: &PublicationFacts| facts.marks(name);
@@ -118,7 +126,7 @@ fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
     None
 }
 
-fn check_invalidation(slot: &SlotFacts, config: &Config) -> Option<Finding> {
+fn check_invalidation(slot: &SlotFacts, config: &PostgresSettings) -> Option<Finding> {
     if !slot.is_lost() {
         return None;
     }
@@ -401,8 +409,9 @@ mod tests {
         facts.stream.slot = None;
         facts.stream.publication.as_mut().unwrap().comment = None;
         let mut config = samples::config();
-        let check =
-            |facts: &Facts, config: &Config, slot_use| findings(&facts.stream, config, slot_use);
+        let check = |facts: &Facts, config: &PostgresSettings, slot_use| {
+            findings(&facts.stream, config, slot_use)
+        };
         assert_single_finding(
             &check(&facts, &config, SlotUse::Unknown),
             Severity::Ok,

@@ -1,15 +1,15 @@
 //! Detects a slot that was advanced or recreated while outboxd was not running.
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, advice};
 use crate::relay::recovery_command;
 use crate::source::postgres::{RecordedPosition, SlotHistory, StreamFacts};
 
 /// Reports a slot that was advanced or recreated, which loses any undelivered events.
-pub fn check_slot_history(
+pub(crate) fn check_slot_history(
     history: SlotHistory,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     let source = &config.source;
     let (name, publication) = (&source.slot, &source.publication);

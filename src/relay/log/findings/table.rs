@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, Relation, TableName, advice, sql};
 use crate::relay::event::translation;
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
@@ -14,7 +14,7 @@ use crate::source::postgres::{
 use crate::translate::EventTranslator;
 
 /// Checks that the outbox tables exist and match the router and converter options.
-pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
+pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<Finding> {
     if stream.tables.is_empty() {
         let is_unsupported = |other: &OtherTable| {
             matches!(other.kind, TableKind::SentAsItIs | TableKind::Unreadable)
@@ -49,7 +49,7 @@ pub(super) fn findings(stream: &StreamFacts, config: &Config) -> Vec<Finding> {
 pub(super) fn check_outbox(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<Finding> {
     let mut findings = check_wal_logging(outbox, stream, config);
     findings.extend(check_child_tables(outbox, config));
@@ -58,7 +58,7 @@ pub(super) fn check_outbox(
     findings
 }
 
-fn no_outbox_finding(stream: &StreamFacts, config: &Config) -> Finding {
+fn no_outbox_finding(stream: &StreamFacts, config: &PostgresSettings) -> Finding {
     let source = &config.source;
     if !stream.others.is_empty() || !source.tables.has_include_list() {
         return Finding::error(
@@ -85,7 +85,7 @@ fn no_outbox_finding(stream: &StreamFacts, config: &Config) -> Finding {
 }
 
 /// Returns a hint that names the published tables not matched by the table lists.
-fn rename_hint(stream: &StreamFacts, config: &Config) -> String {
+fn rename_hint(stream: &StreamFacts, config: &PostgresSettings) -> String {
     let published_tables = stream.publication.iter().flat_map(|p| &p.tables);
     let unlisted_tables = published_tables
         .filter(|table| matches!(config.source.tables.includes(&table.name), Ok(false)));
@@ -105,7 +105,7 @@ fn rename_hint(stream: &StreamFacts, config: &Config) -> String {
 fn unmatched_entry_finding(
     entry: &UnmatchedEntry,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Finding {
     let UnmatchedEntry { list, entry } = entry;
     Finding::warning(
@@ -126,7 +126,7 @@ fn unmatched_entry_finding(
 pub(super) fn check_wal_logging(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<Finding> {
     let name = &outbox.table.name;
     let recovery_hint = format!(
@@ -172,7 +172,7 @@ pub(super) fn check_wal_logging(
 ///
 /// A child's rows arrive under its own name. Omitting it may be intentional, as for an archive, and
 /// Debezium does not send its rows either.
-fn check_child_tables(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
+fn check_child_tables(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
     let tables = &config.source.tables;
     // A child table has all of its parent's columns.
     let is_unlisted = |child: &&TableName| {
@@ -203,7 +203,7 @@ fn check_child_tables(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
 
 /// Checks that every configured column exists. If all exist and are published, also checks that
 /// they can be routed and converted.
-fn check_columns(outbox: &OutboxFacts, config: &Config) -> Vec<Finding> {
+fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
     let relation = outbox.relation();
     let router = config.router.with_detected_columns(&relation);
     let required = required_columns(&router);
@@ -293,7 +293,7 @@ pub(super) fn required_columns(router: &router::Options) -> Vec<(&str, &'static 
 }
 
 /// Returns the full configuration key of an event router option or a message option.
-fn router_key(config: &Config, option: &str) -> String {
+fn router_key(config: &PostgresSettings, option: &str) -> String {
     if MessageOptions::NAMES.contains(&option) {
         return option.to_owned();
     }
@@ -309,7 +309,7 @@ fn missing_column_finding(
     outbox: &OutboxFacts,
     name: &str,
     option: &str,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Finding {
     let table_columns = outbox.columns.iter();
     let names: Vec<&str> = table_columns
@@ -329,7 +329,7 @@ fn missing_column_finding(
     .defer_to_stream()
 }
 
-fn check_primary_key(outbox: &OutboxFacts, config: &Config) -> Option<Finding> {
+fn check_primary_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<Finding> {
     (!outbox.primary_key).then(|| {
         let router = config.router.with_detected_columns(&outbox.relation());
         Finding::warning(

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Common, Config, PoisonPolicy};
+use crate::config::{PoisonPolicy, PostgresSettings, Settings};
 use crate::model::{GapState, GapView, Lsn, TableName, Xid, short_digest};
 use crate::relay::recovery_command;
 use crate::source::postgres::{Observation, TableActivity};
@@ -141,7 +141,7 @@ pub(crate) struct AuditResult {
 }
 
 /// Returns a hash of everything that decides whether and where a row is sent.
-pub(super) fn routing_hash(config: &Config) -> u32 {
+pub(super) fn routing_hash(config: &PostgresSettings) -> u32 {
     let dead_letters = match &config.poison {
         PoisonPolicy::DeadLetter(topic) => topic.as_str(),
         PoisonPolicy::Stop => "",
@@ -162,7 +162,7 @@ impl Gap {
     }
 
     /// Returns whether the gap's events may have been filtered or routed by other settings.
-    pub(crate) fn is_rerouted(&self, config: &Config) -> bool {
+    pub(crate) fn is_rerouted(&self, config: &PostgresSettings) -> bool {
         self.routing.is_some_and(|old| old != routing_hash(config))
     }
 
@@ -270,7 +270,7 @@ impl Gap {
 
     /// Returns the command that sends the missing events. Unless the gap is stored, the command
     /// contains all of it.
-    pub(crate) fn command(&self, config: &Common, is_stored: bool) -> String {
+    pub(crate) fn command(&self, config: &Settings, is_stored: bool) -> String {
         let argument = match is_stored {
             true => self.id.to_string(),
             false => super::store::encode(self),
@@ -278,7 +278,7 @@ impl Gap {
         recovery_command::command(config, "audit", &format!("--gap {argument} --send"))
     }
 
-    pub(crate) fn view(&self, config: &Config, is_stored: bool) -> GapView {
+    pub(crate) fn view(&self, config: &PostgresSettings, is_stored: bool) -> GapView {
         let (id, cause) = (self.id, &self.cause);
         if let Some(problem) = &self.ongoing {
             return GapView {

@@ -2,7 +2,7 @@
 
 use super::PeekedEvent;
 use crate::model::{Relation, TableSelection};
-use crate::relay::error::{EventLocation, RelayError};
+use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::PeekedRecord;
 use crate::relay::log::events;
 use crate::relay::log::relations::{Catalog, apply_relation};
@@ -25,7 +25,7 @@ impl ChangeReader<'_> {
         &mut self,
         data: XLogData<'_>,
         catalog: &impl Catalog,
-    ) -> Result<Option<PeekedEvent>, RelayError> {
+    ) -> Result<Option<PeekedEvent>, Failure> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
             Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
             Message::Commit(_) => self.transaction = None,
@@ -64,7 +64,7 @@ impl ChangeReader<'_> {
         &mut self,
         relation: &Relation,
         catalog: &impl Catalog,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let (translator, outboxes) = (&mut self.translator, &mut self.outboxes);
         apply_relation(relation, translator, outboxes, self.tables, catalog).await
     }
@@ -75,7 +75,7 @@ impl ChangeReader<'_> {
         event: &Event<'_>,
         position: Position,
         catalog: &impl Catalog,
-    ) -> Result<Option<Result<PeekedRecord, String>>, RelayError> {
+    ) -> Result<Option<Result<PeekedRecord, String>>, Failure> {
         if let Event::Message(message) = event
             && !self.translator.accepts_prefix(message.prefix)?
         {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use self::compare::{Actual, Expected, Outcome, WORKER, golden_dir};
 use self::record::Record;
 use super::changes::ChangeReader;
-use crate::config::{self, AnyConfig, Environment, RelayMode};
+use crate::config::{self, Connector, Environment, RelayMode};
 use crate::model::{
     ColumnFacts, ColumnType, Lsn, Relation, RelationId, TableFacts, TypeNames, TypeOid,
 };
@@ -58,7 +58,7 @@ impl Catalog for StoredCase {
     }
 }
 
-fn load_config(recording: &Value) -> AnyConfig {
+fn load_config(recording: &Value) -> Connector {
     let dir = tempfile::tempdir().unwrap();
     let [connector, worker] = ["connector.json", "worker.properties"].map(|it| dir.path().join(it));
     let content = json!({"name": "test", "config": recording["connector"]});
@@ -71,7 +71,7 @@ fn load_config(recording: &Value) -> AnyConfig {
         "bootstrap.servers=localhost:9092",
     ];
     let addresses = addresses.map(str::to_owned);
-    let loaded = config::load(
+    let loaded = config::load_connector(
         &connector,
         Some(&worker),
         &addresses,
@@ -85,7 +85,7 @@ fn load_config(recording: &Value) -> AnyConfig {
 /// Appends the case's records, up to the first error.
 async fn translate(
     case: &StoredCase,
-    config: &AnyConfig,
+    config: &Connector,
     records: &mut Vec<Record>,
 ) -> Result<(), String> {
     let RelayMode::Log(config) = config.mode() else {

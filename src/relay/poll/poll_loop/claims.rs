@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::PollLoop;
 use crate::model::ErrorClass;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::relay::poll::upkeep::Activity;
 use crate::source::DatabaseError;
@@ -16,7 +16,7 @@ impl PollLoop<'_, '_> {
     }
 
     /// Rebalances the shares. This also detects a lost claim.
-    pub(super) async fn claim(&mut self) -> Result<(), RelayError> {
+    pub(super) async fn claim(&mut self) -> Result<(), Failure> {
         let sizes: Vec<usize> = self.tables.iter().map(|it| it.share.size()).collect();
         let surpluses = match self.is_exactly_once && !self.claim_first_table().await? {
             true => vec![0; sizes.len()],
@@ -31,7 +31,7 @@ impl PollLoop<'_, '_> {
     }
 
     /// Fails if this instance has to give way to another connector.
-    pub(super) async fn check_peers(&mut self) -> Result<(), RelayError> {
+    pub(super) async fn check_peers(&mut self) -> Result<(), Failure> {
         let check = Box::pin(self.guard.recheck(self.session, self.tables));
         let timeout = self.session.stall_timeout();
         self.health.watch_stall(timeout, check).await
@@ -40,7 +40,7 @@ impl PollLoop<'_, '_> {
     async fn claim_tables(
         &mut self,
         is_wanted: impl Fn(&PolledTable) -> bool,
-    ) -> Result<Vec<usize>, RelayError> {
+    ) -> Result<Vec<usize>, Failure> {
         let tables = self.tables.iter_mut().filter(|table| is_wanted(table));
         let mut shares: Vec<_> = tables.map(|table| &mut table.share).collect();
         let claim = self.session.claim_all(&mut shares);
@@ -53,7 +53,7 @@ impl PollLoop<'_, '_> {
     ///
     /// # Errors
     /// Fails, so that the session ends, if this instance has other tables but not that one.
-    async fn claim_first_table(&mut self) -> Result<bool, RelayError> {
+    async fn claim_first_table(&mut self) -> Result<bool, Failure> {
         let first = self.tables.iter().map(PolledTable::id).min();
         let is_first = |table: &PolledTable| Some(table.id()) == first;
         self.claim_tables(is_first).await?;

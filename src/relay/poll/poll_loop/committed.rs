@@ -4,7 +4,7 @@ use super::PollLoop;
 use crate::config::PoisonPolicy;
 use crate::model::{TopicName, UnsentReason, quantity};
 use crate::relay::delivery::exactly_once::RowHistory;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::source::poll::{PolledRow, RowHasher};
 
@@ -34,7 +34,7 @@ impl PollLoop<'_, '_> {
         batch: &mut CommittedRows,
         table: &PolledTable,
         row: &PolledRow,
-    ) -> Result<bool, RelayError> {
+    ) -> Result<bool, Failure> {
         let (digest, journal) = (batch.hasher.digest(row)?, self.delivery.row_journal());
         let is_unmarked = match journal.map(|it| it.on_row(table.id(), &row.handle, digest)) {
             None | Some(RowHistory::Unlisted) => false,
@@ -67,7 +67,7 @@ impl PollLoop<'_, '_> {
         batch: &mut CommittedRows,
         table: &PolledTable,
         row: &PolledRow,
-    ) -> Result<bool, RelayError> {
+    ) -> Result<bool, Failure> {
         if batch.migrations.is_none() {
             let query = self.session.migration_versions(&table.mapping);
             let query = self.health.watch_stall(self.session.stall_timeout(), query);

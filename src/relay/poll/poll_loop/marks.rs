@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::maybe_done;
 
 use super::PollLoop;
-use crate::relay::error::RelayError;
+use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::source::poll::{PollSession, RowHandle, Sharing, TableMapping};
 
@@ -23,7 +23,7 @@ struct Marks {
     outcome: Option<(u64, Duration)>,
 }
 
-async fn write_marks(session: &dyn PollSession, marks: &mut [Marks]) -> Result<(), RelayError> {
+async fn write_marks(session: &dyn PollSession, marks: &mut [Marks]) -> Result<(), Failure> {
     for marks in marks {
         let started = Instant::now();
         let count = session.mark_delivered(&marks.table, &marks.rows).await?;
@@ -45,7 +45,7 @@ impl PollLoop<'_, '_> {
         &mut self,
         should_mark: bool,
         next: Option<usize>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let mut marks = Vec::new();
         // Without a share, another instance has taken over and decides what is delivered.
         for table in self
@@ -77,7 +77,7 @@ impl PollLoop<'_, '_> {
         marks: &mut [Marks],
         table: Option<&mut PolledTable>,
         can_overlap: bool,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let timeout = self.session.stall_timeout();
         let mut write = pin!(maybe_done(Box::pin(write_marks(self.session, marks))));
         if !can_overlap {
@@ -106,7 +106,7 @@ impl PollLoop<'_, '_> {
         sent
     }
 
-    async fn read_and_send(&mut self, table: &mut PolledTable) -> Result<(), RelayError> {
+    async fn read_and_send(&mut self, table: &mut PolledTable) -> Result<(), Failure> {
         let limit = self.delivery.capacity_for(table.fetch_size.rows());
         // Rows that are being marked count as in flight, since the read may not see their mark.
         let in_flight = self.unmarked.rows(table.id());

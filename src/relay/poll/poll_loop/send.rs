@@ -10,7 +10,7 @@ use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
 use crate::model::{ErrorClass, Lsn, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, WaitStrategy};
-use crate::relay::error::{EventError, EventLocation, RelayError};
+use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
@@ -32,7 +32,7 @@ impl PollLoop<'_, '_> {
         &mut self,
         table: &mut PolledTable,
         rows: Vec<PolledRow>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let Some(first) = rows.first() else {
             return Ok(());
         };
@@ -76,7 +76,7 @@ impl PollLoop<'_, '_> {
         &mut self,
         table: &PolledTable,
         row: &PolledRow,
-    ) -> Result<Option<Arc<TopicName>>, RelayError> {
+    ) -> Result<Option<Arc<TopicName>>, Failure> {
         let event = event_from_row(table.id(), &row.values)?;
         let position = Position::from_table_row(Lsn::ZERO, 0);
         Ok(match self.translator.translate(&event, position) {
@@ -87,7 +87,7 @@ impl PollLoop<'_, '_> {
     }
 
     /// Returns `None` unless the row's topic is held, and then whether the row is sent as a trial.
-    fn admit(&mut self, table: &PolledTable, row: &PolledRow) -> Result<Option<bool>, RelayError> {
+    fn admit(&mut self, table: &PolledTable, row: &PolledRow) -> Result<Option<bool>, Failure> {
         if self.held_topics.is_empty() {
             return Ok(None);
         }
@@ -105,7 +105,7 @@ impl PollLoop<'_, '_> {
         table: &mut PolledTable,
         row: &PolledRow,
         key: Option<&str>,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         match self.unmarked.take_suspect(table.id(), row.id())
             || table.blocked.was_rejected(row.id())
         {
@@ -161,7 +161,7 @@ impl PollLoop<'_, '_> {
         }
         self.delivery.mark_handled();
         match outcome {
-            Err(RelayError::Event(error)) => self.handle_rejection(table, row, key, &error).await,
+            Err(Failure::Event(error)) => self.handle_rejection(table, row, key, &error).await,
             outcome => outcome,
         }
     }
@@ -173,7 +173,7 @@ impl PollLoop<'_, '_> {
         row: &PolledRow,
         key: Option<&str>,
         error: &EventError,
-    ) -> Result<(), RelayError> {
+    ) -> Result<(), Failure> {
         let (key, reason) = (key.map(str::to_owned), error.why.to_string());
         let max_attempts = self.polling.queue.max_attempts;
         self.status
@@ -240,7 +240,7 @@ struct TopicWait<'w, W> {
 }
 
 impl<W: WaitStrategy> WaitStrategy for TopicWait<'_, W> {
-    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), RelayError> {
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         self.wait.wait(delivery).await?;
         match self
             .held_topics

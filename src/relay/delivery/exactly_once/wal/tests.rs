@@ -48,7 +48,7 @@ fn begin(tx: &Tx) -> Begin {
 }
 
 /// Streams until `limit` rows are sent, and returns their indexes in the stream.
-fn stream(journal: &mut WalJournal, wal: &[Tx], limit: usize) -> Result<Vec<usize>, RelayError> {
+fn stream(journal: &mut WalJournal, wal: &[Tx], limit: usize) -> Result<Vec<usize>, Failure> {
     let (mut sent, mut index) = (Vec::new(), 0);
     for tx in wal {
         journal.begin(begin(tx), &[]);

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, advice, sql};
 use crate::relay::log::findings::alteration::{
     has_only_outboxes, is_created_on_startup, republish, set_option,
@@ -17,7 +17,7 @@ use crate::source::postgres::{
 pub(super) fn check_unpublished_columns(
     outbox: &OutboxFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Vec<Finding> {
     let check_column = |(name, option): (&str, &'static str)| {
         let mut columns = outbox.columns.iter();
@@ -37,7 +37,7 @@ fn unpublished_column_finding(
     option: &str,
     outbox: &OutboxFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Finding {
     let (table, publication) = (&outbox.table.name, &config.source.publication);
     let subject = format!(
@@ -79,7 +79,11 @@ fn unpublished_column_finding(
 }
 
 /// Returns the SQL that publishes every configured column.
-fn publish_required_columns(outbox: &OutboxFacts, stream: &StreamFacts, config: &Config) -> String {
+fn publish_required_columns(
+    outbox: &OutboxFacts,
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+) -> String {
     const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
     let source = &config.source;
     let Some(publication) = &stream.publication else {
@@ -114,7 +118,7 @@ pub(super) fn extend_column_list(
     table: &PublishedTable,
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> String {
     let (source, row_filter) = (&config.source, table.row_filter.as_deref());
     match &outbox.identity {

@@ -1,7 +1,7 @@
 //! Findings about the replica identity of a published outbox table.
 
 use super::columns::{affected_statements, extend_column_list};
-use crate::config::Config;
+use crate::config::PostgresSettings;
 use crate::model::{Finding, sql};
 use crate::relay::log::findings::alteration::{has_only_outboxes, set_option};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
@@ -10,7 +10,7 @@ pub(super) fn check_missing_identity(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
     stream: &StreamFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     let statements = affected_statements(publication)?;
     let table = outbox.table.quoted();
@@ -35,7 +35,7 @@ pub(super) fn check_identity_columns(
     table: &PublishedTable,
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
-    config: &Config,
+    config: &PostgresSettings,
 ) -> Option<Finding> {
     let statements = affected_statements(publication).filter(|_| table.has_column_list)?;
     let published_columns = table.columns.as_deref().unwrap_or_default();

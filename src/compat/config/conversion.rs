@@ -1,0 +1,135 @@
+//! Converts between the released configuration types and the core's.
+
+use super::{AnyConfig, Common, Config, CosmosConfig, SqlServerConfig};
+use crate::config::{
+    ConfigErrors, Connector, CosmosSettings, PostgresSettings, Settings, SqlServerSettings,
+    refuse_connector,
+};
+
+/// Converts a connector, unless it uses a source or sink that the released types cannot name.
+pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigErrors> {
+    #[allow(unreachable_patterns, reason = "sources added later need no adapter")]
+    Ok(match connector {
+        Connector::Postgres(it) => AnyConfig::Postgres(Config {
+            source: it.source,
+            polling: it.polling,
+            cleanup_after: it.cleanup_after,
+            common: to_common(it.common)?,
+        }),
+        Connector::SqlServer(it) => AnyConfig::SqlServer(SqlServerConfig {
+            source: it.source,
+            polling: it.polling,
+            changes: it.changes,
+            common: to_common(it.common)?,
+        }),
+        Connector::Cosmos(it) => AnyConfig::Cosmos(CosmosConfig {
+            source: it.source,
+            polling: it.polling,
+            common: to_common(it.common)?,
+        }),
+        other => return Err(refuse(&other, "connector.class")),
+    })
+}
+
+fn refuse(settings: &Settings, key: &str) -> ConfigErrors {
+    let what = "outboxd::config::load cannot represent this value";
+    refuse_connector(
+        &settings.file,
+        key,
+        what,
+        "run the connector with the outboxd command, or with outboxd::cli::main",
+    )
+}
+
+fn to_common(settings: Settings) -> Result<Common, ConfigErrors> {
+    Ok(Common {
+        name: settings.name,
+        file: settings.file,
+        worker: settings.worker,
+        router: settings.router,
+        transforms: settings.transforms,
+        expansion: settings.expansion,
+        decoding: settings.decoding,
+        convert: settings.convert,
+        context_headers: settings.context_headers,
+        topic_prefix: settings.topic_prefix,
+        sink: settings.sink,
+        delivery: settings.delivery,
+        on_fatal: settings.on_fatal,
+        null_headers: settings.null_headers,
+        null_values: settings.null_values,
+        position_headers: settings.position_headers,
+        heartbeat: settings.heartbeat,
+        poison: settings.poison,
+        log: settings.log,
+        offsets: settings.offsets,
+        http: settings.http,
+        settings: settings.settings,
+    })
+}
+
+impl From<&Common> for Settings {
+    fn from(common: &Common) -> Self {
+        let common = common.clone();
+        Self {
+            name: common.name,
+            file: common.file,
+            worker: common.worker,
+            router: common.router,
+            transforms: common.transforms,
+            expansion: common.expansion,
+            decoding: common.decoding,
+            convert: common.convert,
+            context_headers: common.context_headers,
+            topic_prefix: common.topic_prefix,
+            sink: common.sink,
+            delivery: common.delivery,
+            on_fatal: common.on_fatal,
+            null_headers: common.null_headers,
+            null_values: common.null_values,
+            position_headers: common.position_headers,
+            heartbeat: common.heartbeat,
+            poison: common.poison,
+            log: common.log,
+            offsets: common.offsets,
+            http: common.http,
+            settings: common.settings,
+        }
+    }
+}
+
+impl From<&Config> for PostgresSettings {
+    fn from(config: &Config) -> Self {
+        Self {
+            source: config.source.clone(),
+            polling: config.polling.clone(),
+            cleanup_after: config.cleanup_after,
+            common: (&config.common).into(),
+        }
+    }
+}
+
+impl From<&SqlServerConfig> for SqlServerSettings {
+    fn from(config: &SqlServerConfig) -> Self {
+        Self {
+            source: config.source.clone(),
+            polling: config.polling.clone(),
+            changes: config.changes.clone(),
+            common: (&config.common).into(),
+        }
+    }
+}
+
+impl From<&AnyConfig> for Connector {
+    fn from(config: &AnyConfig) -> Self {
+        match config {
+            AnyConfig::Postgres(config) => Self::Postgres(config.into()),
+            AnyConfig::SqlServer(config) => Self::SqlServer(config.into()),
+            AnyConfig::Cosmos(config) => Self::Cosmos(CosmosSettings {
+                source: config.source.clone(),
+                polling: config.polling.clone(),
+                common: (&config.common).into(),
+            }),
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The released functions of `relay` whose signatures name a released configuration or error type.
+
+use std::ops::ControlFlow;
+
+use tokio_util::sync::CancellationToken;
+
+use super::config::{AnyConfig, Common, Config, SqlServerConfig};
+use super::error::{RelayError, RunError};
+use crate::config::{Connector, Polling};
+use crate::model::{Finding, TopicName};
+use crate::ops::ConnectorStatus;
+use crate::relay::findings::SlotUse;
+use crate::relay::{
+    self, Adoption, Audit, ChangeTableStatus, ChangesAdoption, EventError, MissingEvent,
+    PeekedEvent, PeekedRecord, PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop,
+    Whereabouts, changes, cleanup, log,
+};
+use crate::source::postgres::{Database, Facts, SlotHistory, SourceError, StreamFacts};
+use crate::source::sqlserver::LogPosition;
+
+/// Runs one connector until a stop is requested, retrying transient errors and reporting its state
+/// to `status`.
+///
+/// # Errors
+/// Fails on an error that needs an operator if `outboxd.on.fatal=exit` is set, or if the connector
+/// runs alone and has never streamed. Always fails if a snapshot row cannot be sent.
+pub async fn run(
+    config: &AnyConfig,
+    stop: &Stop,
+    status: &ConnectorStatus,
+    process_mode: ProcessMode,
+) -> Result<(), RunError> {
+    Ok(relay::run::run(&config.into(), stop, status, process_mode).await?)
+}
+
+/// Runs connectors concurrently until a stop is requested.
+///
+/// # Errors
+/// Returns the error of the first connector that fails with `outboxd.on.fatal=exit`.
+pub async fn run_all(
+    connectors: Vec<(AnyConfig, ConnectorStatus)>,
+    shutdown_token: CancellationToken,
+) -> Result<(), RunError> {
+    let connectors = connectors
+        .into_iter()
+        .map(|(config, status)| (Connector::from(&config), status));
+    Ok(relay::run::run_all(connectors.collect(), shutdown_token).await?)
+}
+
+/// Skips an event or transaction in the slot. Returns whether it was skipped.
+///
+/// # Errors
+/// Fails if the slot cannot be read, or the request matches nothing.
+pub async fn skip(
+    config: &Config,
+    stop: &Stop,
+    status: &ConnectorStatus,
+    request: SkipRequest,
+) -> Result<bool, RunError> {
+    Ok(log::skip(&config.into(), stop, status, request).await?)
+}
+
+/// Passes the slot's pending events to a callback, without confirming them.
+///
+/// # Errors
+/// Fails if the slot cannot be read.
+pub async fn peek(
+    config: &Config,
+    on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
+) -> Result<(), RelayError> {
+    Ok(log::peek(&config.into(), on_event).await?)
+}
+
+/// Passes the pending changes to a callback, without storing a position.
+///
+/// # Errors
+/// Fails if the change tables cannot be read.
+pub async fn peek_changes(
+    config: &SqlServerConfig,
+    visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
+) -> Result<(), RelayError> {
+    Ok(changes::peek_changes(&config.into(), visit).await?)
+}
+
+/// Checks the prerequisites for reading change tables.
+pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
+    changes::check_change_tables(&config.into()).await
+}
+
+/// Checks the prerequisites for deleting delivered rows.
+///
+/// # Errors
+/// Fails if the catalog cannot be read.
+pub async fn check_cleanup(
+    database: &Database,
+    config: &Config,
+    stream: &StreamFacts,
+) -> Result<Vec<Finding>, SourceError> {
+    cleanup::check_cleanup(database, &config.into(), stream).await
+}
+
+/// Checks the server, role, slot, publication and tables.
+pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    log::findings::check_database(facts, &config.into(), slot_use)
+}
+
+/// Checks the slot, publication and tables.
+pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    log::findings::check_stream(stream, &config.into(), slot_use)
+}
+
+/// Checks the slot.
+pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    log::findings::check_slot(stream, &config.into(), slot_use)
+}
+
+/// Checks whether the slot has lost or skipped part of its history.
+pub fn check_slot_history(
+    history: SlotHistory,
+    stream: &StreamFacts,
+    config: &Config,
+) -> Option<Finding> {
+    log::findings::check_slot_history(history, stream, &config.into())
+}
+
+impl Adoption {
+    /// Inspects Debezium's slot and offset.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read.
+    pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
+        Ok(Self::assess(&config.into()).await?)
+    }
+}
+
+impl ChangesAdoption {
+    /// Inspects the change tables and Debezium's offset.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read.
+    pub async fn inspect(config: &SqlServerConfig) -> Result<Self, RelayError> {
+        Ok(Self::assess(&config.into()).await?)
+    }
+}
+
+impl ChangeTableStatus {
+    /// Reads the connector's position and backlog.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read.
+    pub async fn query(config: &SqlServerConfig) -> Result<Self, RelayError> {
+        Ok(Self::read(&config.into()).await?)
+    }
+}
+
+impl PlannedTable {
+    /// Inspects the existing tables. The inner error explains why a table cannot be polled.
+    ///
+    /// # Errors
+    /// Fails if the catalog cannot be read.
+    pub async fn inspect(
+        database: &Database,
+        config: &Config,
+        polling: &Polling,
+    ) -> Result<Result<Vec<Self>, String>, RelayError> {
+        Ok(Self::plan(database, &config.into(), polling).await?)
+    }
+}
+
+impl Audit {
+    /// Compares the selected rows with their topics.
+    ///
+    /// # Errors
+    /// Fails if the database or the topics cannot be read.
+    pub async fn run(
+        config: &AnyConfig,
+        selection: &Selection,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<Self, RelayError> {
+        Ok(Self::perform(&config.into(), selection, on_missing).await?)
+    }
+}
+
+impl Whereabouts {
+    /// Finds the selected events in the tables and topics.
+    ///
+    /// # Errors
+    /// Fails if the database or the topics cannot be read.
+    pub async fn find(
+        config: &AnyConfig,
+        selection: &Selection,
+        topics: &[String],
+    ) -> Result<Vec<Self>, RelayError> {
+        Ok(Self::locate(&config.into(), selection, topics).await?)
+    }
+
+    /// Returns the latest events in the topics.
+    ///
+    /// # Errors
+    /// Fails if the topics cannot be read.
+    pub async fn latest(
+        config: &Common,
+        topics: &[String],
+        limit: usize,
+    ) -> Result<Vec<Self>, RelayError> {
+        Ok(Self::list_latest(&config.into(), topics, limit).await?)
+    }
+}
+
+impl Replay {
+    /// Finds and counts the selected events.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read, or a table has no column to filter or order by.
+    pub async fn new(
+        config: &AnyConfig,
+        selection: &Selection,
+        to_topic: Option<&TopicName>,
+    ) -> Result<Self, RelayError> {
+        Ok(Self::prepare(&config.into(), selection, to_topic).await?)
+    }
+
+    /// Finds the selected events of a PostgreSQL connector.
+    ///
+    /// # Errors
+    /// See [`new`](Self::new).
+    pub async fn find(
+        config: &Config,
+        selection: &Selection,
+        to_topic: Option<&TopicName>,
+    ) -> Result<Self, RelayError> {
+        Self::new(&AnyConfig::Postgres(config.clone()), selection, to_topic).await
+    }
+
+    /// Passes up to `limit` records to a callback, without sending them.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read.
+    pub async fn show(
+        self,
+        limit: usize,
+        on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
+    ) -> Result<(), RelayError> {
+        Ok(self.preview(limit, on_record).await?)
+    }
+
+    /// Sends the events and waits for their acknowledgement.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read or the broker does not accept the records.
+    pub async fn send(
+        self,
+        stop: &Stop,
+        status: &ConnectorStatus,
+        progress: &mut dyn FnMut(u64),
+        on_rejected: &mut dyn FnMut(&EventError),
+    ) -> Result<(), RelayError> {
+        Ok(self.deliver(stop, status, progress, on_rejected).await?)
+    }
+}
