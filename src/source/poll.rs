@@ -18,6 +18,8 @@ pub(in crate::source) mod ordered;
 mod peer;
 mod problem;
 mod share;
+#[cfg(test)]
+pub(in crate::source) mod snapshots;
 mod status;
 mod stranded;
 mod transactions;

@@ -2,6 +2,8 @@
 
 mod requests;
 mod shared_backend;
+#[cfg(test)]
+mod tests;
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};

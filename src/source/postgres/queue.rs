@@ -46,6 +46,8 @@ mod schema_plan;
 mod sequence_guard;
 mod stranded;
 mod targets;
+#[cfg(test)]
+mod tests;
 mod time_zones;
 mod validation;
 

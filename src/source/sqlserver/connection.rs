@@ -104,6 +104,10 @@ impl Session {
         sql: &str,
         parameters: &[&dyn ToSql],
     ) -> Result<Vec<Vec<Row>>, SqlServerError> {
+        #[cfg(test)]
+        if self.record(sql, parameters) {
+            return Ok(Vec::new());
+        }
         let run = async |client: &mut Client<_>| {
             client.query(sql, parameters).await?.into_results().await
         };
@@ -121,6 +125,10 @@ impl Session {
         parameters: &[&dyn ToSql],
         mut callback: impl FnMut(Row),
     ) -> Result<(), SqlServerError> {
+        #[cfg(test)]
+        if self.record(sql, parameters) {
+            return Ok(());
+        }
         let run = async |client: &mut Client<_>| {
             let mut rows = client.query(sql, parameters).await?.into_row_stream();
             while let Some(row) = rows.try_next().await? {
@@ -152,5 +160,36 @@ impl Session {
         };
         *slot = is_usable.then_some(client);
         outcome.map_err(|error| SqlServerError::from_client(operation, &self.server, error))
+    }
+}
+
+#[cfg(test)]
+mod recording {
+    use tiberius::ColumnData;
+
+    use super::*;
+    use crate::source::poll::snapshots::record;
+
+    impl Session {
+        /// Returns a session without a server, whose queries are recorded and return no rows.
+        pub(in crate::source::sqlserver) fn recording() -> Self {
+            Self {
+                server: String::new(),
+                client: Mutex::default(),
+            }
+        }
+
+        /// Records the query if this session has no server, and returns whether it did.
+        pub(super) fn record(&self, sql: &str, parameters: &[&dyn ToSql]) -> bool {
+            let values = parameters.iter().map(|value| match value.to_sql() {
+                ColumnData::String(Some(text)) => format!(" -- {text}"),
+                ColumnData::I64(Some(number)) => format!(" -- {number}"),
+                other => format!(" -- {other:?}"),
+            });
+            if self.server.is_empty() {
+                record(sql.to_owned() + &values.collect::<String>());
+            }
+            self.server.is_empty()
+        }
     }
 }

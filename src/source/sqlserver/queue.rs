@@ -39,6 +39,8 @@ mod rows;
 mod stranded;
 mod survey;
 mod table_uses;
+#[cfg(test)]
+mod tests;
 mod time_bounds;
 mod time_zones;
 mod validation;

@@ -12,7 +12,7 @@ use crate::source::poll::{Instances, Keep, OnRefusal, Polling, QueueColumns, Que
 use crate::source::table::Table;
 
 /// Parses `name type [key|null], ...`. The columns marked `key` form the only unique key.
-fn parse_table(definition: &str) -> (Table, ColumnProperties) {
+pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnProperties) {
     let (mut columns, mut facts, mut key) = (Vec::new(), Vec::new(), Vec::new());
     for column in definition.split(", ") {
         let words: Vec<&str> = column.split(' ').collect();
@@ -23,6 +23,7 @@ fn parse_table(definition: &str) -> (Table, ColumnProperties) {
             "local" => TypeOid::TIMESTAMP,
             "json" => TypeOid::JSONB,
             "bool" => TypeOid::BOOL,
+            "varchar" => TypeOid::VARCHAR,
             _ => TypeOid::TEXT,
         };
         let (name, is_key) = (words[0].to_owned(), words.contains(&"key"));
@@ -62,7 +63,10 @@ fn parse_table(definition: &str) -> (Table, ColumnProperties) {
 }
 
 /// Parses `outboxd.poll.*` settings, given without that prefix.
-fn parse_settings(settings: &[&str]) -> (Polling, MappingOptions) {
+pub(in crate::source::poll) fn parse_settings(
+    settings: &[&str],
+    database: DatabaseKind,
+) -> (Polling, MappingOptions) {
     let get = |option: &str| {
         let mut settings = settings.iter().filter_map(|it| it.split_once('='));
         settings.find_map(|(key, value)| (key == option && !value.is_empty()).then_some(value))
@@ -74,11 +78,10 @@ fn parse_settings(settings: &[&str]) -> (Polling, MappingOptions) {
             .map(Into::into)
             .collect()
     };
-    let predicate =
-        |option| get(option).map(|it| Predicate::parse(it, DatabaseKind::Postgres).unwrap());
+    let predicate = |option| get(option).map(|it| Predicate::parse(it, database).unwrap());
     let assignments = |option| {
         get(option).map_or(Vec::new(), |it| {
-            Assignment::parse_list(it, DatabaseKind::Postgres).unwrap()
+            Assignment::parse_list(it, database).unwrap()
         })
     };
     let polling = Polling {
@@ -87,11 +90,18 @@ fn parse_settings(settings: &[&str]) -> (Polling, MappingOptions) {
         longest_pause: Duration::ZERO,
         on_refusal: get("refused").map_or(OnRefusal::Hold, |_| OnRefusal::Skip),
         queue: QueueOptions {
-            keep: get("keep.days").map_or(Keep::Forever, |_| Keep::NotAtAll),
+            keep: match get("keep.days") {
+                None => Keep::Forever,
+                Some("0") => Keep::NotAtAll,
+                Some(days) => Keep::Days(days.parse().unwrap()),
+            },
             max_attempts: 10,
             columns: QueueColumns {
                 processed: get("column.processed").map(Into::into),
-                ..QueueColumns::default()
+                order: get("column.order").map(Into::into),
+                created: get("column.created").map(Into::into),
+                attempts: get("column.attempts").map(Into::into),
+                error: get("column.error").map(Into::into),
             },
         },
     };
@@ -103,11 +113,11 @@ fn parse_settings(settings: &[&str]) -> (Polling, MappingOptions) {
         states: predicate("pending").map(|pending| StateOptions {
             pending,
             dead: predicate("dead"),
-            delivered: None,
+            delivered: predicate("delivered"),
             on_delivered: assignments("on.delivered"),
             on_failure: assignments("on.failure"),
             on_dead: assignments("on.dead"),
-            on_retry: Vec::new(),
+            on_retry: assignments("on.retry"),
         }),
         ..MappingOptions::default()
     };
@@ -115,8 +125,10 @@ fn parse_settings(settings: &[&str]) -> (Polling, MappingOptions) {
 }
 
 fn resolve(definition: &str, settings: &[&str]) -> Result<(TableMapping, Polling), String> {
-    let ((polling, options), (table, properties)) =
-        (parse_settings(settings), parse_table(definition));
+    let ((polling, options), (table, properties)) = (
+        parse_settings(settings, DatabaseKind::Postgres),
+        parse_table(definition),
+    );
     match TableMapping::resolve(&table, &properties, "key", &polling.queue, &options) {
         Ok(mapping) => Ok((mapping, polling)),
         Err(problems) => Err(unmappable_table(&table, &problems[0], |_| None).to_string()),

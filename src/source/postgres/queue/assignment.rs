@@ -233,3 +233,34 @@ impl Share {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::poll::snapshots::Snapshot;
+
+    #[test]
+    fn locks_match_the_snapshot() {
+        let mut out = Snapshot::default();
+        for sharing in [Sharing::One, Sharing::Keys] {
+            let share = Share::new(RelationId(3_000_000_000), sharing);
+            for (
+                name,
+                Lock {
+                    class,
+                    key,
+                    is_shared,
+                },
+            ) in [
+                ("presence", share.presence_lock()),
+                ("table", share.table_lock()),
+                ("first part", share.part_lock(0)),
+                ("last part", share.part_lock(share.parts() - 1)),
+            ] {
+                let lock = format!("({class}, {key:#x}), shared: {is_shared}");
+                out.add(&format!("{sharing:?}, {name}"), &lock);
+            }
+        }
+        out.assert_matches("postgres-locks.txt");
+    }
+}

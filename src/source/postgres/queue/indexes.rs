@@ -45,7 +45,7 @@ impl TableMapping {
         self.states.is_none() && self.keys.is_numbered
     }
 
-    fn pending_rows_index(&self) -> Option<RecommendedIndex> {
+    pub(super) fn pending_rows_index(&self) -> Option<RecommendedIndex> {
         let predicate = match &self.states {
             _ if self.keep == Keep::NotAtAll => None,
             Some(states) => index_predicate(&states.pending),
@@ -61,7 +61,7 @@ impl TableMapping {
 
     /// Returns the index on dead rows, which are counted regularly. The index on pending rows may
     /// serve that purpose as well.
-    fn dead_rows_index(&self) -> Option<RecommendedIndex> {
+    pub(super) fn dead_rows_index(&self) -> Option<RecommendedIndex> {
         let dead = self.states.as_ref()?.dead.as_ref()?;
         let predicate = index_predicate(dead).filter(|_| self.keep != Keep::NotAtAll)?;
         Some(RecommendedIndex {

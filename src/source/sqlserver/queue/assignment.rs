@@ -27,12 +27,12 @@ pub(super) struct Registration {
     balanced_until: Option<Instant>,
 }
 
-fn table_lock(table: RelationId) -> String {
+pub(super) fn table_lock(table: RelationId) -> String {
     format!("outboxd:{}", table.0)
 }
 
 /// Returns the prefix of the locks that stand for the instances that poll a table.
-fn instance_prefix(table: RelationId) -> String {
+pub(super) fn instance_prefix(table: RelationId) -> String {
     format!("outboxd:{}:instance:", table.0)
 }
 

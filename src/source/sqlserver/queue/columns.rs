@@ -29,7 +29,7 @@ pub(super) struct CatalogColumn {
 }
 
 impl CatalogColumn {
-    fn from_row(row: &[Option<String>]) -> Self {
+    pub(super) fn from_row(row: &[Option<String>]) -> Self {
         let (type_name, precision, scale) = (text(row, 1), number(row, 2), number(row, 3));
         let bytes: i32 = number(row, 4);
         let length = match type_name.as_str() {

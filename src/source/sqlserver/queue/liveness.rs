@@ -24,8 +24,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Session IDs are below 32,768. They are searched in two steps: first their groups, then the IDs.
 const GROUPS: i64 = 128;
 const GROUP_SIZE: i64 = 256;
-const GROUP_PREFIX: &str = "outboxd:sessions:";
-const SESSION_PREFIX: &str = "outboxd:session:";
+pub(super) const GROUP_PREFIX: &str = "outboxd:sessions:";
+pub(super) const SESSION_PREFIX: &str = "outboxd:session:";
 
 #[derive(Default)]
 pub(super) struct Liveness {
@@ -43,7 +43,7 @@ struct Signal {
     sent_at: Instant,
 }
 
-fn activity_prefix(session: i64) -> String {
+pub(super) fn activity_prefix(session: i64) -> String {
     format!("outboxd:active:{session}:")
 }
 

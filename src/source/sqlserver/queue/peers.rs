@@ -13,7 +13,7 @@ use crate::source::sqlserver::SqlServerError;
 
 const DIGITS: i64 = 2 * ConnectorIdentity::DIGEST_BYTES as i64;
 
-fn identity_prefix(session: i64) -> String {
+pub(super) fn identity_prefix(session: i64) -> String {
     format!("outboxd:connector:{session}:")
 }
 

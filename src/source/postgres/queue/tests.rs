@@ -1,0 +1,67 @@
+//! The snapshot of PostgreSQL's statements.
+
+use crate::model::DatabaseKind;
+use crate::source::poll::snapshots::{Arguments, Snapshot, mappings};
+use crate::source::poll::{Cursor, DeadSelection, Purge, RowId};
+use crate::source::postgres::Database;
+
+#[tokio::test]
+async fn statements_match_the_snapshot() {
+    let (db, mut out) = (&Database::recording().await, Snapshot::default());
+    for (name, mut table) in mappings(DatabaseKind::Postgres) {
+        let arguments = Arguments::new(&table);
+        let (row, by_id, share) = (&arguments.row, &arguments.by_id, &arguments.share);
+        let (rows, all) = (std::slice::from_ref(row), &DeadSelection::All);
+        out.start_section(name);
+        out.add("pending", &table.pending_condition());
+        out.add("index", &table.pending_index().unwrap_or_default());
+        let indexes = [table.pending_rows_index(), table.dead_rows_index()];
+        for index in indexes.into_iter().flatten() {
+            out.add("named index", &index.sql);
+        }
+        out.add("delivered", &table.delivered_condition());
+        let sendable = table.has_unsendable_rows().then(|| table.sendable());
+        out.add("sendable", &format!("{sendable:?}"));
+        out.add("assigned", &table.assigned_columns(true).join(", "));
+        out.add("updated", &table.updated_columns().join(", "));
+        let (cursor, request) = (&mut Cursor::default(), &arguments.request());
+        match table.keys.is_numbered {
+            true => {
+                out.run("read", table.read_numbered(db, share, cursor, request))
+                    .await
+            }
+            false => {
+                out.run("read", table.read_in_order(db, share, cursor, request))
+                    .await
+            }
+        }
+        out.run("mark", table.mark_delivered(db, rows)).await;
+        for count in [1, 10] {
+            out.run("reject", table.reject(db, row, Arguments::rejection(count)))
+                .await;
+        }
+        out.run("backlog", table.backlog(db)).await;
+        out.run("rejected", table.rejected_rows(db)).await;
+        out.run("dead keys", table.dead_keys(db, 5)).await;
+        out.run("dead list", table.dead_rows(db, "id", by_id, 5))
+            .await;
+        out.run("retry", table.retry(db, "id", all)).await;
+        out.run("discard", table.discard(db, "id", all, "it's old"))
+            .await;
+        out.run("purge", table.purge(db, None, Purge::Delete)).await;
+        let page = RowId::from_values(["1", "1"]);
+        out.run("stranded", table.find_stranded_rows(db, Some(&page), 1))
+            .await;
+        out.run("validate", table.validate(db)).await;
+        out.run("statuses", table.sample_statuses(db)).await;
+        table.has_write_hooks = true;
+        out.run("mark with triggers", table.mark_delivered(db, rows))
+            .await;
+        out.run(
+            "discard with triggers",
+            table.discard(db, "id", all, "it's old"),
+        )
+        .await;
+    }
+    out.assert_matches("postgres.txt");
+}
