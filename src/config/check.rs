@@ -4,13 +4,13 @@
 
 mod suggest;
 
-use super::forms::text::{describe_invisible, is_invisible};
+use super::entry::Entry;
 use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, Section, Status};
 use super::origin::Layer;
 use super::raw::RawConfig;
 use super::raw::effect::effect_of;
-use super::raw::entry::Entry;
 use super::report::ConfigReport;
+use super::text::{describe_invisible, is_invisible};
 use super::transforms::Transforms;
 use suggest::find_nearest;
 

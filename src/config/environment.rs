@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 pub(super) mod file;
 
-use super::forms::text::read_text;
+use super::text::read_text;
 use file::LineError;
 
 /// The process's environment variables at startup, optionally overridden by env files.

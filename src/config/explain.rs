@@ -9,18 +9,19 @@ use std::path::Path;
 
 use serde::Serialize;
 
+use super::check;
+use super::entry::Entry;
 use super::environment::Environment;
+use super::load::resolve_raw;
 use super::options::{
     self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Status, exactly_once,
 };
-use super::raw::RawConfig;
 use super::raw::effect::effect_of;
-use super::raw::entry::Entry;
+use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigFinding, ConfigReport};
 use super::resolve::message::overridden_options;
 use super::transforms::Transforms;
-use super::{check, load_raw, resolve_raw};
 use differences::{check_tables, list_differences};
 use masking::masked_value;
 pub use reference::reference;

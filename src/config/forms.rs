@@ -21,7 +21,7 @@ mod script;
 mod server;
 mod shell;
 mod size;
-pub(super) mod text;
+mod text;
 mod unsupported;
 mod variables;
 mod worker;
@@ -29,14 +29,14 @@ mod yaml;
 
 use std::path::Path;
 
+use super::dialect::Dialect;
+use super::entry::{Entries, Entry};
 use super::environment::Environment;
 use super::origin::{Layer, Origin};
-use super::raw::entry::{Entries, Entry};
 use super::report::ConfigReport;
 use document::Input;
 use file::{File, WorkerInput};
 use readers::parse_document;
-pub(super) use server::Dialect;
 
 /// The path used for a connector that is configured only through environment variables.
 const ENVIRONMENT_ONLY_PATH: &str = "";

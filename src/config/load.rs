@@ -5,12 +5,11 @@ use std::path::Path;
 use super::connector::Connector;
 use super::environment::Environment;
 use super::memory::MemorySettings;
-use super::origin::{Layer, Origin};
-use super::raw::{self, RawConfig};
+use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
+use super::resolve;
 use super::transforms::Transforms;
-use super::{forms, inputs, provider, resolve, worker_settings};
 
 /// The result of [`load_connector`].
 #[derive(Debug, Clone)]
@@ -64,7 +63,7 @@ fn load_into(
     Ok(LoadedConnector { config, warnings })
 }
 
-/// Runs both loading stages. Returns `None` only if a problem has been reported.
+/// Runs all loading stages. Returns `None` only if a problem has been reported.
 pub(super) fn load_with_memory(
     connector: &Path,
     worker: Option<&Path>,
@@ -78,7 +77,7 @@ pub(super) fn load_with_memory(
     Some((config, memory))
 }
 
-/// Runs the second loading stage. The configuration is `None` only if a problem was reported.
+/// Runs the last loading stage. The configuration is `None` only if a problem was reported.
 pub(super) fn resolve_raw(
     raw: &RawConfig,
     connector: &Path,
@@ -88,47 +87,4 @@ pub(super) fn resolve_raw(
     let transforms = Transforms::read(&mut ConfigReader::new(raw, report));
     let config = resolve::resolve(raw, &transforms, connector, worker, report);
     (transforms, config)
-}
-
-/// Runs the first loading stage, which collects the keys and values from all inputs.
-pub(super) fn load_raw(
-    connector: &Path,
-    worker: Option<&Path>,
-    overrides: &[String],
-    environment: &Environment,
-    report: &mut ConfigReport,
-) -> Option<RawConfig> {
-    let worker_file = worker.map(|worker| forms::worker(worker, environment, report));
-    let input = forms::connector(connector, environment, report);
-    // Command-line arguments take precedence over environment variables.
-    let mut override_entries = inputs::read_variables(environment);
-    override_entries.extend(inputs::read_overrides(overrides, report));
-    // Stop if a file is unreadable; otherwise all of its keys would be reported as missing.
-    let worker_file = match worker_file {
-        Some(None) => return None,
-        Some(input) => input,
-        None => None,
-    };
-    let mut input = input?;
-    let has_other_input = worker_file.is_some()
-        || override_entries
-            .iter()
-            .any(|(key, _)| key == "topic.prefix");
-    if input.connector.is_empty() && !has_other_input {
-        let file = Origin::file(Layer::Connector, &connector.to_string_lossy().into());
-        let remedy = "add the connector settings";
-        report.problem(&file, "", "the file contains no settings", remedy);
-        return None;
-    }
-    if let Some(worker_file) = worker_file {
-        input.add_worker(worker_file);
-    }
-    input.add_variables(&override_entries, environment, report);
-    let mut raw = RawConfig::merge(connector, input, override_entries, environment, report);
-    provider::resolve(&mut raw, environment, report);
-    raw::old_names::apply_debezium_aliases(&mut raw, report);
-    raw::old_names::apply_cosmos_aliases(&mut raw);
-    raw.report_invalid(report);
-    worker_settings::warn_if_missing(&raw, report);
-    Some(raw)
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::environment::Environment;
 use super::load::load_with_memory;
-use super::memory::{BUDGET, Budget, MemorySettings, QUEUE_BYTES};
+use super::memory::{Budget, MemorySettings, QUEUE_BYTES};
+use super::options::names::BUDGET;
 use super::origin::{Layer, Origin};
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
 use super::{Connector, Source};

@@ -3,9 +3,9 @@
 //! Each connector gets an equal, fixed share, so no connector can delay another by filling its own.
 
 use super::DeliveryOptions;
+use super::options::names::BUDGET;
 use super::reader::ConfigReader;
 
-pub(super) const BUDGET: &str = "outboxd.memory.budget.bytes";
 pub(super) const QUEUE_BYTES: &str = "max.queue.size.in.bytes";
 
 /// The limit on bytes in flight if neither the connector nor its share sets another.

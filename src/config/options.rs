@@ -2,18 +2,18 @@
 
 pub(super) mod avro;
 pub(super) mod exactly_once;
-mod known;
+pub(super) mod known;
 mod lookup;
+pub(super) mod names;
 mod row;
-mod rows;
+pub(super) mod rows;
 mod secrets;
 mod table;
 
 pub(super) use exactly_once::is_essential;
-pub use known::{KnownOption, PropertyStatus, Section, Status};
+pub(super) use known::{KnownOption, PropertyStatus, Section, Status};
 pub(super) use lookup::{ROLES, candidates, client_name, find};
 pub(super) use row::{Effect, OptionRow, REMOVE_OPTION, source_names};
-pub use rows::OPTIONS;
-pub(super) use rows::ROWS;
+pub(super) use rows::{OPTIONS, ROWS};
 pub(super) use secrets::{contains_password, is_secret, is_secret_variable};
 pub(super) use table::MESSAGE_DECODER;

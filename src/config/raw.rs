@@ -1,21 +1,25 @@
-//! The first loading stage: every key with its unparsed value and origin.
+//! The layered configuration: every key with its unparsed value and origin.
 
 pub(super) mod effect;
-pub(super) mod entry;
+mod load;
+mod merge;
 pub(super) mod old_names;
+pub(super) mod overrides;
+mod references;
+mod worker_settings;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map;
-use std::path::Path;
 
+pub(super) use load::load_raw;
+
+use super::dialect::Dialect;
+use super::entry::Entry;
 use super::environment::Environment;
-use super::forms::{ConnectorInput, Dialect};
-use super::options::{self, PropertyStatus, Section, Status};
+use super::options::PropertyStatus;
+use super::options::names::MODE;
 use super::origin::{Layer, Origin};
-use super::report::ConfigReport;
-use super::resolve::polling::MODE;
 use crate::model::{ConnectorClass, DatabaseKind, SourceKind};
-use entry::{Entries, Entry};
 
 /// The effective settings, merged from the worker file, the connector file and `--set`, in
 /// increasing order of precedence.
@@ -40,125 +44,6 @@ pub(super) struct IgnoredEntry {
 }
 
 impl RawConfig {
-    /// Merges the inputs. As in Kafka Connect (`Worker.startTask`), converters are overridden as a
-    /// unit: a connector that specifies a converter inherits none of the worker's settings for it.
-    pub(super) fn merge(
-        connector_file: &Path,
-        input: ConnectorInput,
-        overrides: Entries,
-        environment: &Environment,
-        report: &mut ConfigReport,
-    ) -> Self {
-        let ConnectorInput {
-            form,
-            dialect,
-            mut connector,
-            worker,
-            worker_description,
-        } = input;
-        let has_worker = worker.is_some();
-        let mut ignored_entries = Vec::new();
-        let mut ignore = |(key, entry), status, reason: String| {
-            ignored_entries.push(IgnoredEntry {
-                key,
-                entry,
-                status,
-                reason,
-            });
-        };
-        let mut worker = worker.unwrap_or_default();
-        for misplaced_entry in
-            worker.extract_if(.., |(key, entry)| is_misplaced(key, entry, report))
-        {
-            let reason = "this option belongs in the connector file, not the worker file";
-            ignore(misplaced_entry, PropertyStatus::NoEffect, reason.to_owned());
-        }
-        for worker_entry in worker.extract_if(.., |(key, _)| is_worker_specific(key)) {
-            let reason = "in a worker file, this option configures the worker itself";
-            ignore(worker_entry, PropertyStatus::NoEffect, reason.to_owned());
-        }
-        let is_replaced = |(key, entry): &mut (String, Entry)| {
-            entry.is_uncertain()
-                && is_client_option_replaced(key, connector.iter().chain(&overrides))
-        };
-        for unknown_entry in worker.extract_if(.., is_replaced) {
-            let reason = "the connector does not use the worker's value".to_owned();
-            ignore(unknown_entry, PropertyStatus::Overridden, reason);
-        }
-        for role in options::ROLES {
-            let class = format!("{role}.converter");
-            let has_class = |entries: &Entries| entries.iter().any(|(key, _)| *key == class);
-            if has_class(&connector) || has_class(&overrides) {
-                for unused_entry in worker.extract_if(.., |(key, _)| has_key_prefix(key, &class)) {
-                    let reason = "the connector specifies its own converter".to_owned();
-                    ignore(unused_entry, PropertyStatus::NoEffect, reason);
-                }
-                continue;
-            }
-            for unused_entry in connector.extract_if(.., |(key, _)| has_key_prefix(key, &class)) {
-                let (key, entry) = &unused_entry;
-                if options::find(key, Layer::Connector, None).is_some() {
-                    report.warning(
-                        entry.origin(),
-                        key,
-                        "has no effect because the connector does not specify the converter",
-                        format!("set {class} as well, or remove this option"),
-                    );
-                }
-                let reason = "the connector does not specify the converter".to_owned();
-                ignore(unused_entry, PropertyStatus::NoEffect, reason);
-            }
-        }
-        let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
-        for (key, entry) in worker.into_iter().chain(connector).chain(overrides) {
-            let origin = entry.origin().clone();
-            if let Some(previous) = entries.insert(key.clone(), entry) {
-                let reason = format!("also set by {origin}");
-                ignore((key, previous), PropertyStatus::Overridden, reason);
-            }
-        }
-        let connector = match connector_file.to_string_lossy() {
-            name if name.is_empty() => "the environment".into(),
-            name => name.into(),
-        };
-        let connector = Origin::file(Layer::Connector, &connector);
-        Self {
-            entries,
-            connector,
-            has_worker,
-            worker_description,
-            form,
-            dialect,
-            ignored_entries,
-            environment: environment.clone(),
-        }
-    }
-
-    /// Reports invalid values, except those overridden by another input, and unknown or assumed
-    /// values of options that have an effect. Removes the keys that are assumed not to be set.
-    pub(super) fn report_invalid(&mut self, report: &mut ConfigReport) {
-        for (key, entry) in &self.entries {
-            let is_needed = || {
-                options::is_essential(key, entry.origin().layer())
-                    && !effect::is_unused_avro_option(self, key)
-            };
-            if entry.is_uncertain() && !key.starts_with("outboxd.") && !is_needed() {
-                continue;
-            }
-            if let Some((message, remedy)) = &entry.error {
-                report.problem(entry.origin(), &self.display_key(key), message, remedy);
-            } else if let Some((message, remedy)) = &entry.assumption {
-                let value = match entry.is_unset() {
-                    true => "that the option is not set".to_owned(),
-                    false => entry.display_value(),
-                };
-                let key = self.display_key(key);
-                report.assumption(entry.origin(), &key, message, &value, remedy);
-            }
-        }
-        self.entries.retain(|_, entry| !entry.is_unset());
-    }
-
     /// Returns a copy with the given entries replaced.
     pub(super) fn with_entries(
         &self,
@@ -277,48 +162,4 @@ impl RawConfig {
     pub(super) fn has_worker(&self) -> bool {
         self.has_worker
     }
-}
-
-/// Returns whether the connector replaces a worker's Kafka client option, or does not use Kafka.
-fn is_client_option_replaced<'a>(
-    key: &str,
-    mut connector: impl Iterator<Item = &'a (String, Entry)>,
-) -> bool {
-    let Some(name) = options::client_name(key, Layer::Worker) else {
-        return false;
-    };
-    connector.any(|(key, entry)| match key.as_str() {
-        "outboxd.sink.type" => entry.text().trim() != "kafka",
-        key => options::client_name(key, entry.origin().layer()) == Some(name),
-    })
-}
-
-fn has_key_prefix(key: &str, class: &str) -> bool {
-    key.strip_prefix(class)
-        .is_some_and(|rest| rest.starts_with('.'))
-}
-
-/// Returns whether a key in the worker's file belongs in the connector's file, and warns if so.
-fn is_misplaced(key: &str, entry: &Entry, report: &mut ConfigReport) -> bool {
-    let section = options::find(key, Layer::Worker, None).map(|option| option.section);
-    let is_connector_option = matches!(section, Some(Section::Connector | Section::Router));
-    if is_connector_option {
-        report.warning(
-            entry.origin(),
-            key,
-            "this option has no effect in a worker file",
-            "move it to the connector file",
-        );
-    }
-    is_connector_option
-}
-
-/// Returns whether the key has different meanings in a worker's file and a connector's file.
-fn is_worker_specific(key: &str) -> bool {
-    let find_in = |layer| options::find(key, layer, None);
-    let is_worker_option = find_in(Layer::Worker).is_some_and(|option| {
-        option.section == Section::Worker && matches!(option.status, Status::NoEffect(_))
-    });
-    is_worker_option
-        && find_in(Layer::Connector).is_some_and(|option| option.section == Section::Connector)
 }

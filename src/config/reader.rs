@@ -4,12 +4,12 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::forms::text::is_quoted;
+use super::entry::Entry;
 use super::options;
 use super::origin::{Layer, Origin};
 use super::raw::RawConfig;
-use super::raw::entry::Entry;
 use super::report::ConfigReport;
+use super::text::is_quoted;
 
 /// A reader that parses values from a [`RawConfig`], applies the option table's defaults and
 /// reports invalid values. `None` always means that a problem was reported, or that the key is

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
+use super::entry::Entry;
 use super::raw::RawConfig;
-use super::raw::entry::Entry;
 use super::reader::ConfigReader;
 use super::report::ConfigReport;
 

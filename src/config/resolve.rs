@@ -4,7 +4,7 @@ mod avro;
 mod cleanup;
 mod connection_string;
 mod converters;
-pub(super) mod cosmos;
+mod cosmos;
 mod cosmos_client;
 mod documents;
 mod eventhubs;
@@ -15,8 +15,9 @@ mod kafka;
 mod lists;
 mod mapping;
 pub(super) mod message;
+mod naming;
 mod offsets;
-pub(super) mod polling;
+mod polling;
 pub(super) mod read;
 mod router;
 mod schemas;
@@ -31,8 +32,9 @@ mod tracing;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::forms::Dialect;
+use super::dialect::Dialect;
 use super::memory::MemorySettings;
+use super::options::names::MODE;
 use super::raw::RawConfig;
 use super::reader::ConfigReader;
 use super::report::ConfigReport;
@@ -40,9 +42,10 @@ use super::transforms::Transforms;
 use super::{
     Connector, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, Settings, check,
 };
-use crate::model::{Naming, TopicName};
+use crate::model::{HostPort, Naming, TopicName};
 use crate::router::TopicMap;
 use crate::sink::SinkOptions;
+use naming::naming;
 
 use read::ResolvedSource;
 use selection::{ChangeContext, outboxes};
@@ -64,7 +67,7 @@ pub(super) fn resolve(
     let database = read::database(reader);
     let file_name = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = reader.text("name").unwrap_or(&file_name).to_owned();
-    let topic_prefix = match reader.configured_value(polling::MODE) {
+    let topic_prefix = match reader.configured_value(MODE) {
         Some(_) => Some(reader.text("topic.prefix").unwrap_or(&name)),
         None => reader.required(
             "topic.prefix",
@@ -182,14 +185,6 @@ pub(super) fn resolve(
     let mut config = source.into_config(common);
     exactly_once::apply(reader, &mut config);
     Some(config)
-}
-
-/// Returns the sink's rules for topic names.
-fn naming(reader: &ConfigReader<'_>) -> Naming {
-    match servicebus::is_selected(reader) {
-        true => Naming::ServiceBus,
-        false => Naming::Kafka,
-    }
 }
 
 /// The sink and its constraints on records.
@@ -368,16 +363,12 @@ fn log(reader: &mut ConfigReader<'_>) -> Option<Log> {
 fn http(reader: &mut ConfigReader<'_>) -> Option<Option<Http>> {
     const PORT: &str = "outboxd.http.port";
     let host = reader.text("outboxd.http.host")?;
-    // Accept an IPv6 address in brackets, as in a URL.
-    let unbracketed = host
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
-    let host = unbracketed.unwrap_or(host).to_owned();
     if reader.text(PORT)?.eq_ignore_ascii_case("off") {
         return Some(None);
     }
     let fix = "specify a port such as 8080, 0 for any free port, or off to run without metrics";
     let port = reader.parse_with(PORT, fix, str::parse::<u16>)?;
     let verbs = reader.boolean("outboxd.http.verbs")?;
+    let HostPort { host, port } = HostPort::new(host, port);
     Some(Some(Http { host, port, verbs }))
 }

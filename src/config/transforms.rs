@@ -9,12 +9,13 @@ use std::sync::Arc;
 use aliases::read_aliases;
 use conditions::{predicates, read_condition, read_flag, read_topic_regex};
 
-use super::forms::text::is_quoted;
+use super::options::names::MODE;
 use super::reader::ConfigReader;
-use super::resolve::message::is_router_optional;
+use super::text::is_quoted;
 use crate::convert::{Expansion, NullMembers};
 use crate::router::{
-    Action, Chain, Condition, PreRouteOutcome, Step, TopicRoute, TopicRouteError, TransformRecord,
+    Action, Chain, Condition, MessageOptions, PreRouteOutcome, Step, TopicRoute, TopicRouteError,
+    TransformRecord,
 };
 
 const EVENT_ROUTER: &str = "io.debezium.transforms.outbox.EventRouter";
@@ -365,4 +366,11 @@ fn read_regex_router(
             None
         }
     }
+}
+
+/// Returns whether the file configures records with outboxd's own options, so that the event router
+/// is optional.
+pub(super) fn is_router_optional(reader: &ConfigReader<'_>) -> bool {
+    let mut names = MessageOptions::NAMES.into_iter();
+    reader.configured_value(MODE).is_some() || names.any(|name| reader.text(name).is_some())
 }

@@ -1,6 +1,7 @@
 //! Checks that the source code has the structure described in ARCHITECTURE.md.
 
 mod embedded_files;
+mod file_graph;
 mod imports;
 mod layers;
 mod public_items;

@@ -1,8 +1,8 @@
 //! Decides which values `explain` may show.
 
+use crate::config::entry::Entry;
 use crate::config::options;
 use crate::config::raw::RawConfig;
-use crate::config::raw::entry::Entry;
 
 /// The text shown in place of a secret.
 const MASK: &str = "********";

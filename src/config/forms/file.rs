@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::document::{Diagnostic, Document, Input, RawProperty, Value, Worker};
 use super::readers::parse_document;
 use super::{choice, size, text, worker};
+use crate::config::entry::{Entries, Entry};
 use crate::config::environment::Environment;
 use crate::config::origin::{Layer, Origin};
-use crate::config::raw::entry::{Entries, Entry};
 use crate::config::report::ConfigReport;
 
 /// The properties read from a worker file.

@@ -10,9 +10,9 @@ mod template;
 mod values;
 
 use super::document::{Diagnostic, Document, EmbeddedReader, Input, RawProperty, Value};
-use super::text::describe_invisible;
 use super::yaml::{self, Content, Node, Pair, YamlError, YamlSchema};
 use crate::config::limits::Expansions;
+use crate::config::text::describe_invisible;
 
 /// Reads the input if it has a YAML extension or looks like YAML.
 pub(super) fn read(

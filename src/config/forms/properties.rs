@@ -1,8 +1,8 @@
 //! Reads `.properties` files, following the rules of `java.util.Properties.load`.
 
 use super::document::{Diagnostic, Document, Input, RawProperty};
-use super::server;
-use super::text::is_quoted;
+use crate::config::dialect::is_server_key;
+use crate::config::text::is_quoted;
 pub use crate::model::java_properties::{MalformedEscape, Property, parse};
 
 /// Accepts any input as a fallback, because almost any text is a valid Java properties file.
@@ -20,10 +20,7 @@ pub(super) fn read(input: &Input<'_>) -> Result<Document, Diagnostic> {
     );
     let to_raw_property = |Property { key, value, line }| RawProperty::text(key, value, line);
     Ok(Document {
-        form: match properties
-            .iter()
-            .any(|entry| server::is_server_key(&entry.key))
-        {
+        form: match properties.iter().any(|entry| is_server_key(&entry.key)) {
             true => "Debezium Server properties",
             false => "a properties file",
         },
@@ -42,9 +39,7 @@ fn check_encoding(
     input: &Input<'_>,
     properties: &[Property],
 ) -> Result<Vec<Diagnostic>, Diagnostic> {
-    let is_server = properties
-        .iter()
-        .any(|entry| server::is_server_key(&entry.key));
+    let is_server = properties.iter().any(|entry| is_server_key(&entry.key));
     if input.text.is_ascii() || is_server && input.first_non_utf8_line.is_none() {
         return Ok(Vec::new());
     }

@@ -9,118 +9,20 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::variables::server_key;
 use super::worker::JSON_CONVERTER;
+use crate::config::dialect::{FORMAT, PRODUCER, QUARKUS, SINK_TYPE, SOURCE, is_transform};
+use crate::config::entry::{Entries, Entry};
 use crate::config::environment::Environment;
 use crate::config::limits::{self, Expansions};
 use crate::config::options::avro::is_avro_class;
-use crate::config::options::{self, ROLES, Section};
+use crate::config::options::{self, ROLES};
 use crate::config::origin::{Layer, Origin};
-use crate::config::raw::entry::{Entries, Entry};
-use expressions::{ExpressionError, Lookup};
+use expressions::{ExpressionError, Lookup, to_variable_name};
 pub(super) use layers::apply_layers;
 
-const SOURCE: &str = "debezium.source.";
-const FORMAT: &str = "debezium.format.";
-const PRODUCER: &str = "debezium.sink.kafka.producer.";
-/// The prefix that Debezium Server 3.7 and later reads in place of the source prefix.
-const QUARKUS: &str = "quarkus.debezium.";
-const SINK_TYPE: &str = "debezium.sink.type";
 /// The key prefixes that are read as settings. Other keys are only available to expressions.
 const KNOWN_PREFIXES: [&str; 3] = ["debezium.", "quarkus.", "outboxd."];
 const APPLICATION: &str = "application.";
 const APICURIO_JSON_CONVERTER: &str = "io.apicurio.registry.utils.converter.ExtJsonConverter";
-
-/// The naming convention for the keys in a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::config) enum Dialect {
-    /// Kafka Connect connector keys.
-    Connect,
-    /// Debezium Server keys.
-    Server,
-}
-
-impl Dialect {
-    /// Detects the dialect from a file's keys. A file without connector keys can belong to a
-    /// Debezium Server that is configured through the environment.
-    pub(super) fn detect(entries: &Entries, environment: &Environment) -> Self {
-        let has_key = |name: &str| entries.iter().any(|(key, _)| key == name);
-        let is_server = entries.iter().any(|(key, _)| is_server_key(key))
-            || environment.get("DEBEZIUM_SINK_TYPE").is_some();
-        match has_key(SINK_TYPE) || is_server && !has_key("connector.class") {
-            true => Self::Server,
-            false => Self::Connect,
-        }
-    }
-
-    /// Returns the spelling of a connector key in this dialect.
-    pub(in crate::config) fn spell_key(self, key: &str) -> String {
-        if self == Self::Connect || key.starts_with("outboxd.") {
-            return match key {
-                "outboxd.sink.type" if self == Self::Server => SINK_TYPE.to_owned(),
-                _ => key.to_owned(),
-            };
-        }
-        if let Some(name) = client_setting(key) {
-            return format!("{PRODUCER}{name}");
-        }
-        if is_transform(key) {
-            return format!("debezium.{key}");
-        }
-        for role in ROLES {
-            if let Some(rest) = key.strip_prefix(&format!("{role}.converter")) {
-                return format!("{FORMAT}{role}{rest}");
-            }
-        }
-        match key.starts_with("debezium.") || key.starts_with("quarkus.") {
-            true => key.to_owned(),
-            false => format!("{SOURCE}{key}"),
-        }
-    }
-
-    /// Respells the connector keys that a piece of advice mentions.
-    pub(in crate::config) fn spell_advice(self, advice: String) -> String {
-        if self == Self::Connect {
-            return advice;
-        }
-        let is_key_char = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-        let spell = |part: &str| {
-            let key = part.trim_end_matches(|c| !is_key_char(c) || c == '.');
-            let rest = part.get(key.len()..).unwrap_or_default();
-            let option = options::find(key, Layer::Connector, None);
-            let is_option =
-                is_transform(key) || option.is_some_and(|it| it.section != Section::Worker);
-            // Some keys are also ordinary words.
-            match is_option && (key.contains('.') || rest == "=") {
-                true => self.spell_key(key) + rest,
-                false => part.to_owned(),
-            }
-        };
-        advice
-            .split_inclusive(|c| !is_key_char(c))
-            .map(spell)
-            .collect()
-    }
-}
-
-/// Returns whether the key is specific to Debezium Server.
-pub(super) fn is_server_key(key: &str) -> bool {
-    let base_key = layers::split_profile(key).map_or(key, |(_, base_key)| base_key);
-    let prefixes = [SOURCE, "debezium.sink.", QUARKUS];
-    prefixes.iter().any(|prefix| base_key.starts_with(prefix))
-}
-
-fn client_setting(key: &str) -> Option<&str> {
-    match key {
-        "bootstrap.servers" => Some(key),
-        _ => key.strip_prefix("producer.override."),
-    }
-}
-
-fn is_transform(key: &str) -> bool {
-    ["transforms", "predicates"].iter().any(|prefix| {
-        key.strip_prefix(prefix)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    })
-}
 
 /// Translates Debezium Server keys to connector keys, applying environment variable overrides.
 pub(super) fn translate(mut entries: Entries, environment: &Environment) -> Entries {
@@ -318,15 +220,6 @@ fn variables(entries: &Entries, environment: &Environment) -> Entries {
     overrides
 }
 
-/// Converts a key to uppercase, replacing non-alphanumeric characters with `_`.
-fn to_variable_name(key: &str) -> String {
-    let replaced = key.chars().map(|c| match c.is_ascii_alphanumeric() {
-        true => c.to_ascii_uppercase(),
-        false => '_',
-    });
-    replaced.collect()
-}
-
 /// Expands SmallRye Config property expressions. `${NAME}` and `${NAME:default}` refer to
 /// environment variables or other keys in the file and are expanded recursively. `$$` and a
 /// backslash escape a `$`. Config provider and router placeholders are left unchanged.
@@ -360,6 +253,7 @@ fn values_by_key(entries: &Entries) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::dialect::Dialect;
 
     #[test]
     fn key_spelling_round_trips() {

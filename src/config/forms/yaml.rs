@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
-use super::text::is_invisible;
 use crate::config::limits::{Limit, MAX_BYTES, MAX_DEPTH, MAX_PARTS};
+use crate::config::text::is_invisible;
 
 mod scalar;
 

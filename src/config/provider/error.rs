@@ -8,7 +8,7 @@ use crate::config::limits::Limit;
 
 /// An error resolving a variable. Includes the location but never the content.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ProviderError {
+pub(in crate::config) enum ProviderError {
     #[error("config provider {provider:?}{} is not supported", .store.description())]
     UnknownProvider {
         provider: String,
@@ -35,7 +35,7 @@ pub(super) enum ProviderError {
 }
 
 impl ProviderError {
-    pub(super) fn remedy(&self) -> String {
+    pub(in crate::config) fn remedy(&self) -> String {
         let remedy = match self {
             Self::MissingPath { path } => {
                 let directory = path.parent().filter(|it| !it.as_os_str().is_empty());

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::error::ProviderError;
-use crate::config::forms::text;
 use crate::config::limits::{self, Expansions};
+use crate::config::text;
 use crate::model::java_properties as properties;
 
 /// Reads a key from a properties file (`FileConfigProvider`).

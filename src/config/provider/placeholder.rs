@@ -10,7 +10,7 @@ use crate::config::environment::Environment;
 
 /// The outcome for a value that contains a placeholder.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Placeholder {
+pub(in crate::config) enum Placeholder {
     /// The placeholder was substituted from the environment; `text` is the result.
     Substituted {
         text: String,
@@ -24,9 +24,9 @@ pub(super) enum Placeholder {
 
 /// A message about a placeholder, with its fix.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PlaceholderDiagnostic {
-    pub(super) message: String,
-    pub(super) remedy: String,
+pub(in crate::config) struct PlaceholderDiagnostic {
+    pub(in crate::config) message: String,
+    pub(in crate::config) remedy: String,
 }
 
 /// Matches `${NAME}` with an optional default after `:-` or `:`, `$(NAME)` and `%NAME%`. The `:`
@@ -61,7 +61,11 @@ fn pattern(text: &str) -> Regex {
 }
 
 /// Classifies the placeholder in a value. Returns `None` if the value has no placeholder.
-pub(super) fn find(text: &str, is_secret: bool, environment: &Environment) -> Option<Placeholder> {
+pub(in crate::config) fn find(
+    text: &str,
+    is_secret: bool,
+    environment: &Environment,
+) -> Option<Placeholder> {
     let is_match = |pattern: &Regex| pattern.is_match(text).unwrap_or_default();
     let [variable, template] = if is_secret {
         &*WHOLE_VALUE_PATTERNS
@@ -91,7 +95,7 @@ pub(super) fn find(text: &str, is_secret: bool, environment: &Environment) -> Op
 
 /// Substitutes environment variables in a topic name, except for the pattern's capture groups.
 /// Returns the new name and a warning about the first substitution, or `None` if there was none.
-pub(super) fn expand_topic(
+pub(in crate::config) fn expand_topic(
     text: &str,
     pattern: &str,
     environment: &Environment,

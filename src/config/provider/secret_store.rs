@@ -2,7 +2,7 @@
 
 /// An external secret store that outboxd does not query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SecretStore {
+pub(in crate::config) enum SecretStore {
     Kubernetes,
     Vault,
     Aws,

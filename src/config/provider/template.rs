@@ -11,11 +11,11 @@ use crate::config::environment::Environment;
 use crate::config::limits::Expansions;
 
 /// The config providers by name, and the environment that the `env` provider reads.
-pub(super) struct Providers<'e> {
+pub(in crate::config) struct Providers<'e> {
     kinds: BTreeMap<String, ConfigProviderKind>,
     unsupported: BTreeMap<String, SecretStore>,
     environment: &'e Environment,
-    pub(super) expansions: Expansions,
+    pub(in crate::config) expansions: Expansions,
 }
 
 /// Kafka's built-in providers.
@@ -31,7 +31,7 @@ enum ConfigProviderKind {
 
 impl<'e> Providers<'e> {
     /// Creates the built-in providers under their usual names.
-    pub(super) fn new(environment: &'e Environment) -> Self {
+    pub(in crate::config) fn new(environment: &'e Environment) -> Self {
         let builtins = [
             ("file", ConfigProviderKind::File),
             ("dir", ConfigProviderKind::Directory),
@@ -50,7 +50,7 @@ impl<'e> Providers<'e> {
     }
 
     /// Registers a provider if the key is `config.providers.NAME.class`.
-    pub(super) fn register(&mut self, key: &str, value: &str) {
+    pub(in crate::config) fn register(&mut self, key: &str, value: &str) {
         let rest = key.strip_prefix("config.providers.");
         let Some(name) = rest.and_then(|rest| rest.strip_suffix(".class")) else {
             return;
@@ -98,7 +98,7 @@ impl fmt::Debug for TemplatePart {
 
 impl Template {
     /// Parses a value. Returns `None` if it contains no provider reference.
-    pub(super) fn parse(
+    pub(in crate::config) fn parse(
         text: &str,
         providers: &Providers<'_>,
     ) -> Result<Option<Self>, ProviderError> {
@@ -125,7 +125,10 @@ impl Template {
     }
 
     /// Expands all references. Expansion is not recursive.
-    pub(super) fn expand(&self, expansions: &Expansions) -> Result<String, ProviderError> {
+    pub(in crate::config) fn expand(
+        &self,
+        expansions: &Expansions,
+    ) -> Result<String, ProviderError> {
         let mut output = String::new();
         for part in &self.0 {
             match part {
@@ -159,7 +162,7 @@ impl Template {
 }
 
 impl TemplatePart {
-    pub(super) fn parse(
+    pub(in crate::config) fn parse(
         provider: &str,
         reference: &str,
         providers: &Providers<'_>,

@@ -1,7 +1,7 @@
 //! The effect of a key in one configuration, which depends on its source and its converters.
 
 use super::RawConfig;
-use super::entry::Entry;
+use crate::config::entry::Entry;
 use crate::config::options::avro::{DELEGATE, Vendor, is_avro_class};
 use crate::config::options::{self, Effect, OptionRow, REMOVE_OPTION, ROLES};
 use crate::config::origin::Layer;

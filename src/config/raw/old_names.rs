@@ -6,17 +6,37 @@
 //! two generations of option names, and both are honoured.
 
 use super::RawConfig;
+use crate::config::options::names::MODE;
 use crate::config::options::{OPTIONS, Status};
 use crate::config::report::ConfigReport;
-use crate::config::resolve::cosmos::V1_KEYS;
-use crate::config::resolve::polling::MODE;
 use crate::model::{ConnectorClass, SourceKind};
 
 const TOPIC_PREFIX_KEY: &str = "topic.prefix";
 const LEGACY_TOPIC_PREFIX_KEY: &str = "database.server.name";
 
+/// Keys of the V1 Cosmos DB connector, paired with their V2 equivalents.
+pub(in crate::config) const COSMOS_V1_KEYS: [(&str, &str); 5] = [
+    (
+        "connect.cosmos.connection.endpoint",
+        "azure.cosmos.account.endpoint",
+    ),
+    ("connect.cosmos.master.key", "azure.cosmos.account.key"),
+    (
+        "connect.cosmos.databasename",
+        "azure.cosmos.source.database.name",
+    ),
+    (
+        "connect.cosmos.containers.topicmap",
+        "azure.cosmos.source.containers.topicMap",
+    ),
+    (
+        "connect.cosmos.task.poll.interval",
+        "outboxd.poll.interval.ms",
+    ),
+];
+
 /// Maps old names to new ones if the file is for Debezium 1.
-pub(in crate::config) fn apply_debezium_aliases(raw: &mut RawConfig, report: &mut ConfigReport) {
+pub(super) fn apply_debezium_aliases(raw: &mut RawConfig, report: &mut ConfigReport) {
     if raw.get(TOPIC_PREFIX_KEY).is_some() || raw.get(LEGACY_TOPIC_PREFIX_KEY).is_none() {
         return;
     }
@@ -38,14 +58,14 @@ pub(in crate::config) fn apply_debezium_aliases(raw: &mut RawConfig, report: &mu
 
 /// Maps first-generation Cosmos DB option names to the current ones. Also enables polling, which
 /// is implied by the connector class and makes the router and converters optional.
-pub(in crate::config) fn apply_cosmos_aliases(raw: &mut RawConfig) {
+pub(super) fn apply_cosmos_aliases(raw: &mut RawConfig) {
     let class = raw.get(ConnectorClass::KEY);
     let Some(class) = class.filter(|_| raw.source() == SourceKind::Cosmos) else {
         return;
     };
     let poll_mode = class.clone_without_template().with_text("poll");
     raw.insert_implied(MODE, poll_mode);
-    for (old_key, new_key) in V1_KEYS {
+    for (old_key, new_key) in COSMOS_V1_KEYS {
         raw.rename(old_key, new_key);
     }
 }

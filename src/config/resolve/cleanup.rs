@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{ConfigReader, polling};
+use super::ConfigReader;
+use crate::config::options::names::MODE;
 
 const KEY: &str = "outboxd.cleanup.after";
 
@@ -15,7 +16,7 @@ pub(super) fn retention(reader: &mut ConfigReader<'_>) -> Option<Option<Duration
         let text = reader.text(key).unwrap_or_default();
         values.iter().any(|value| value.eq_ignore_ascii_case(text))
     };
-    if is_one_of(reader, polling::MODE, &["poll"]) {
+    if is_one_of(reader, MODE, &["poll"]) {
         let message = "this option applies only to log-based capture, because polled tables are cleaned up \
                        based on their processed markers";
         reader.problem(KEY, message, "set outboxd.poll.keep.days instead");

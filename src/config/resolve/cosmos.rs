@@ -22,21 +22,6 @@ const LOGIN: &str = "outboxd.cosmos.login";
 /// The Microsoft Entra token scope, which is the same for every account.
 const SCOPE: &str = "https://cosmos.azure.com/.default";
 
-/// Keys of the V1 connector, paired with their V2 equivalents.
-pub(in crate::config) const V1_KEYS: [(&str, &str); 5] = [
-    ("connect.cosmos.connection.endpoint", ENDPOINT),
-    ("connect.cosmos.master.key", KEY),
-    (
-        "connect.cosmos.databasename",
-        "azure.cosmos.source.database.name",
-    ),
-    ("connect.cosmos.containers.topicmap", TOPICS),
-    (
-        "connect.cosmos.task.poll.interval",
-        "outboxd.poll.interval.ms",
-    ),
-];
-
 /// Resolves the source options and the topic for its events.
 pub(super) fn options(
     reader: &mut ConfigReader<'_>,

@@ -1,5 +1,6 @@
 //! Resolves the heartbeat settings.
 
+use super::naming::naming;
 use crate::config::Heartbeat;
 use crate::config::reader::ConfigReader;
 use crate::convert;
@@ -64,7 +65,7 @@ fn topic(reader: &mut ConfigReader<'_>, topic_prefix: &str) -> Option<TopicName>
             (key, parts.join(reader.text("topic.delimiter")?))
         }
     };
-    match super::naming(reader).topic(name) {
+    match naming(reader).topic(name) {
         Ok(topic) => Some(topic),
         Err(error) => {
             reader.report_invalid(key, &error, "specify a valid topic name");

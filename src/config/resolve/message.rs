@@ -1,6 +1,7 @@
 //! Resolves the `outboxd.message.*` options.
 
 use super::ConfigReader;
+use super::naming::naming;
 use crate::config::raw::RawConfig;
 use crate::router::{MessageKey, MessageOptions, Selector, TopicTemplate, TraceOptions};
 
@@ -23,7 +24,7 @@ pub(super) fn options(
         let message = format!("has no effect because {option} is set");
         reader.warning(&overridden, message, "remove this option");
     }
-    let naming = super::naming(reader);
+    let naming = naming(reader);
     let topic = parse_optional(
         reader,
         MessageOptions::TOPIC,
@@ -55,14 +56,6 @@ pub(super) fn options(
         id: id?,
         trace: None,
     })
-}
-
-/// Returns whether the file configures records with outboxd's own options, so that the event router
-/// is optional.
-pub(in crate::config) fn is_router_optional(reader: &ConfigReader<'_>) -> bool {
-    let mut names = MessageOptions::NAMES.into_iter();
-    reader.configured_value(super::polling::MODE).is_some()
-        || names.any(|name| reader.text(name).is_some())
 }
 
 /// Parses an option without a default. Returns `None` on error and `Some(None)` if it is not set.

@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use super::ConfigReader;
+use crate::config::options::names::MODE;
 use crate::config::{Instances, OnRefusal, Polling};
 use crate::model::MappingOptions;
 use crate::source::postgres::{Keep, QueueColumns, QueueOptions};
-
-/// The source mode option. Setting it marks the configuration as a native outboxd one, in which
-/// columns and topics do not need a transform.
-pub(in crate::config) const MODE: &str = "outboxd.source.mode";
 
 const KEEP_DAYS: &str = "outboxd.poll.keep.days";
 

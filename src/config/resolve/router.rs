@@ -2,8 +2,8 @@
 
 use super::ConfigReader;
 use super::lists::name_filter;
-use super::message::is_router_optional;
-use super::polling::MODE;
+use crate::config::options::names::MODE;
+use crate::config::transforms::is_router_optional;
 use crate::convert::{EmptyArrays, Expansion, NullMembers};
 use crate::router::{
     AutoDetect, MissingColumn, OnUpdate, Options, Place, TopicRoute, TopicRouteError,

@@ -1,7 +1,7 @@
 //! Resolves Kafka Connect's `topic.creation.*` options.
 
 use super::ConfigReader;
-use crate::config::raw::entry::Entry;
+use crate::config::entry::Entry;
 use crate::config::transforms::aliases::read_aliases;
 use crate::model::{Case, JavaPattern};
 use crate::sink::{TopicCreation, TopicGroup, TopicSettings};

@@ -219,7 +219,7 @@ fn quoted_property_values_cause_a_warning() {
     let fixture = ConfigFixture::new_key("c.properties", "a='\"b\"'\nconnector.class=\"x\"\n");
     let mut report = ConfigReport::default();
     let empty_environment = Environment::default();
-    load_raw(
+    raw::load_raw(
         &fixture.connector,
         None,
         &[],

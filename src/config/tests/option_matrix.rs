@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::sources::{connector, explain_fixture};
 use super::*;
 use crate::config::options::{Effect, OptionRow, ROWS};
-use crate::config::resolve::cosmos::V1_KEYS;
+use crate::config::raw::old_names::COSMOS_V1_KEYS;
 use crate::model::SourceKind;
 
 thread_local! {
@@ -226,7 +226,7 @@ fn honoured_keys_are_read_and_keys_of_other_sources_have_no_effect() {
                 continue;
             }
             // Aliases and config provider settings are consumed before the resolver runs.
-            let alias = V1_KEYS.iter().find(|(old, _)| *old == key);
+            let alias = COSMOS_V1_KEYS.iter().find(|(old, _)| *old == key);
             let is_read = reads.contains(alias.map_or(key.as_str(), |(_, new)| new))
                 || row.key == "config.providers.*";
             if matches!(row.effect(source), Effect::Status(Status::Honoured)) && !is_read {

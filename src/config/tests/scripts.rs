@@ -66,6 +66,16 @@ fn only_value_that_a_script_offers_is_assumed_except_by_adopt() {
 }
 
 #[test]
+fn any_assignment_in_a_loaded_file_rules_out_another_value() {
+    for loaded in ["PASSWORD=it's\nSTAGE=prod", "echo export STAGE=prod"] {
+        let fixture = topic_script("STAGE=test\neval $(./site.env)");
+        std::fs::write(fixture.dir.path().join("site.env"), loaded).unwrap();
+        let [problem] = fixture.problems().try_into().unwrap();
+        assert!(problem.contains("depends on $STAGE"), "{problem}");
+    }
+}
+
+#[test]
 fn value_with_an_alternative_is_not_assumed() {
     for preamble in [
         "if [ \"$DEPLOY\" = production ]; then STAGE=prod; fi",

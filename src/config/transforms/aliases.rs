@@ -1,7 +1,7 @@
 //! Reads the lists that name transforms, predicates and topic groups.
 
-use crate::config::forms::text::is_quoted;
 use crate::config::reader::ConfigReader;
+use crate::config::text::is_quoted;
 
 /// Returns the aliases in a comma-separated list.
 pub(in crate::config) fn read_aliases(reader: &mut ConfigReader<'_>, key: &str) -> Vec<String> {

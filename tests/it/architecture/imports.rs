@@ -54,7 +54,11 @@ pub(super) fn referenced_paths(file: &str, text: &str) -> Vec<String> {
 }
 
 /// Parses a use tree: `a::b`, `a::*` or `a::{b, c::{d as e}}`.
-fn parse_use_tree<'t>(tokens: &mut Tokens<'t>, mut path: Vec<&'t str>, found: &mut Vec<String>) {
+pub(super) fn parse_use_tree<'t>(
+    tokens: &mut Tokens<'t>,
+    mut path: Vec<&'t str>,
+    found: &mut Vec<String>,
+) {
     while let Some(token) = tokens.next() {
         match token {
             "crate" => path.clear(),
@@ -78,7 +82,7 @@ fn parse_use_tree<'t>(tokens: &mut Tokens<'t>, mut path: Vec<&'t str>, found: &m
 }
 
 /// Splits code into words, `::` and single characters.
-fn tokenize(code: &str) -> Vec<&str> {
+pub(super) fn tokenize(code: &str) -> Vec<&str> {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let (mut tokens, mut rest) = (Vec::new(), code.trim_start());
     while let Some(first) = rest.chars().next() {

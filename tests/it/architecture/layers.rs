@@ -1,5 +1,6 @@
 //! Checks the dependency rules between modules.
 
+use super::file_graph::{Graph, build_graph, find_cycles};
 use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
@@ -96,6 +97,30 @@ const SOURCE_REEXPORTS: [&str; 5] = [
     "report_during",
 ];
 
+/// The layers of `config`, highest first. A submodule may use only lower layers.
+const CONFIG_LAYERS: [&[&str]; 16] = [
+    // Commands
+    &["explain", "load_all"],
+    &["load"],
+    // Resolving
+    &["resolve"],
+    &["check", "identity"],
+    &["transforms", "memory", "reload", "source"],
+    &["reader", "connector"],
+    &["settings"],
+    // Layering
+    &["raw"],
+    // Reading files
+    &["forms"],
+    &["dialect"],
+    &["entry"],
+    &["options", "provider", "report"],
+    &["origin"],
+    &["environment"],
+    &["text"],
+    &["limits"],
+];
+
 /// The only database backend that each relay loop may reference.
 const LOOP_BACKENDS: [(&str, Option<&str>); 3] = [
     ("log", Some("postgres")),
@@ -162,6 +187,41 @@ fn every_import_points_to_a_lower_layer() {
         );
     }
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+fn config_graph() -> Graph {
+    let mut sources = read_sources();
+    sources.retain(|(file, _)| file.starts_with("config/"));
+    build_graph(&sources)
+}
+
+#[test]
+fn config_stages_depend_one_way() {
+    let layer = |module: &str| {
+        let name = module.split("::").nth(1)?;
+        let layer = layer_index(&CONFIG_LAYERS, name);
+        Some((
+            layer.unwrap_or_else(|| panic!("{module} is not assigned to a layer")),
+            name.to_owned(),
+        ))
+    };
+    let mut violations = Vec::new();
+    for (from, used) in config_graph() {
+        for to in used {
+            // The root has no layer, because it only declares and re-exports.
+            let layers = layer(&from).zip(layer(&to));
+            if !layers.is_some_and(|(from, to)| from == to || from.0 < to.0) {
+                violations.push(format!("{from} uses {to}"));
+            }
+        }
+    }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn config_files_have_no_import_cycle() {
+    let cycles = find_cycles(&config_graph());
+    assert!(cycles.is_empty(), "{}", cycles.join("\n"));
 }
 
 #[test]

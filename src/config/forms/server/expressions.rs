@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::to_variable_name;
 use crate::config::environment::Environment;
 use crate::config::forms::expression::split_braced;
 use crate::config::limits::{Expansions, Limit};
@@ -98,6 +97,15 @@ impl Lookup<'_> {
             .or_else(|| self.environment.get(&to_variable_name(name)))
             .or_else(|| self.properties.get(name).map(String::as_str))
     }
+}
+
+/// Converts a key to uppercase, replacing non-alphanumeric characters with `_`.
+pub(super) fn to_variable_name(key: &str) -> String {
+    let replaced = key.chars().map(|c| match c.is_ascii_alphanumeric() {
+        true => c.to_ascii_uppercase(),
+        false => '_',
+    });
+    replaced.collect()
 }
 
 #[cfg(test)]

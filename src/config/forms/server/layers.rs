@@ -4,10 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::config::dialect::split_profile;
+use crate::config::entry::Entries;
 use crate::config::environment::Environment;
 use crate::config::forms::file::File;
 use crate::config::origin::Layer;
-use crate::config::raw::entry::Entries;
 use crate::config::report::ConfigReport;
 
 /// Debezium Server's default profile.
@@ -45,11 +46,6 @@ pub(super) fn profiles(entries: &Entries, environment: &Environment) -> Vec<Stri
     let profiles = profiles.filter(|text| !text.trim().is_empty());
     let profiles = profiles.unwrap_or(DEFAULT_PROFILE).split(',');
     profiles.map(|name| name.trim().to_owned()).collect()
-}
-
-/// Splits `%prod,dev.key` into the profile list and the key.
-pub(super) fn split_profile(key: &str) -> Option<(&str, &str)> {
-    key.strip_prefix('%')?.split_once('.')
 }
 
 /// Orders one file's entries so that active profile keys win, regardless of their position.

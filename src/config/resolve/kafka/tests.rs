@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::config::environment::Environment;
-use crate::config::load_raw;
+use crate::config::raw::load_raw;
 use crate::config::report::ConfigReport;
 use crate::config::tests::upstream::UpstreamOption;
 use crate::sink::{Reports, Sink, SinkOptions};

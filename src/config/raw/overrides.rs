@@ -1,15 +1,15 @@
 //! Settings from environment variables and command-line arguments.
 
-use super::environment::Environment;
-use super::options;
-use super::origin::Origin;
-use super::raw::entry::{Entries, Entry};
-use super::report::ConfigReport;
+use crate::config::entry::{Entries, Entry};
+use crate::config::environment::Environment;
+use crate::config::options;
+use crate::config::origin::Origin;
+use crate::config::report::ConfigReport;
 
 /// Environment variables that set an option, for platforms that assign the listen address or
 /// limit the memory.
 const OPTION_VARIABLES: [(&str, &str); 3] = [
-    ("OUTBOXD_MEMORY_BUDGET", super::memory::BUDGET),
+    ("OUTBOXD_MEMORY_BUDGET", options::names::BUDGET),
     ("OUTBOXD_HTTP_HOST", "outboxd.http.host"),
     ("OUTBOXD_HTTP_PORT", "outboxd.http.port"),
 ];

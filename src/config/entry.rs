@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use crate::config::options;
-use crate::config::origin::Origin;
-use crate::config::provider::template::Template;
+use super::options;
+use super::origin::Origin;
+use super::provider::template::Template;
 
 /// The unparsed value of one key. `Debug` output never includes the text.
 #[derive(Clone)]
-pub(in crate::config) struct Entry {
+pub(super) struct Entry {
     text: String,
     template: Option<Template>,
     origin: Origin,
@@ -36,10 +36,10 @@ enum Visibility {
 }
 
 /// The entries of one file or of the command line, in order.
-pub(in crate::config) type Entries = Vec<(String, Entry)>;
+pub(super) type Entries = Vec<(String, Entry)>;
 
 impl Entry {
-    pub(in crate::config) fn new(key: &str, text: String, origin: Origin) -> Self {
+    pub(super) fn new(key: &str, text: String, origin: Origin) -> Self {
         let visibility = if options::is_secret(key) || options::contains_password(&text) {
             Visibility::Hidden
         } else {
@@ -57,7 +57,7 @@ impl Entry {
     }
 
     /// Creates an entry whose value is invalid.
-    pub(in crate::config) fn invalid(origin: Origin, message: &str, remedy: &str) -> Self {
+    pub(super) fn invalid(origin: Origin, message: &str, remedy: &str) -> Self {
         Self {
             text: String::new(),
             template: None,
@@ -70,7 +70,7 @@ impl Entry {
     }
 
     /// Creates an entry whose value cannot be determined.
-    pub(in crate::config) fn unknown(origin: Origin, message: &str, remedy: &str) -> Self {
+    pub(super) fn unknown(origin: Origin, message: &str, remedy: &str) -> Self {
         Self {
             visibility: Visibility::Unknown,
             ..Self::invalid(origin, message, remedy)
@@ -78,7 +78,7 @@ impl Entry {
     }
 
     /// Creates an entry that stands for the absence of its key, for [`Self::assumed`].
-    pub(in crate::config) fn unset(origin: Origin) -> Self {
+    pub(super) fn unset(origin: Origin) -> Self {
         Self {
             error: None,
             ..Self::unknown(origin, "", "")
@@ -86,7 +86,7 @@ impl Entry {
     }
 
     /// Records that the value cannot be verified.
-    pub(in crate::config) fn assumed(mut self, message: String, remedy: String) -> Self {
+    pub(super) fn assumed(mut self, message: String, remedy: String) -> Self {
         self.assumption = Some((message, remedy));
         self
     }
@@ -96,21 +96,21 @@ impl Entry {
     }
 
     /// Returns the untrimmed value.
-    pub(in crate::config) fn text(&self) -> &str {
+    pub(super) fn text(&self) -> &str {
         &self.text
     }
 
-    pub(in crate::config) fn origin(&self) -> &Origin {
+    pub(super) fn origin(&self) -> &Origin {
         &self.origin
     }
 
     /// Returns the template for reloading the value, or `None` if no config provider was used.
-    pub(in crate::config) fn template(&self) -> Option<&Template> {
+    pub(super) fn template(&self) -> Option<&Template> {
         self.template.as_ref()
     }
 
     /// Returns a copy with a value reloaded from the config providers.
-    pub(in crate::config) fn with_reloaded_text(&self, text: String) -> Self {
+    pub(super) fn with_reloaded_text(&self, text: String) -> Self {
         Self {
             text,
             ..self.clone()
@@ -118,7 +118,7 @@ impl Entry {
     }
 
     /// Replaces the text with the value from the config providers.
-    pub(in crate::config) fn set_provider_value(&mut self, template: Template, text: String) {
+    pub(super) fn set_provider_value(&mut self, template: Template, text: String) {
         self.text = text;
         match template.is_constant() {
             true => self.mark_external(),
@@ -128,19 +128,19 @@ impl Entry {
     }
 
     /// Records the key as the user specified it, unless a spelling is already recorded.
-    pub(in crate::config) fn with_original_key(mut self, original_key: String) -> Self {
+    pub(super) fn with_original_key(mut self, original_key: String) -> Self {
         self.original_key.get_or_insert(original_key);
         self
     }
 
     /// Replaces the text with its equivalent in a connector's file.
-    pub(in crate::config) fn with_text(mut self, text: &str) -> Self {
+    pub(super) fn with_text(mut self, text: &str) -> Self {
         text.clone_into(&mut self.text);
         self
     }
 
     /// Returns a copy without the provider template.
-    pub(in crate::config) fn clone_without_template(&self) -> Self {
+    pub(super) fn clone_without_template(&self) -> Self {
         Self {
             text: self.text.clone(),
             template: None,
@@ -154,7 +154,7 @@ impl Entry {
 
     /// Replaces the text with the result of expanding its expressions. The result is hidden if it
     /// includes values from outside the file.
-    pub(in crate::config) fn expand(&mut self, text: String, is_external: bool) {
+    pub(super) fn expand(&mut self, text: String, is_external: bool) {
         self.text = text;
         if is_external {
             self.mark_external();
@@ -162,55 +162,55 @@ impl Entry {
     }
 
     /// Records that the text includes an environment variable, which hides it from messages.
-    pub(in crate::config) fn mark_external(&mut self) {
+    pub(super) fn mark_external(&mut self) {
         if self.visibility == Visibility::Visible {
             self.visibility = Visibility::External;
         }
     }
 
     /// Hides the text from all messages.
-    pub(in crate::config) fn hide(&mut self) {
+    pub(super) fn hide(&mut self) {
         if self.is_usable() {
             self.visibility = Visibility::Hidden;
         }
     }
 
     /// Returns the key as the user specified it, if that differs from the canonical key.
-    pub(in crate::config) fn original_key(&self) -> Option<&str> {
+    pub(super) fn original_key(&self) -> Option<&str> {
         self.original_key.as_deref()
     }
 
     /// Marks the value as invalid and records the error.
-    pub(in crate::config) fn reject(&mut self, message: String, remedy: &str) {
+    pub(super) fn reject(&mut self, message: String, remedy: &str) {
         self.visibility = Visibility::Invalid;
         self.error = Some((message, remedy.to_owned()));
     }
 
     /// Marks the value as invalid after its error has been reported.
-    pub(in crate::config) fn mark_invalid(&mut self) {
+    pub(super) fn mark_invalid(&mut self) {
         self.visibility = Visibility::Invalid;
     }
 
-    pub(in crate::config) fn is_usable(&self) -> bool {
+    pub(super) fn is_usable(&self) -> bool {
         !matches!(self.visibility, Visibility::Invalid | Visibility::Unknown)
     }
 
     /// Returns whether the value is unknown or only assumed.
-    pub(in crate::config) fn is_uncertain(&self) -> bool {
+    pub(super) fn is_uncertain(&self) -> bool {
         self.visibility == Visibility::Unknown || self.assumption.is_some()
     }
 
     /// Returns whether the value is hidden only because it includes an environment variable.
-    pub(in crate::config) fn is_external(&self) -> bool {
+    pub(super) fn is_external(&self) -> bool {
         self.visibility == Visibility::External
     }
 
-    pub(in crate::config) fn is_hidden(&self) -> bool {
+    pub(super) fn is_hidden(&self) -> bool {
         self.visibility != Visibility::Visible
     }
 
     /// Returns the value formatted for a message, or a substitute if it is hidden.
-    pub(in crate::config) fn display_value(&self) -> String {
+    pub(super) fn display_value(&self) -> String {
         if self.is_hidden() {
             "the value (not shown)".to_owned()
         } else {

@@ -2,10 +2,10 @@
 //!
 //! Without these settings, records may be serialised differently or sent to the wrong brokers.
 
-use super::forms::Dialect;
-use super::raw::RawConfig;
-use super::report::ConfigReport;
-use super::resolve::polling::MODE;
+use super::RawConfig;
+use crate::config::dialect::Dialect;
+use crate::config::options::names::MODE;
+use crate::config::report::ConfigReport;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 

@@ -1,0 +1,77 @@
+//! Reads the inputs, and applies each step of the layering in order.
+
+use std::path::Path;
+
+use super::{RawConfig, effect, old_names, overrides, references, worker_settings};
+use crate::config::environment::Environment;
+use crate::config::origin::{Layer, Origin};
+use crate::config::report::ConfigReport;
+use crate::config::{forms, options};
+
+/// Collects the keys and values from all inputs.
+pub(in crate::config) fn load_raw(
+    connector: &Path,
+    worker: Option<&Path>,
+    overrides: &[String],
+    environment: &Environment,
+    report: &mut ConfigReport,
+) -> Option<RawConfig> {
+    let worker_file = worker.map(|worker| forms::worker(worker, environment, report));
+    let input = forms::connector(connector, environment, report);
+    // Command-line arguments take precedence over environment variables.
+    let mut override_entries = overrides::read_variables(environment);
+    override_entries.extend(overrides::read_overrides(overrides, report));
+    // Stop if a file is unreadable; otherwise all of its keys would be reported as missing.
+    let worker_file = match worker_file {
+        Some(None) => return None,
+        Some(input) => input,
+        None => None,
+    };
+    let mut input = input?;
+    let has_other_input = worker_file.is_some()
+        || override_entries
+            .iter()
+            .any(|(key, _)| key == "topic.prefix");
+    if input.connector.is_empty() && !has_other_input {
+        let file = Origin::file(Layer::Connector, &connector.to_string_lossy().into());
+        let remedy = "add the connector settings";
+        report.problem(&file, "", "the file contains no settings", remedy);
+        return None;
+    }
+    if let Some(worker_file) = worker_file {
+        input.add_worker(worker_file);
+    }
+    input.add_variables(&override_entries, environment, report);
+    let mut raw = RawConfig::merge(connector, input, override_entries, environment, report);
+    references::expand(&mut raw, environment, report);
+    old_names::apply_debezium_aliases(&mut raw, report);
+    old_names::apply_cosmos_aliases(&mut raw);
+    report_invalid(&mut raw, report);
+    worker_settings::warn_if_missing(&raw, report);
+    Some(raw)
+}
+
+/// Reports invalid values, except those overridden by another input, and unknown or assumed
+/// values of options that have an effect. Removes the keys that are assumed not to be set.
+fn report_invalid(raw: &mut RawConfig, report: &mut ConfigReport) {
+    for (key, entry) in &raw.entries {
+        let is_needed = || {
+            options::is_essential(key, entry.origin().layer())
+                && !effect::is_unused_avro_option(raw, key)
+        };
+        if entry.is_uncertain() && !key.starts_with("outboxd.") && !is_needed() {
+            continue;
+        }
+        if let Some((message, remedy)) = &entry.error {
+            report.problem(entry.origin(), &raw.display_key(key), message, remedy);
+        } else if let Some((message, remedy)) = &entry.assumption {
+            let value = match entry.is_unset() {
+                true => "that the option is not set".to_owned(),
+                false => entry.display_value(),
+            };
+            let key = raw.display_key(key);
+            report.assumption(entry.origin(), &key, message, &value, remedy);
+        }
+    }
+    raw.entries.retain(|_, entry| !entry.is_unset());
+}
