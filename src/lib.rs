@@ -27,6 +27,7 @@ pub mod cli;
 mod compat;
 pub mod config;
 pub mod convert;
+mod driver;
 mod infer;
 pub mod model;
 pub mod ops;

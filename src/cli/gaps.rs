@@ -6,9 +6,8 @@ use clap::{Args, Subcommand};
 use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
 use super::events::timestamp::format_millis;
-use super::{Exit, print_error, print_line, try_block_on};
-use crate::config::{Connector, PostgresSettings, RelayMode};
-use crate::relay::{Failure, GapList, dismiss_gap};
+use super::{Exit, print_error, print_line, run_command};
+use crate::driver::{self, CommandError, StoredGaps};
 
 /// `outboxd gaps`
 #[derive(Debug, Args)]
@@ -55,27 +54,18 @@ impl GapsArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        let result = wal_config(&config).and_then(|config| match &self.command {
-            GapsCommand::List(_) => try_block_on(list(config)),
-            GapsCommand::Close(arguments) => try_block_on(close(config, arguments)),
-        });
-        result.unwrap_or_else(|exit| exit)
+        let driver = driver::select(&config);
+        run_command(async {
+            match &self.command {
+                GapsCommand::List(_) => list(driver.gaps()?).await,
+                GapsCommand::Close(arguments) => close(driver.gaps()?, arguments).await,
+            }
+        })
     }
 }
 
-/// Returns the configuration if the connector reads PostgreSQL's WAL, and reports an error if not.
-pub(super) fn wal_config(config: &Connector) -> Result<&PostgresSettings, Exit> {
-    match config.mode() {
-        RelayMode::Log(config) => Ok(config),
-        RelayMode::Cdc(_) | RelayMode::Poll(_) => {
-            let message = "gaps are recorded only for PostgreSQL's WAL; use `outboxd audit --all` for this connector";
-            Err(print_error(&message, Exit::Usage))
-        }
-    }
-}
-
-async fn list(config: &PostgresSettings) -> Result<Exit, Failure> {
-    let gaps = GapList::read(config).await?;
+async fn list(stored: StoredGaps<'_>) -> Result<Exit, CommandError> {
+    let gaps = stored.list().await?;
     for (id, time, reason) in &gaps.dismissed {
         let time = i64::try_from(*time)
             .ok()
@@ -83,12 +73,8 @@ async fn list(config: &PostgresSettings) -> Result<Exit, Failure> {
         let (time, reason) = (time.unwrap_or_default(), escape_line(reason));
         print_line(&format_args!("Gap {id} was closed at {time}: {reason}"));
     }
-    for gap in gaps
-        .views(config)
-        .into_iter()
-        .chain(gaps.unverified_view(config))
-    {
-        print_line(&gap.description);
+    for gap in gaps.open.iter().chain(&gaps.unverified) {
+        print_line(&stored.view(gap).description);
     }
     if !gaps.is_stored {
         let message = "gaps are not stored, so only the status page of a running outboxd shows all of them; \
@@ -103,10 +89,10 @@ async fn list(config: &PostgresSettings) -> Result<Exit, Failure> {
 }
 
 async fn close(
-    config: &PostgresSettings,
+    stored: StoredGaps<'_>,
     CloseArgs { gap, reason, .. }: &CloseArgs,
-) -> Result<Exit, Failure> {
-    dismiss_gap(config, *gap, reason).await?;
+) -> Result<Exit, CommandError> {
+    stored.dismiss(*gap, reason).await?;
     print_line(&format_args!(
         "Gap {gap} closed without proof. Nothing was sent."
     ));

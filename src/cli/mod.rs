@@ -29,7 +29,8 @@ use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Connector, RelayMode, Settings};
+use crate::config::{Connector, Settings};
+use crate::driver::{self, CommandError, Output};
 use crate::ops::{COMMIT, ConnectorInfo, LogFormat, Monitor};
 use crate::relay::Stop;
 use events::{audit, dead, find, peek, replay, skip};
@@ -259,6 +260,38 @@ fn print_line(message: &dyn std::fmt::Display) {
     let _ = writeln!(std::io::stdout(), "{message}");
 }
 
+/// Standard output and standard error, for the drivers.
+struct Terminal;
+
+impl Output for Terminal {
+    fn line(&self, text: &dyn std::fmt::Display) {
+        print_line(text);
+    }
+
+    fn notice(&self, text: &dyn std::fmt::Display) {
+        print_error(text, Exit::Clean);
+    }
+}
+
+/// Prints a driver's error and returns its exit code.
+fn print_command_error(error: &CommandError) -> Exit {
+    let exit = match error {
+        CommandError::Usage(_) => Exit::Usage,
+        CommandError::Preflight(_) => Exit::Preflight,
+        CommandError::Failed(_) => Exit::Failed,
+    };
+    print_error(&error.message(), exit)
+}
+
+/// Runs a command that calls a driver to completion, and prints its error.
+fn run_command(command: impl Future<Output = Result<Exit, CommandError>>) -> Exit {
+    match block_on(command) {
+        Ok(Ok(exit)) => exit,
+        Ok(Err(error)) => print_command_error(&error),
+        Err(error) => print_error(&error, Exit::Failed),
+    }
+}
+
 /// Runs a short-lived command to completion on a new single-threaded runtime.
 fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -301,16 +334,13 @@ fn new_monitor() -> Monitor {
 
 /// Builds the connector description used by the monitor.
 fn connector_info(config: &Connector) -> ConnectorInfo {
-    let slot = match config.mode() {
-        RelayMode::Log(config) => config.source.slot.to_string(),
-        RelayMode::Cdc(_) | RelayMode::Poll(_) => String::new(),
-    };
+    let slot = driver::select(config).slot().map(ToString::to_string);
     ConnectorInfo {
         name: config.name.clone(),
         topic_prefix: config.topic_prefix.clone(),
         source: config.location(),
         target: config.destination(),
-        slot,
+        slot: slot.unwrap_or_default(),
         settings: config.settings.clone(),
         names: runbook_variables::runbook_variables(config),
         max_events: config.delivery.max_queue_size,

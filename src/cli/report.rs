@@ -6,8 +6,9 @@ use clap::Args;
 
 use super::config_args::ConfigArgs;
 use super::http_client::http_get;
-use super::{Exit, block_on, check, explain, print_error, print_line, status, version};
-use crate::config::{Connector, Http, RelayMode};
+use super::{Exit, Terminal, block_on, check, explain, print_error, print_line, version};
+use crate::config::{Connector, Http};
+use crate::driver;
 
 /// `outboxd report`
 #[derive(Debug, Args)]
@@ -60,18 +61,15 @@ impl ReportArgs {
 
     async fn print_diagnostics(&self, config: &Connector) {
         print_line(&"# Check results\n");
-        let findings = Box::pin(check::check_connector(config)).await;
+        let findings = Box::pin(driver::check_connector(config, &Terminal)).await;
         findings
             .iter()
             .for_each(|finding| print_line(&check::format_finding(finding)));
-        print_line(&match config.mode() {
-            RelayMode::Log(_) => "# Replication slot\n",
-            RelayMode::Cdc(_) => "# Change tables\n",
-            RelayMode::Poll(_) => "# Polled tables\n",
-        });
-        match Box::pin(status::summarize(config)).await {
+        let driver = driver::select(config);
+        print_line(&format_args!("# {}\n", driver.wording().status_heading));
+        match driver.status(false, &Terminal).await {
             Ok(summary) => print_line(&summary.text),
-            Err(error) => print_line(&format_args!("unknown: {error}\n")),
+            Err(error) => print_line(&format_args!("unknown: {}\n", error.message())),
         }
         print_line(&"# Running process\n");
         let http_address = self

@@ -2,52 +2,11 @@
 
 use std::path::Path;
 
-use postgres_protocol::escape::escape_identifier;
-
 use super::report;
-use crate::config::{Connector, PostgresSettings};
-use crate::model::TableName;
+use crate::config::Connector;
+use crate::driver;
 use crate::ops::RunbookVariables;
 use crate::sink::SinkOptions;
-
-/// Reserved words that are plausible as identifiers and must be quoted (see "SQL Key Words" in the
-/// PostgreSQL documentation).
-const RESERVED_WORDS: [&str; 34] = [
-    "all",
-    "analyse",
-    "analyze",
-    "any",
-    "array",
-    "authorization",
-    "binary",
-    "case",
-    "check",
-    "collation",
-    "column",
-    "constraint",
-    "default",
-    "end",
-    "for",
-    "foreign",
-    "from",
-    "group",
-    "in",
-    "left",
-    "limit",
-    "offset",
-    "only",
-    "order",
-    "placing",
-    "primary",
-    "references",
-    "right",
-    "select",
-    "table",
-    "to",
-    "user",
-    "where",
-    "window",
-];
 
 /// Returns the values of the runbook variables for a connector.
 pub(super) fn runbook_variables(config: &Connector) -> RunbookVariables {
@@ -75,41 +34,10 @@ pub(super) fn runbook_variables(config: &Connector) -> RunbookVariables {
     if let SinkOptions::Kafka(kafka) = &config.sink {
         add("BROKERS", kafka.bootstrap_servers.clone());
     }
-    if let Connector::Postgres(config) = config {
-        add_postgres_variables(config, &mut add);
+    for (name, value) in driver::select(config).runbook_variables() {
+        add(name, value);
     }
     variables
-}
-
-fn add_postgres_variables(config: &PostgresSettings, add: &mut impl FnMut(&'static str, String)) {
-    let source = &config.source;
-    if config.polling.is_none() {
-        add("SLOT", source.slot.to_string());
-        add("PUBLICATION", quote_if_needed(source.publication.as_str()));
-    }
-    add("ROLE", quote_if_needed(&source.user));
-    if let Ok([table]) = source.tables.named_outboxes().as_deref() {
-        let TableName { schema, name } = table;
-        add(
-            "TABLE",
-            format!("{}.{}", quote_if_needed(schema), quote_if_needed(name)),
-        );
-    }
-    add("PGDATABASE", source.database.clone());
-    if let Some((host, port)) = source.servers.only() {
-        add("PGHOST", host);
-        add("PGPORT", port.to_string());
-    }
-}
-
-/// Quotes an SQL identifier if necessary.
-fn quote_if_needed(name: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c == '_' || c.is_ascii_digit();
-    let has_valid_start = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
-    match has_valid_start && name.chars().all(is_plain) && !RESERVED_WORDS.contains(&name) {
-        true => name.to_owned(),
-        false => escape_identifier(name),
-    }
 }
 
 /// Percent-encodes a URL path segment.
@@ -130,11 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_escaped_for_sql_and_urls() {
-        assert_eq!(
-            ["outbox", "order", "OutBox", "a\"b", "1a"].map(quote_if_needed),
-            ["outbox", "\"order\"", "\"OutBox\"", "\"a\"\"b\"", "\"1a\""]
-        );
+    fn names_are_escaped_for_urls() {
         assert_eq!(encode_path_segment("claims-outbox"), "claims-outbox");
         assert_eq!(encode_path_segment("a b/ü"), "a%20b%2F%C3%BC");
     }

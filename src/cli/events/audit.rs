@@ -9,12 +9,10 @@ use clap::Args;
 use super::filter::{EventFilterArgs, FilterOptions};
 use super::replay::send;
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::gaps::wal_config;
-use crate::cli::{Exit, print_error, print_line, try_block_on};
-use crate::config::{Connector, PostgresSettings, RelayMode};
-use crate::relay::{
-    Audit, Gap, GapAudit, GapList, Progress, close_gap, find_gap, recovery_command,
-};
+use crate::cli::{Exit, print_command_error, print_error, print_line, try_block_on};
+use crate::config::Connector;
+use crate::driver::{self, StoredGaps};
+use crate::relay::{Audit, Gap, Progress, recovery_command};
 use report::{MissingList, format_counts};
 
 /// `outboxd audit`
@@ -63,10 +61,11 @@ impl AuditArgs {
 
     async fn audit(&self, config: &Connector) -> anyhow::Result<Exit> {
         let mut missing = MissingList::new(self.limit, self.ids_to.as_ref())?;
+        let driver = driver::select(config);
         if let Some(argument) = &self.gap {
-            return match wal_config(config) {
-                Ok(wal) => Box::pin(self.audit_gap(config, wal, argument, missing)).await,
-                Err(exit) => Ok(exit),
+            return match driver.gaps() {
+                Ok(stored) => Box::pin(self.audit_gap(config, stored, argument, missing)).await,
+                Err(error) => Ok(print_command_error(&error)),
             };
         }
         let selection = self.filter.selection(&self.filter_options);
@@ -78,9 +77,9 @@ impl AuditArgs {
                            if rows are deleted immediately, use outboxd status to see pending events and gaps";
             return Ok(print_error(&message, Exit::Failed));
         }
-        match (self.report(config, audit, missing).await?, config.mode()) {
-            (Exit::Clean, RelayMode::Log(config)) if self.filter.is_all() => {
-                Box::pin(self.check_open_gaps(config)).await
+        match (self.report(config, audit, missing).await?, driver.gaps()) {
+            (Exit::Clean, Ok(stored)) if self.filter.is_all() => {
+                Box::pin(self.check_open_gaps(stored)).await
             }
             (exit, _) => Ok(exit),
         }
@@ -126,13 +125,13 @@ impl AuditArgs {
     async fn audit_gap(
         &self,
         config: &Connector,
-        wal: &PostgresSettings,
+        stored: StoredGaps<'_>,
         argument: &str,
         mut missing: MissingList,
     ) -> anyhow::Result<Exit> {
-        let (gap, is_stored) = find_gap(wal, argument).await?;
+        let (gap, is_stored) = stored.find(argument).await?;
         let id = gap.id;
-        let result = match GapAudit::run(wal, &gap, &mut |event| missing.push(event)).await? {
+        let result = match stored.audit(&gap, &mut |event| missing.push(event)).await? {
             Progress::Done(result) => *result,
             Progress::Waiting(reason) => {
                 let message = format!("gap {id} cannot be audited yet: {reason}");
@@ -153,23 +152,23 @@ impl AuditArgs {
             return Ok(Exit::Failed);
         }
         match exit {
-            Exit::Clean if self.send && is_stored => close(wal, &gap).await,
+            Exit::Clean if self.send && is_stored => close(stored, &gap).await,
             exit => Ok(exit),
         }
     }
 
     /// Fails unless every open gap is proven, because a gap can contain events that have no row.
-    async fn check_open_gaps(&self, config: &PostgresSettings) -> anyhow::Result<Exit> {
-        let gaps = GapList::read(config).await?;
+    async fn check_open_gaps(&self, stored: StoredGaps<'_>) -> anyhow::Result<Exit> {
+        let gaps = stored.list().await?;
         let mut exit = Exit::Clean;
         for gap in &gaps.open {
-            let progress = GapAudit::run(config, gap, &mut drop).await?;
+            let progress = stored.audit(gap, &mut drop).await?;
             let is_proven = matches!(progress, Progress::Done(result) if result.is_complete());
             if !is_proven {
-                print_line(&format_args!("\n{}", gap.view(config, true).description));
+                print_line(&format_args!("\n{}", stored.view(gap).description));
             }
             let may_close = self.send && gaps.is_stored;
-            if !is_proven || may_close && close(config, gap).await? != Exit::Clean {
+            if !is_proven || may_close && close(stored, gap).await? != Exit::Clean {
                 exit = Exit::Failed;
             }
         }
@@ -177,9 +176,9 @@ impl AuditArgs {
     }
 }
 
-async fn close(config: &PostgresSettings, gap: &Gap) -> anyhow::Result<Exit> {
+async fn close(stored: StoredGaps<'_>, gap: &Gap) -> anyhow::Result<Exit> {
     let id = gap.id;
-    if !close_gap(config, gap).await? {
+    if !stored.close(gap).await? {
         let message = format!("gap {id} was extended in the meantime; audit it again");
         return Ok(print_error(&message, Exit::Failed));
     }

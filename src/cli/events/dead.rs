@@ -6,11 +6,11 @@ use serde_json::json;
 
 use super::records::escape_line;
 use crate::cli::config_args::ConnectorArgs;
-use crate::cli::{Exit, print_error, print_line, try_block_on};
-use crate::config::{PollConfig, RelayMode};
+use crate::cli::{Exit, print_error, print_line, run_command};
+use crate::config::Connector;
+use crate::driver::{self, CommandError, DeadRows};
 use crate::model::quantity;
-use crate::relay::{Failure, PolledOutboxes};
-use crate::source::poll::{DeadRow, DeadSelection, PollSession, TableMapping};
+use crate::source::poll::{DeadRow, DeadSelection};
 
 /// `outboxd dead`
 #[derive(Debug, Args)]
@@ -101,48 +101,29 @@ impl DeadArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        let poll_config = match config.mode() {
-            RelayMode::Poll(poll_config) => poll_config,
-            RelayMode::Log(_) => {
-                let message = "this connector reads the WAL (outboxd.source.mode=log), which has no dead rows; an \
-                               event that cannot be sent blocks all later events until you skip it with `outboxd skip`";
-                return print_error(&message, Exit::Usage);
-            }
-            RelayMode::Cdc(_) => {
-                let message = "this connector reads change tables, which have no dead rows; an event that cannot \
-                               be sent blocks all later events until you skip it with `outboxd skip`, or set \
-                               outboxd.poison.policy=dead-letter and restart `outboxd run`";
-                return print_error(&message, Exit::Usage);
-            }
-        };
-        try_block_on(self.dispatch(poll_config)).unwrap_or_else(|exit| exit)
+        run_command(self.dispatch(&config))
     }
 
-    async fn dispatch(&self, config: PollConfig<'_>) -> Result<Exit, Failure> {
-        let outboxes = PolledOutboxes::open(config).await?;
-        let (session, tables) = (&*outboxes.session, outboxes.tables.as_slice());
+    async fn dispatch(&self, config: &Connector) -> Result<Exit, CommandError> {
+        let dead_rows = driver::select(config).dead_rows().await?;
         match &self.command {
-            DeadCommand::List(args) => list(session, tables, args).await,
-            DeadCommand::Retry(RetryArgs { filter, .. }) => retry(session, tables, filter).await,
+            DeadCommand::List(args) => list(&dead_rows, args).await,
+            DeadCommand::Retry(RetryArgs { filter, .. }) => {
+                let rows = dead_rows.retry(&filter.selection()).await?;
+                Ok(report_affected(&rows, filter, "queued for retry"))
+            }
             DeadCommand::Discard(DiscardArgs { filter, reason, .. }) => {
-                discard(session, tables, filter, reason).await
+                let rows = dead_rows.discard(&filter.selection(), reason).await?;
+                Ok(report_affected(&rows, filter, "discarded"))
             }
         }
     }
 }
 
-async fn list(
-    session: &dyn PollSession,
-    tables: &[TableMapping],
-    args: &ListArgs,
-) -> Result<Exit, Failure> {
+async fn list(dead_rows: &DeadRows, args: &ListArgs) -> Result<Exit, CommandError> {
     let mut has_rows = false;
-    for mapping in tables {
-        let table = mapping.name();
-        // Fetch one extra row to detect whether the list is truncated.
-        let all = DeadSelection::All;
-        let rows = session.dead_rows(mapping, &all, args.limit.saturating_add(1));
-        let rows = rows.await?;
+    // Fetch one extra row to detect whether the list is truncated.
+    let listing = dead_rows.list(args.limit.saturating_add(1), |table, rows| {
         for row in rows.iter().take(args.limit) {
             print_line(&match args.json {
                 true => row_to_json(&table.to_string(), row).to_string(),
@@ -156,7 +137,8 @@ async fn list(
             );
         }
         has_rows |= !rows.is_empty();
-    }
+    });
+    listing.await?;
     if !has_rows {
         print_error(&"no dead rows", Exit::Clean);
     }
@@ -185,45 +167,6 @@ fn row_to_json(table: &str, row: &DeadRow) -> serde_json::Value {
         "error": row.error,
         "written": row.written,
     })
-}
-
-async fn retry(
-    session: &dyn PollSession,
-    tables: &[TableMapping],
-    filter: &RowFilter,
-) -> Result<Exit, Failure> {
-    let mut affected_rows = Vec::new();
-    for mapping in tables {
-        let rows = session.retry(mapping, &filter.selection()).await?;
-        for row in &rows {
-            let table = mapping.name();
-            tracing::info!("Event {} in {table} will be retried.", row.id);
-        }
-        affected_rows.extend(rows);
-    }
-    Ok(report_affected(&affected_rows, filter, "queued for retry"))
-}
-
-async fn discard(
-    session: &dyn PollSession,
-    tables: &[TableMapping],
-    filter: &RowFilter,
-    reason: &str,
-) -> Result<Exit, Failure> {
-    let mut affected_rows = Vec::new();
-    for mapping in tables {
-        let selection = filter.selection();
-        let rows = session.discard(mapping, &selection, reason).await?;
-        for row in &rows {
-            tracing::warn!(
-                "Event {} in {} was discarded and will never be sent: {reason}",
-                row.id,
-                mapping.name()
-            );
-        }
-        affected_rows.extend(rows);
-    }
-    Ok(report_affected(&affected_rows, filter, "discarded"))
 }
 
 /// Prints the number of affected rows and any requested ids that were not found.

@@ -10,10 +10,10 @@ use serde_json::{Map, Value};
 
 use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::{Exit, block_on, print_error, print_line};
-use crate::config::{Connector, RelayMode};
-use crate::relay::{self, Failure, PeekedEvent, PeekedRecord};
-use crate::source::sqlserver::LogPosition;
+use crate::cli::{Exit, print_error, print_line, run_command};
+use crate::config::Connector;
+use crate::driver::{self, CommandError};
+use crate::relay::PeekedRecord;
 
 /// `outboxd peek`
 #[derive(Debug, Args)]
@@ -37,25 +37,10 @@ impl PeekArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        match block_on(self.print_events(&config)) {
-            Ok(Ok(0)) => {
-                let message = match config.mode() {
-                    RelayMode::Log(_) => "the slot has no pending events",
-                    RelayMode::Cdc(_) => "the change tables have no pending events",
-                    RelayMode::Poll(_) => "no pending rows",
-                };
-                print_error(&message, Exit::Clean)
-            }
-            Ok(Ok(_)) => Exit::Clean,
-            Ok(Err(error)) => print_error(
-                &format_args!("{:#}", anyhow::Error::from(error)),
-                Exit::Failed,
-            ),
-            Err(error) => print_error(&error, Exit::Failed),
-        }
+        run_command(self.print_events(&config))
     }
 
-    async fn print_events(&self, config: &Connector) -> Result<usize, Failure> {
+    async fn print_events(&self, config: &Connector) -> Result<Exit, CommandError> {
         let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
         let mut on_record = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
@@ -69,20 +54,12 @@ impl PeekArgs {
                 false => ControlFlow::Continue(()),
             }
         };
-        match config.mode() {
-            RelayMode::Log(config) => {
-                let mut on_record = |event: PeekedEvent| on_record(&event.record, Some(&event.lsn));
-                relay::log::peek(config, &mut on_record).await?;
-            }
-            RelayMode::Cdc(config) => {
-                let mut on_record = |record, commit: LogPosition| on_record(&record, Some(&commit));
-                relay::changes::peek_changes(config, &mut on_record).await?;
-            }
-            RelayMode::Poll(config) => {
-                relay::peek_pending_rows(config, &mut |record| on_record(&record, None)).await?
-            }
+        let driver = driver::select(config);
+        driver.peek(&mut on_record).await?;
+        if number == 0 {
+            print_error(&driver.wording().nothing_pending, Exit::Clean);
         }
-        Ok(number)
+        Ok(Exit::Clean)
     }
 }
 

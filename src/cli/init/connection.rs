@@ -31,7 +31,7 @@ pub(super) async fn connect(
             Ok(database) => return Ok(Box::new(database)),
             Err(error) => config.source.diagnose(&error, error.class()),
         },
-        Connector::Cosmos(_) => {
+        _ => {
             return Err("--database does not name a SQL database".to_owned());
         }
     };

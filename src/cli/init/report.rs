@@ -3,13 +3,12 @@
 use std::path::Path;
 
 use super::draft::wrap;
-use crate::cli::setup::{SetupArgs, sqlserver};
-use crate::cli::{Exit, check, print_error, print_line};
-use crate::config::{Connector, Source};
+use crate::cli::{Exit, Terminal, check, print_error, print_line};
+use crate::config::Connector;
+use crate::driver;
 use crate::infer::setting::Setting;
 use crate::model::shell_word;
-use crate::relay::findings::{self, Finding, Severity};
-use crate::source::postgres::Database;
+use crate::relay::findings::{Finding, Severity};
 
 pub(super) struct Report<'a> {
     pub(super) file: &'a Path,
@@ -20,40 +19,23 @@ pub(super) struct Report<'a> {
 impl Report<'_> {
     /// Checks the configuration of an existing table.
     pub(super) async fn finish(&self, config: &Connector) -> Exit {
-        let findings = Box::pin(check::check_connector(config)).await;
+        let findings = Box::pin(driver::check_connector(config, &Terminal)).await;
         self.print_problems(&findings, None)
     }
 
     /// Prints the SQL that creates the table, and checks what does not depend on the table.
     pub(super) async fn finish_new_table(&self, config: &Connector) -> Exit {
-        let mut server_findings = Vec::new();
-        let mut step = (
-            "setup",
-            "     # prints the SQL above; run it as an administrator",
-        );
-        match config.source() {
-            Source::PostgresLog(config) | Source::PostgresPoll(config, _) => {
-                SetupArgs::default().print(config).await;
-                step.1 = " --apply     # runs the SQL above";
-                let facts = async {
-                    Database::connect(&config.source)
-                        .await?
-                        .server_facts()
-                        .await
-                };
-                server_findings = facts
-                    .await
-                    .map(|facts| findings::check_server(&facts))
-                    .unwrap_or_default();
-            }
-            Source::SqlServerPoll(config, polling) => {
-                sqlserver::print_polling_script(&config.source, &polling.queue)
-            }
-            Source::SqlServerCdc(config) => sqlserver::print_cdc_script(config),
-            Source::Cosmos(_) => {}
-        }
+        let plan = driver::select(config).plan_new_table(&Terminal).await;
+        let step = match plan.can_apply {
+            true => ("setup", " --apply     # runs the SQL above"),
+            false => (
+                "setup",
+                "     # prints the SQL above; run it as an administrator",
+            ),
+        };
         print_line(&"");
-        let findings = check::check_with_broker(config, async { (server_findings, Vec::new()) });
+        let findings =
+            driver::check_with_broker(config, async { (plan.server_findings, Vec::new()) });
         self.print_problems(&Box::pin(findings).await, Some(step))
     }
 

@@ -13,7 +13,7 @@ use crate::source::postgres::{
     Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
 };
 
-const SLOT_SQL: &str = include_str!("../../../sql/slot.sql");
+const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
 
 /// Returns whether an initial snapshot is due and may have rows to send.
 pub(super) async fn snapshot_has_rows(

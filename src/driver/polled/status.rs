@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Summary, UpgradeCheck};
 use crate::config::{Instances, PollConfig, Polling};
+use crate::driver::CommandError;
+use crate::driver::status::{Summary, UpgradeCheck};
 use crate::model::quantity;
 use crate::relay::findings::{Finding, Severity};
 use crate::relay::{BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables};
@@ -58,8 +59,8 @@ struct InstanceStatus {
     publishes: bool,
 }
 
-pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, String> {
-    let describe_error = |error| diagnose_polled_tables(&error, config).to_string();
+pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, CommandError> {
+    let describe_error = |error| CommandError::failed(diagnose_polled_tables(&error, config));
     let status = fetch_status(config).await.map_err(describe_error)?;
     let upgrade = UpgradeCheck {
         text: "\nSafe to upgrade: pending rows remain in their tables and will be sent after the upgrade."

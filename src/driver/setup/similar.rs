@@ -18,7 +18,7 @@ const MAX_LISTED: usize = 5;
 
 /// Returns why a table should not be created, and what to do, if it may be a misspelling of one of
 /// the existing tables. `option` is the option that names it.
-pub(super) fn check_new_table(
+pub(in crate::driver) fn check_new_table(
     new: &TableName,
     option: &str,
     existing: &[TableName],

@@ -9,6 +9,8 @@ use super::statements::{
     step, table_step,
 };
 use crate::config::{Instances, PollConfig, Polling, PostgresSettings};
+use crate::driver::Output;
+use crate::driver::setup::admit;
 use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::findings::Finding;
 use crate::relay::{Failure, PlannedTable, TableGuard, expired_rows_finding, streamed_tables};
@@ -18,7 +20,7 @@ use crate::source::postgres::{
     quoted,
 };
 
-const MESSAGES_SQL: &str = include_str!("../../../sql/outbox-messages.sql");
+const MESSAGES_SQL: &str = include_str!("../../../../sql/outbox-messages.sql");
 
 /// The current state of the database objects that polling requires.
 pub(super) struct PollSetupState {
@@ -41,6 +43,7 @@ impl PollSetupState {
         database: &Database,
         config: &PostgresSettings,
         polling: &Polling,
+        output: &dyn Output,
     ) -> Result<Result<Self, String>, Failure> {
         let role_facts = database.role_facts(Some(&config.source.user)).await?;
         let tables = match PlannedTable::plan(database, config, polling).await? {
@@ -67,7 +70,7 @@ impl PollSetupState {
         };
         let guard = TableGuard::new(PollConfig::new(config, polling, &config.source));
         let mappings: Vec<_> = tables.iter().map(|it| &it.planned.queue).collect();
-        if let Err(reason) = super::peers::admit(guard.judge(peers, &mappings)) {
+        if let Err(reason) = admit(guard.judge(peers, &mappings), output) {
             return Ok(Err(reason));
         }
         let mut notices = Vec::from_iter(check_pooler(database, lease_name, polling.instances));

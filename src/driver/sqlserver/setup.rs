@@ -1,9 +1,8 @@
 //! Idempotent setup scripts for SQL Server outboxes.
 
-use super::similar::check_new_table;
-use super::sql_comment;
-use crate::cli::{Exit, block_on, print_error, print_line};
 use crate::config::{PollConfig, SqlServerSettings};
+use crate::driver::Output;
+use crate::driver::setup::{check_new_table, sql_comment};
 use crate::model::{StateOptions, TableName, quantity};
 use crate::relay::preview_retention;
 use crate::source::poll::{Keep, QueueOptions};
@@ -29,16 +28,16 @@ fn creates_tables(options: &SqlServerOptions) -> bool {
 }
 
 /// Warns if the polling script would create a table next to one with nearly the same name.
-pub(super) fn warn_of_misspelt_tables(options: &SqlServerOptions) {
+pub(super) async fn warn_of_misspelt_tables(options: &SqlServerOptions, output: &dyn Output) {
     if !creates_tables(options) {
         return;
     }
     let list = async { Database::connect(options).await?.user_tables().await };
     // The user may not exist yet, and sees only the tables on which it has a privilege.
-    let tables = block_on(Box::pin(list)).into_iter().flatten().flatten();
+    let tables = Box::pin(list).await.into_iter().flatten();
     let existing: Vec<TableName> = tables.map(|(_, name)| name).collect();
     if existing.is_empty() {
-        print_line(
+        output.line(
             &"-- No table is visible to outboxd yet. Check the names below: a missing table is created empty.",
         );
     }
@@ -47,14 +46,18 @@ pub(super) fn warn_of_misspelt_tables(options: &SqlServerOptions) {
         if !existing.iter().any(is_same)
             && let Some(problem) = check_new_table(&table, "table.include.list", &existing)
         {
-            print_error(&format_args!("warning: {problem}"), Exit::Clean);
+            output.notice(&format_args!("warning: {problem}"));
         }
     }
 }
 
-/// Prints the setup script for polled tables.
-pub(in crate::cli) fn print_polling_script(options: &SqlServerOptions, queue: &QueueOptions) {
-    print_line(&sql_comment(&format!(
+/// Writes the setup script for polled tables.
+pub(super) fn write_polling_script(
+    options: &SqlServerOptions,
+    queue: &QueueOptions,
+    output: &dyn Output,
+) {
+    output.line(&sql_comment(&format!(
         "Setup for database {}. Run this script in the query editor, SSMS or sqlcmd -I. Existing tables are \
          not altered;\nrun outboxd check to see which changes they need.",
         options.database
@@ -63,22 +66,22 @@ pub(in crate::cli) fn print_polling_script(options: &SqlServerOptions, queue: &Q
     let mapping = options.tables.mapping();
     for table in tables.iter().filter(|_| creates_tables(options)) {
         let names = [(TEMPLATE_TABLE, quoted(table))];
-        print_line(&format_args!("\n{}", substitute(MESSAGES_SQL, &names)));
+        output.line(&format_args!("\n{}", substitute(MESSAGES_SQL, &names)));
     }
-    let user = print_user(options);
+    let user = write_user(options, output);
     let mut privileges = match &mapping.states {
         Some(states) => mapped_privileges(states, queue),
         None => vec!["SELECT, UPDATE".to_owned()],
     };
     privileges.extend((queue.keep != Keep::Forever).then(|| "DELETE".to_owned()));
     for table in &tables {
-        print_line(&format_args!(
+        output.line(&format_args!(
             "GRANT {} ON {} TO {user};",
             privileges.join(", "),
             quoted(table)
         ));
     }
-    print_line(&format_args!(
+    output.line(&format_args!(
         "-- Shows the definitions of objects, but no data. Without it, outboxd cannot see row-level security policies,\n\
          -- index filters or column defaults.\nGRANT VIEW DEFINITION TO {user};"
     ));
@@ -108,29 +111,28 @@ fn mapped_privileges(states: &StateOptions, queue: &QueueOptions) -> Vec<String>
     privileges
 }
 
-/// Prints the number of old rows that `run` will delete. A failed login is tolerated, because the
+/// Writes the number of old rows that `run` will delete. A failed login is tolerated, because the
 /// database user may not exist yet.
-pub(super) fn print_deletions(config: PollConfig<'_>) {
+pub(super) async fn write_deletions(config: PollConfig<'_>, output: &dyn Output) {
     let Keep::Days(days) = config.polling.queue.keep else {
         return;
     };
-    match block_on(Box::pin(preview_retention(config))) {
-        Ok(Ok(findings)) => {
+    match Box::pin(preview_retention(config)).await { Ok(findings) => {
             for finding in findings {
-                print_line(&format_args!("\n{}", sql_comment(&format!("{finding}."))));
+                output.line(&format_args!("\n{}", sql_comment(&format!("{finding}."))));
             }
         }
-        _ => print_line(&format_args!(
+        Err(_) => output.line(&format_args!(
             "\n-- outboxd run deletes delivered rows older than {} (outboxd.poll.keep.days). These rows could not be counted;\n-- run outboxd check to count them.",
             quantity(days, "day", "days")
         )),
     }
 }
 
-/// Prints the setup script for change data capture.
-pub(in crate::cli) fn print_cdc_script(config: &SqlServerSettings) {
+/// Writes the setup script for change data capture.
+pub(in crate::driver) fn write_cdc_script(config: &SqlServerSettings, output: &dyn Output) {
     let options = &config.source;
-    let user = print_user(options);
+    let user = write_user(options, output);
     let tables = resolve_tables(options);
     for section in CDC_SQL.split("\n\n") {
         // Repeat table-specific sections for each table.
@@ -153,7 +155,7 @@ pub(in crate::cli) fn print_cdc_script(config: &SqlServerSettings) {
                 ("USER outboxd", format!("USER {user}")),
                 ("LOGIN outboxd", format!("LOGIN {user}")),
             ];
-            print_line(&format_args!("\n{}", substitute(section, &names)));
+            output.line(&format_args!("\n{}", substitute(section, &names)));
         }
     }
 }
@@ -203,15 +205,14 @@ fn substitute(template: &str, names: &[(&str, String)]) -> String {
     script
 }
 
-/// Prints the alternative statements that create the database user, and returns its quoted name.
-fn print_user(options: &SqlServerOptions) -> String {
+/// Writes the alternative statements that create the database user, and returns its quoted name.
+fn write_user(options: &SqlServerOptions, output: &dyn Output) -> String {
     let user = match &options.login {
         SqlServerLogin::Password { user, .. } => bracketed(user),
         SqlServerLogin::Tokens(_) => "[name of the identity]".to_owned(),
     };
-    print_line(
-        &"-- Create the outboxd user with one of these statements, using your own password:",
-    );
+    output
+        .line(&"-- Create the outboxd user with one of these statements, using your own password:");
     for (platform, statement) in [
         (
             "Azure SQL",
@@ -228,7 +229,7 @@ fn print_user(options: &SqlServerOptions) -> String {
             ),
         ),
     ] {
-        print_line(&sql_comment(&format!("  {platform}: {statement}")));
+        output.line(&sql_comment(&format!("  {platform}: {statement}")));
     }
     user
 }

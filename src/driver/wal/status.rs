@@ -2,19 +2,24 @@
 
 use serde::Serialize;
 
-use super::{Summary, UpgradeCheck};
-use crate::cli::{Exit, print_error};
 use crate::config::PostgresSettings;
+use crate::driver::status::{Summary, UpgradeCheck};
+use crate::driver::{CommandError, Output};
 use crate::model::{GapView, format_size, quantity};
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
+use crate::relay::log::findings::check_slot;
 use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server};
 use crate::source::postgres::{
     Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
 };
 
-pub(super) async fn summarize(config: &PostgresSettings) -> Result<Summary, String> {
-    let describe_error = |error| findings::diagnose_login(&error, &config.source).to_string();
-    let status = fetch_status(config).await.map_err(describe_error)?;
+pub(super) async fn summarize(
+    config: &PostgresSettings,
+    output: &dyn Output,
+) -> Result<Summary, CommandError> {
+    let describe_error =
+        |error| CommandError::failed(findings::diagnose_login(&error, &config.source));
+    let status = fetch_status(config, output).await.map_err(describe_error)?;
     let is_healthy = status.problems.is_empty() && status.exists && status.gaps.is_empty();
     let upgrade = UpgradeCheck {
         text: status.format_upgrade(),
@@ -23,13 +28,13 @@ pub(super) async fn summarize(config: &PostgresSettings) -> Result<Summary, Stri
     Summary::new(&status, status.to_text(), is_healthy, Some(upgrade))
 }
 
-async fn fetch_status(config: &PostgresSettings) -> Result<SlotStatus, SourceError> {
+async fn fetch_status(
+    config: &PostgresSettings,
+    output: &dyn Output,
+) -> Result<SlotStatus, SourceError> {
     let source = &config.source;
     let database = Database::connect(source).await?;
-    let print_notice = |reason: &str| {
-        print_error(&reason, Exit::Clean);
-    };
-    let facts = inspect_server(source, &database, print_notice).await?;
+    let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
     let standby_finding = check_standby_lag(&database, &source.slot).await?;
     let pending = match &standby_finding {
         // Peeking into the slot would also block on the standbys.
@@ -282,7 +287,7 @@ impl SlotStatus {
 
 /// Returns the slot's warnings and errors.
 fn collect_problems(facts: &Facts, config: &PostgresSettings) -> Vec<String> {
-    crate::relay::log::findings::check_slot(&facts.stream, config, SlotUse::Unknown)
+    check_slot(&facts.stream, config, SlotUse::Unknown)
         .iter()
         .filter(|finding| finding.severity > Severity::Ok)
         .map(Finding::to_string)

@@ -14,9 +14,9 @@ use crate::source::postgres::{
     Facts, OutboxFacts, Password, as_publication_owner_sql, publication_ownership_sql, quoted,
 };
 
-const OUTBOX_SQL: &str = include_str!("../../../sql/outbox.sql");
-pub(super) const ROLE_SQL: &str = include_str!("../../../sql/role.sql");
-const PUBLICATION_SQL: &str = include_str!("../../../sql/publication.sql");
+const OUTBOX_SQL: &str = include_str!("../../../../sql/outbox.sql");
+pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");
+const PUBLICATION_SQL: &str = include_str!("../../../../sql/publication.sql");
 
 /// Placeholder for the role's password, which psql replaces with a literal.
 pub(super) const PASSWORD_PLACEHOLDER: &str = ":'password'";

@@ -2,8 +2,9 @@
 
 use serde::Serialize;
 
-use super::Summary;
 use crate::config::SqlServerSettings;
+use crate::driver::CommandError;
+use crate::driver::status::Summary;
 use crate::model::quantity;
 use crate::relay::findings::{Finding, Severity};
 use crate::relay::{ChangeTableStatus, Failure};
@@ -44,10 +45,10 @@ struct ChangeTable {
     start_lsn: String,
 }
 
-pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, String> {
-    let status = fetch_status(config)
-        .await
-        .map_err(|error| error.to_string())?;
+pub(in crate::driver) async fn summarize(
+    config: &SqlServerSettings,
+) -> Result<Summary, CommandError> {
+    let status = fetch_status(config).await.map_err(CommandError::failed)?;
     Summary::new(&status, status.to_text(), status.is_well, None)
 }
 

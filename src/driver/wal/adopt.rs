@@ -2,40 +2,34 @@
 
 use serde_json::json;
 
-use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
-use crate::cli::{Exit, block_on, print_error, print_line, try_block_on};
 use crate::config::{OffsetStore, PostgresSettings, RelayMode};
+use crate::driver::CommandError;
+use crate::driver::takeover::{
+    GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset,
+    set_offset_command, stop_instructions,
+};
 use crate::model::{Lsn, Severity, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook, check_exactly_once};
 use crate::relay::recovery_command::command;
 use crate::relay::{Adoption, Handover, Rollback};
 use crate::sink::SinkOptions;
 
-pub(super) fn adopt(config: &PostgresSettings) -> Exit {
-    let handover = match try_block_on(Handover::inspect(config)) {
-        Ok(handover) => handover,
-        Err(exit) => return exit,
-    };
+pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, CommandError> {
+    let handover = Box::pin(Handover::inspect(config)).await?;
     let adoption = &handover.adoption;
     if adoption.is_active() {
-        return print_error(&slot_in_use_message(config, adoption), Exit::Preflight);
+        return Err(CommandError::Preflight(slot_in_use_message(
+            config, adoption,
+        )));
     }
     // By now, any transaction that a killed instance left open has ended.
-    let guarantee = match block_on(check_exactly_once(RelayMode::Log(config))) {
-        Ok(guarantee) => guarantee,
-        Err(error) => return print_error(&error, Exit::Failed),
-    };
-    print_line(&format_summary(config, &handover, &guarantee));
-    let exit = super::print_verdict(
-        &takeover_blockers(config, adoption, &guarantee),
-        "Never run both at the same time: a slot supports only one consumer.",
-    );
-    print_line(&format_steps(
-        config,
-        adoption.confirmed(),
-        &handover.rollback,
-    ));
-    exit
+    let guarantee = Box::pin(check_exactly_once(RelayMode::Log(config))).await;
+    Ok(Takeover {
+        summary: format_summary(config, &handover, &guarantee),
+        blockers: takeover_blockers(config, adoption, &guarantee),
+        warning: "Never run both at the same time: a slot supports only one consumer.",
+        steps: format_steps(config, adoption.confirmed(), &handover.rollback),
+    })
 }
 
 fn slot_in_use_message(config: &PostgresSettings, adoption: &Adoption) -> String {
@@ -64,7 +58,7 @@ fn format_summary(
     guarantee: &GuaranteeReport,
 ) -> String {
     let (source, adoption) = (&config.source, &handover.adoption);
-    let offset = super::describe_offset(config, &adoption.offset, |offset| {
+    let offset = describe_offset(config, &adoption.offset, |offset| {
         match handover.is_own_position {
             true => format!("{}, written by outboxd", offset.processed),
             false => offset.processed.to_string(),
@@ -81,10 +75,10 @@ fn format_summary(
         }
         (Outlook::ExactlyOnce, Some(count @ 1..)) => format!(
             "{}; the offset does not tell how many rows of its COPY were delivered",
-            super::describe_duplicates(Some(count))
+            describe_duplicates(Some(count))
         ),
-        (Outlook::ExactlyOnce, Some(0)) => super::describe_duplicates(Some(0)),
-        _ => super::describe_duplicates(adoption.repeats),
+        (Outlook::ExactlyOnce, Some(0)) => describe_duplicates(Some(0)),
+        _ => describe_duplicates(adoption.repeats),
     };
     let delivery = match guarantee.outlook {
         Outlook::ExactlyOnce => "exactly once".to_owned(),
@@ -125,7 +119,7 @@ fn takeover_blockers(
         .iter()
         .filter(|finding| finding.severity == Severity::Error);
     let obstacles: Vec<_> = adoption.obstacles.iter().chain(errors).cloned().collect();
-    blockers.extend(super::common_blockers(
+    blockers.extend(common_blockers(
         &adoption.offset,
         |offset| offset.in_snapshot,
         &obstacles,

@@ -2,20 +2,19 @@
 
 use serde_json::json;
 
-use super::{GUARANTEE_ENDS, set_offset_command, stop_instructions};
-use crate::cli::{Exit, print_line, try_block_on};
 use crate::config::{FirstChange, OffsetStore, SqlServerSettings};
+use crate::driver::CommandError;
+use crate::driver::takeover::{
+    GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset,
+    set_offset_command, stop_instructions,
+};
 use crate::relay::recovery_command::command;
 use crate::relay::{ChangesAdoption, OffsetLookup};
 
-pub(super) fn adopt(config: &SqlServerSettings) -> Exit {
-    let adoption = match try_block_on(ChangesAdoption::assess(config)) {
-        Ok(adoption) => adoption,
-        Err(exit) => return exit,
-    };
-    print_line(&format_summary(config, &adoption));
+pub(in crate::driver) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, CommandError> {
+    let adoption = Box::pin(ChangesAdoption::assess(config)).await?;
     let (offset, obstacles) = (&adoption.offset, &adoption.obstacles);
-    let mut blockers = super::common_blockers(offset, |offset| offset.in_snapshot, obstacles);
+    let mut blockers = common_blockers(offset, |offset| offset.in_snapshot, obstacles);
     let is_offset_unknown = !matches!(offset, OffsetLookup::There(_)) && adoption.stored.is_none();
     if is_offset_unknown && config.changes.first == FirstChange::Next {
         blockers.push(
@@ -25,18 +24,22 @@ pub(super) fn adopt(config: &SqlServerSettings) -> Exit {
                 .to_owned(),
         );
     }
-    let warning = "Never run both at the same time: every event would be delivered twice.";
-    let exit = super::print_verdict(&blockers, warning);
-    print_line(&takeover_steps(config, &adoption));
-    print_line(&rollback_steps(config, &adoption));
-    exit
+    let steps = [
+        takeover_steps(config, &adoption),
+        rollback_steps(config, &adoption),
+    ];
+    Ok(Takeover {
+        summary: format_summary(config, &adoption),
+        blockers,
+        warning: "Never run both at the same time: every event would be delivered twice.",
+        steps: steps.join("\n"),
+    })
 }
 
 /// Summarises both positions and the expected duplicates.
 fn format_summary(config: &SqlServerSettings, adoption: &ChangesAdoption) -> String {
     let position_table = &config.changes.kept_in;
-    let offset =
-        super::describe_offset(config, &adoption.offset, |offset| offset.commit.to_string());
+    let offset = describe_offset(config, &adoption.offset, |offset| offset.commit.to_string());
     let stored_position = match adoption.stored {
         None => format!("none in {position_table}"),
         Some(stored_position) => format!("{stored_position}, in {position_table}"),
@@ -46,7 +49,7 @@ fn format_summary(config: &SqlServerSettings, adoption: &ChangesAdoption) -> Str
         (None, None) => {
             "all events in the change tables will be sent again, with the same ids".to_owned()
         }
-        _ => super::describe_duplicates(adoption.repeats),
+        _ => describe_duplicates(adoption.repeats),
     };
     format!(
         "connector {}, database {} at {}\n\nDebezium's offset   {offset}\noutboxd's position  {stored_position}\nduplicates          {duplicates}\ndelivery            {GUARANTEE_ENDS}\n",

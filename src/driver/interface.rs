@@ -1,0 +1,151 @@
+//! The trait that every source implements for the commands, and the types that it uses.
+
+use std::fmt::Display;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use super::polled::DeadRows;
+use super::setup::{NewTablePlan, SetupRequest};
+use super::status::Summary;
+use super::takeover::Takeover;
+use super::wal::StoredGaps;
+use crate::model::{Finding, SlotName};
+use crate::ops::ConnectorStatus;
+use crate::relay::{Failure, PeekedRecord, RunFailure, Stop};
+
+/// The operations of one source. A provided method stands for a feature that the source lacks.
+#[async_trait(?Send)]
+pub(crate) trait SourceDriver {
+    fn wording(&self) -> Wording;
+
+    /// Returns the findings about the database, and a sample of the route column's values.
+    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>);
+
+    /// Writes the SQL that prepares the database to `output`, or runs it.
+    async fn set_up(&self, request: &SetupRequest, output: &dyn Output)
+    -> Result<(), CommandError>;
+
+    /// Writes the SQL that creates an outbox to `output`, for `init`.
+    async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan;
+
+    /// Queries the delivery status. Refuses `for_upgrade` if the source has no such check.
+    async fn status(&self, for_upgrade: bool, output: &dyn Output)
+    -> Result<Summary, CommandError>;
+
+    /// Passes each pending event to `visit`, until it breaks. Changes nothing.
+    async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure>;
+
+    /// Returns the values that the source contributes to the commands in runbooks.
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// Returns the replication slot that the connector reads.
+    fn slot(&self) -> Option<&SlotName> {
+        None
+    }
+
+    /// Returns the age of a record after which its row is deleted, if cleanup reads the topics.
+    fn cleanup_after(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Delivers the events before the target and skips it. Returns a description of the result.
+    async fn skip(
+        &self,
+        target: SkipTarget,
+        stop: &Stop,
+        status: &ConnectorStatus,
+    ) -> Result<String, CommandError>;
+
+    /// Judges whether the connector can take over from Debezium. Changes nothing.
+    async fn adopt(&self) -> Result<Takeover, CommandError>;
+
+    /// Returns the gaps that the source records.
+    fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {
+        Err(CommandError::usage(
+            "gaps are recorded only for PostgreSQL's WAL; use `outboxd audit --all` for this connector",
+        ))
+    }
+
+    /// Connects to the tables that can have dead rows.
+    async fn dead_rows(&self) -> Result<DeadRows, CommandError>;
+}
+
+/// The phrases that depend on where a source keeps its pending events.
+pub(crate) struct Wording {
+    /// The heading of the status in a diagnostic report.
+    pub(crate) status_heading: &'static str,
+    pub(crate) nothing_pending: &'static str,
+}
+
+/// A callback for a record, or the reason that its event cannot be sent, and its log position.
+pub(crate) type PeekVisitor<'v> =
+    dyn FnMut(&Result<PeekedRecord, String>, Option<&dyn Display>) -> ControlFlow<()> + 'v;
+
+/// The events that `outboxd skip` names. The source validates and parses them.
+pub(crate) struct SkipTarget {
+    /// The position of their transaction.
+    pub(crate) position: Option<String>,
+    /// Their IDs, or `None` for the whole transaction.
+    pub(crate) events: Option<Vec<String>>,
+    pub(crate) reason: String,
+}
+
+/// The destination of the text that a command produces while it runs.
+pub(crate) trait Output: Sync {
+    /// Adds a line to the command's result.
+    fn line(&self, text: &dyn Display);
+
+    /// Reports something that is no part of the result, such as a warning or a wait.
+    fn notice(&self, text: &dyn Display);
+}
+
+/// The message with which a command fails. The variant selects the exit code.
+#[derive(Debug)]
+pub(crate) enum CommandError {
+    /// The command or an argument does not apply to the source.
+    Usage(String),
+    /// An external problem must be fixed first.
+    Preflight(String),
+    Failed(String),
+}
+
+impl CommandError {
+    pub(super) fn usage(message: impl Display) -> Self {
+        Self::Usage(message.to_string())
+    }
+
+    pub(super) fn failed(message: impl Display) -> Self {
+        Self::Failed(message.to_string())
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        match self {
+            Self::Usage(message) | Self::Preflight(message) | Self::Failed(message) => message,
+        }
+    }
+}
+
+impl From<Failure> for CommandError {
+    fn from(error: Failure) -> Self {
+        Self::Failed(with_causes(error))
+    }
+}
+
+impl From<RunFailure> for CommandError {
+    fn from(error: RunFailure) -> Self {
+        match error {
+            RunFailure::Preflight(error @ Failure::Skip(_)) | RunFailure::Stopped(error) => {
+                error.into()
+            }
+            RunFailure::Preflight(error) => Self::Preflight(with_causes(error)),
+        }
+    }
+}
+
+fn with_causes(error: Failure) -> String {
+    format!("{:#}", anyhow::Error::from(error))
+}

@@ -1,0 +1,113 @@
+//! The driver for every polled database.
+
+mod dead_rows;
+mod status;
+
+use async_trait::async_trait;
+
+pub(crate) use dead_rows::DeadRows;
+
+use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
+use super::setup::{NewTablePlan, SetupRequest};
+use super::status::Summary;
+use super::takeover::Takeover;
+use crate::config::PollConfig;
+use crate::model::Finding;
+use crate::ops::ConnectorStatus;
+use crate::relay::{self, Failure, PolledOutboxes, Stop};
+
+/// What the commands need from a polled database beyond the polling interface.
+#[async_trait(?Send)]
+pub(super) trait PolledDatabase {
+    /// See [`SourceDriver::set_up`].
+    async fn set_up(
+        &self,
+        config: PollConfig<'_>,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError>;
+
+    /// See [`SourceDriver::plan_new_table`].
+    async fn plan_new_table(&self, _: PollConfig<'_>, _: &dyn Output) -> NewTablePlan {
+        NewTablePlan::default()
+    }
+
+    /// Adds the database's own findings to those that every polled database has.
+    async fn extend_findings(&self, _findings: &mut Vec<Finding>) {}
+
+    /// See [`SourceDriver::runbook_variables`].
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// Explains why `outboxd adopt` does not apply.
+    fn describe_missing_offset(&self) -> &'static str {
+        "the outbox is polled, so there is no Debezium offset to take over"
+    }
+}
+
+pub(super) struct PolledDriver<'c> {
+    pub(super) config: PollConfig<'c>,
+    pub(super) database: &'c dyn PolledDatabase,
+}
+
+#[async_trait(?Send)]
+impl SourceDriver for PolledDriver<'_> {
+    fn wording(&self) -> Wording {
+        Wording {
+            status_heading: "Polled tables",
+            nothing_pending: "no pending rows",
+        }
+    }
+
+    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
+        let check = relay::check_polled_tables(self.config, |it| output.notice(&it));
+        let (mut findings, routes) = check.await;
+        self.database.extend_findings(&mut findings).await;
+        (findings, routes)
+    }
+
+    async fn set_up(
+        &self,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError> {
+        self.database.set_up(self.config, request, output).await
+    }
+
+    async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {
+        self.database.plan_new_table(self.config, output).await
+    }
+
+    async fn status(&self, _: bool, _: &dyn Output) -> Result<Summary, CommandError> {
+        status::summarize(self.config).await
+    }
+
+    async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
+        relay::peek_pending_rows(self.config, &mut |record| visit(&record, None)).await
+    }
+
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        self.database.runbook_variables()
+    }
+
+    async fn skip(
+        &self,
+        _: SkipTarget,
+        _: &Stop,
+        _: &ConnectorStatus,
+    ) -> Result<String, CommandError> {
+        Err(CommandError::usage(
+            "the outbox table is polled (outboxd.source.mode=poll), so skip does not apply; \
+             use `outboxd dead discard FILE --id ID --reason TEXT` to discard an event",
+        ))
+    }
+
+    async fn adopt(&self) -> Result<Takeover, CommandError> {
+        Err(CommandError::usage(self.database.describe_missing_offset()))
+    }
+
+    async fn dead_rows(&self) -> Result<DeadRows, CommandError> {
+        Ok(DeadRows(PolledOutboxes::open(self.config).await?))
+    }
+}

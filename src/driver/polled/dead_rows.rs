@@ -1,0 +1,57 @@
+//! Lists, retries and discards the dead rows of all tables of a polling connector.
+
+use crate::model::TableName;
+use crate::relay::{Failure, PolledOutboxes};
+use crate::source::poll::{DeadRow, DeadSelection};
+
+/// A connection to the tables that can have dead rows.
+pub(crate) struct DeadRows(pub(super) PolledOutboxes);
+
+impl DeadRows {
+    /// Passes up to `limit` rows of each table to `visit`.
+    pub(crate) async fn list(
+        &self,
+        limit: usize,
+        mut visit: impl FnMut(&TableName, &[DeadRow]),
+    ) -> Result<(), Failure> {
+        for table in &self.0.tables {
+            let rows = self.0.session.dead_rows(table, &DeadSelection::All, limit);
+            visit(table.name(), &rows.await?);
+        }
+        Ok(())
+    }
+
+    /// Makes the selected rows pending again, and returns them.
+    pub(crate) async fn retry(&self, selection: &DeadSelection) -> Result<Vec<DeadRow>, Failure> {
+        let mut affected_rows = Vec::new();
+        for table in &self.0.tables {
+            let rows = self.0.session.retry(table, selection).await?;
+            for row in &rows {
+                tracing::info!("Event {} in {} will be retried.", row.id, table.name());
+            }
+            affected_rows.extend(rows);
+        }
+        Ok(affected_rows)
+    }
+
+    /// Discards the selected rows without sending them, and returns them.
+    pub(crate) async fn discard(
+        &self,
+        selection: &DeadSelection,
+        reason: &str,
+    ) -> Result<Vec<DeadRow>, Failure> {
+        let mut affected_rows = Vec::new();
+        for table in &self.0.tables {
+            let rows = self.0.session.discard(table, selection, reason).await?;
+            for row in &rows {
+                tracing::warn!(
+                    "Event {} in {} was discarded and will never be sent: {reason}",
+                    row.id,
+                    table.name()
+                );
+            }
+            affected_rows.extend(rows);
+        }
+        Ok(affected_rows)
+    }
+}

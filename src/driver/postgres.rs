@@ -1,0 +1,86 @@
+//! What the commands need from PostgreSQL, for the WAL and for polled tables.
+
+mod setup;
+mod variables;
+
+use async_trait::async_trait;
+
+pub(super) use variables::runbook_variables;
+
+use super::polled::PolledDatabase;
+use super::setup::NewTablePlan;
+use super::{CommandError, Output, SetupRequest};
+use crate::config::{PollConfig, PostgresSettings};
+use crate::model::{Finding, Severity};
+use crate::relay::findings;
+use crate::source::postgres::Database;
+use setup::Setup;
+
+#[async_trait(?Send)]
+impl PolledDatabase for PostgresSettings {
+    async fn set_up(
+        &self,
+        _: PollConfig<'_>,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError> {
+        set_up(self, request, output).await
+    }
+
+    async fn plan_new_table(&self, _: PollConfig<'_>, output: &dyn Output) -> NewTablePlan {
+        plan_new_table(self, output).await
+    }
+
+    async fn extend_findings(&self, findings: &mut Vec<Finding>) {
+        check_payloads(self, findings).await;
+    }
+
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        runbook_variables(self)
+    }
+
+    fn describe_missing_offset(&self) -> &'static str {
+        "the outbox table is polled (outboxd.source.mode=poll), so there is no slot or Debezium \
+         offset to take over; run `outboxd setup` for instructions on switching from the WAL to polling"
+    }
+}
+
+pub(super) async fn set_up(
+    config: &PostgresSettings,
+    request: &SetupRequest,
+    output: &dyn Output,
+) -> Result<(), CommandError> {
+    let setup = Setup {
+        config,
+        request,
+        output,
+    };
+    match request.should_apply {
+        true => Box::pin(setup.apply()).await,
+        false => Box::pin(setup.write_script()).await,
+    }
+}
+
+pub(super) async fn plan_new_table(config: &PostgresSettings, output: &dyn Output) -> NewTablePlan {
+    if let Err(error) = set_up(config, &SetupRequest::default(), output).await {
+        output.notice(&error.message());
+    }
+    let facts = async {
+        Database::connect(&config.source)
+            .await?
+            .server_facts()
+            .await
+    };
+    let server_findings = facts.await.map(|facts| findings::check_server(&facts));
+    NewTablePlan {
+        can_apply: true,
+        server_findings: server_findings.unwrap_or_default(),
+    }
+}
+
+/// Adds the findings about the payloads of stored rows, unless the tables may be unreadable.
+pub(super) async fn check_payloads(config: &PostgresSettings, findings: &mut Vec<Finding>) {
+    if findings.iter().all(|it| it.severity < Severity::Wait) {
+        findings.extend(Box::pin(findings::check_large_objects(config)).await);
+    }
+}

@@ -1,0 +1,287 @@
+//! Plans the SQL that prepares a PostgreSQL database, and writes or runs it.
+
+mod owner;
+mod polled;
+mod slot;
+mod statements;
+
+use std::time::Duration;
+
+use secrecy::SecretString;
+
+use self::polled::PollSetupState;
+use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, SetupStep, plan_steps};
+use crate::config::PostgresSettings;
+use crate::driver::setup::{admit, check_new_table, sql_comment};
+use crate::driver::{CommandError, Output, SetupRequest};
+use crate::relay::{Failure, check_slot_owner, findings, with_blocker_reports};
+use crate::source::postgres::{
+    Backend, Database, Facts, Password, SourceError, SourceOptions, password_verifier,
+};
+
+/// Interval between attempts to acquire a setup lock.
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The explanation of a publication that could not be transferred.
+const OWNERSHIP_ADVICE: &str =
+    "    Events are delivered, but gaps are not stored and are lost at a restart.
+    The transfer needs a superuser or, unless the publication covers all tables or a schema, an
+    owner of the publication who can grant the role and CREATE on the database. A publication is
+    not taken from another connector's role. Run the output of `outboxd setup` in psql to see the
+    reason.";
+
+/// One run of `outboxd setup`.
+pub(super) struct Setup<'a> {
+    pub(super) config: &'a PostgresSettings,
+    pub(super) request: &'a SetupRequest,
+    pub(super) output: &'a dyn Output,
+}
+
+impl Setup<'_> {
+    /// Writes a psql script. If the database is unreachable, the script assumes an empty database.
+    pub(super) async fn write_script(&self) -> Result<(), CommandError> {
+        let Self { config, output, .. } = *self;
+        let (session, steps) = match self.plan().await {
+            Ok((database, steps)) => (Some(database), steps),
+            Err(error) => {
+                output.notice(&error);
+                let all_steps = match &config.polling {
+                    None => plan_steps(None, &RowFacts::default(), config),
+                    Some(polling) => polled::plan_steps(None, config, polling),
+                };
+                (None, all_steps)
+            }
+        };
+        let steps = steps.map_err(CommandError::Preflight)?;
+        if let Some(session) = &session {
+            let problem = find_misspelt_table(session, &steps).await;
+            if let Some(problem) = problem.unwrap_or_else(|error| Some(error.to_string())) {
+                output.notice(&format_args!("warning: {problem}"));
+            }
+        }
+        let database = &config.source.database;
+        output.line(&match session.is_some() {
+            true => format!("-- Remaining setup for database {database}."),
+            false => format!(
+                "-- Full setup for database {database}; its current state could not be inspected."
+            ),
+        });
+        output.line(
+            &"-- Run as a privileged user: outboxd setup FILE | psql -d DATABASE -v password=...",
+        );
+        for step in steps {
+            match step.sql {
+                None if step.is_notice => output.line(&format_args!(
+                    "\n{}",
+                    sql_comment(&format!("{}.", step.description))
+                )),
+                None => output.line(&format_args!("\n-- Already exists: {}.", step.description)),
+                Some(sql) => {
+                    let sql_comment = sql_comment(&format!("{}\n{}", step.description, step.note));
+                    output.line(&format_args!("\n{sql_comment}\n{sql}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn apply(&self) -> Result<(), CommandError> {
+        let Self { config, output, .. } = *self;
+        let (database, steps) = self.plan().await.map_err(CommandError::Failed)?;
+        let steps = steps.map_err(CommandError::Preflight)?;
+        let problem = find_misspelt_table(&database, &steps).await;
+        if let Some(problem) = problem.map_err(CommandError::failed)? {
+            return Err(CommandError::Preflight(format!(
+                "nothing was changed: {problem}"
+            )));
+        }
+        // Send only the password verifier to the server, never the password itself.
+        let verifier = match &config.source.password {
+            // A role that authenticates with tokens has no password.
+            None | Some(Password::Token(_)) => None,
+            Some(password) => {
+                let password = password.read().await.map_err(CommandError::failed)?;
+                Some(password_verifier(&password))
+            }
+        };
+        for step in steps {
+            let Some(sql) = step.sql else {
+                let label = if step.is_notice {
+                    "note"
+                } else {
+                    "already exists"
+                };
+                output.line(&format_args!("{label}: {}", step.description));
+                continue;
+            };
+            let sql = match &verifier {
+                Some(verifier) => sql.replace(PASSWORD_PLACEHOLDER, verifier),
+                None => sql,
+            };
+            if let Err(error) = self.run_statement(&database, &step.description, &sql).await {
+                let message = format!(
+                    "could not set up {}: {error}; use --as with a privileged role, or have an administrator run the output of `outboxd setup`",
+                    step.description
+                );
+                return Err(CommandError::Failed(message));
+            }
+            if step.is_ownership_transfer {
+                let is_owned = is_publication_owned(&database, config).await;
+                if !is_owned.map_err(CommandError::failed)? {
+                    output.line(&format_args!("skipped: {}", step.description));
+                    output.line(&OWNERSHIP_ADVICE);
+                    continue;
+                }
+            }
+            output.line(&format_args!("done: {}", step.description));
+            step.note
+                .lines()
+                .for_each(|line| output.line(&format_args!("    {line}")));
+        }
+        Ok(())
+    }
+
+    /// Runs a statement and reports any session that blocks it.
+    async fn run_statement(
+        &self,
+        database: &Database,
+        description: &str,
+        sql: &str,
+    ) -> Result<(), String> {
+        let to_message = |error: SourceError| error.to_string();
+        if database.has_shared_backend() {
+            return database.change(sql).await.map_err(to_message);
+        }
+        let backend = database.backend().await.map_err(to_message)?;
+        let on_blocked = |blocker: &str| {
+            self.output.notice(&format_args!(
+                "setup of {description} is waiting for {blocker}"
+            ));
+        };
+        let execution = database.change(sql);
+        let options = self.connection_options()?;
+        with_blocker_reports(&options, database.server(), backend, on_blocked, execution)
+            .await
+            .map_err(to_message)
+    }
+
+    /// Inspects the database and plans the remaining steps. The inner error means that setup is
+    /// not possible.
+    async fn plan(&self) -> Result<(Database, Result<Vec<SetupStep>, String>), String> {
+        let Self { config, output, .. } = *self;
+        let options = self.connection_options()?;
+        let plan_future = async {
+            let backend = match config.polling {
+                Some(_) => Backend::Any,
+                None => Backend::Dedicated,
+            };
+            let database = Database::connect_with(&options, backend).await?;
+            // These locks belong to a session.
+            if self.request.should_apply && !database.has_shared_backend() {
+                let slot = &config.source.slot;
+                wait_for_lock(async || database.claim_setup().await, output).await?;
+                wait_for_lock(async || database.claim_slot(slot).await, output).await?;
+            }
+            let steps = match &config.polling {
+                None => {
+                    let facts = database.facts_for_role(&config.source).await?;
+                    let rows = inspect_rows(&database, &facts, config).await?;
+                    let owner = database.slot_owner(&config.source).await?;
+                    admit(check_slot_owner(&owner, config), output).and_then(|()| {
+                        let mut steps = plan_steps(Some(&facts), &rows, config)?;
+                        if !rows.is_snapshot_due {
+                            steps.extend(owner::plan_owner_step(&owner, &facts, config));
+                        }
+                        Ok(steps)
+                    })
+                }
+                Some(polling) => {
+                    let facts = PollSetupState::inspect(&database, config, polling, output).await?;
+                    facts.and_then(|facts| polled::plan_steps(Some(&facts), config, polling))
+                }
+            };
+            Ok::<_, Failure>((database, steps))
+        };
+        plan_future
+            .await
+            .map_err(|error| match error.into_postgres() {
+                Ok(error) => findings::diagnose_login(&error, &options).to_string(),
+                Err(error) => error.to_string(),
+            })
+    }
+
+    fn connection_options(&self) -> Result<SourceOptions, String> {
+        let source = &self.config.source;
+        let Some(url) = &self.request.login_url else {
+            return Ok(source.clone());
+        };
+        let password = std::env::var("PGPASSWORD").ok().map(SecretString::from);
+        source
+            .with_login_url(url, password)
+            .map_err(|error| error.to_string())
+    }
+}
+
+async fn inspect_rows(
+    database: &Database,
+    facts: &Facts,
+    config: &PostgresSettings,
+) -> Result<RowFacts, SourceError> {
+    let mut deletable = Vec::new();
+    if config.cleanup_after.is_some() && facts.role.is_some() {
+        for outbox in &facts.stream.tables {
+            let cleanup = database.cleaning_facts(outbox, &config.source.user).await?;
+            deletable.extend(cleanup.may_delete.then(|| outbox.table.name.clone()));
+        }
+    }
+    Ok(RowFacts {
+        is_snapshot_due: slot::snapshot_has_rows(database, facts, config).await,
+        deletable,
+    })
+}
+
+/// Returns the problem with the first table that would be created next to one with a similar name.
+async fn find_misspelt_table(
+    database: &Database,
+    steps: &[SetupStep],
+) -> Result<Option<String>, SourceError> {
+    let mut new_tables = steps
+        .iter()
+        .filter_map(|step| step.new_table.as_ref())
+        .peekable();
+    if new_tables.peek().is_none() {
+        return Ok(None);
+    }
+    let tables = database.tables().await?.into_iter();
+    let existing: Vec<_> = tables.map(|table| table.name).collect();
+    Ok(new_tables.find_map(|(name, option)| check_new_table(name, option, &existing)))
+}
+
+/// Returns whether the connector's role has the privileges of the publication's owner.
+async fn is_publication_owned(
+    database: &Database,
+    config: &PostgresSettings,
+) -> Result<bool, SourceError> {
+    let facts = database.facts_for_role(&config.source).await?;
+    let publication = facts.stream.publication;
+    Ok(publication.is_some_and(|publication| publication.may_alter))
+}
+
+/// Retries `claim` until the lock is no longer held by another outboxd process (e.g. a replica).
+async fn wait_for_lock(
+    claim: impl AsyncFn() -> Result<(), SourceError>,
+    output: &dyn Output,
+) -> Result<(), SourceError> {
+    let mut is_reported = false;
+    loop {
+        match claim().await {
+            Err(error @ SourceError::NotYet(_)) if !is_reported => {
+                output.notice(&error);
+                is_reported = true;
+            }
+            Err(SourceError::NotYet(_)) => {}
+            result => return result,
+        }
+        tokio::time::sleep(LOCK_RETRY_INTERVAL).await;
+    }
+}

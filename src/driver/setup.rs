@@ -1,0 +1,80 @@
+//! The parts of `outboxd setup` that do not depend on the database.
+
+mod similar;
+
+pub(super) use similar::check_new_table;
+
+use super::{CommandError, Output, select};
+use crate::config::{Connector, PollConfig};
+use crate::model::{Finding, Severity};
+use crate::relay::{PolledOutboxes, TableGuard, findings};
+
+/// The arguments of `outboxd setup`.
+#[derive(Default)]
+pub(crate) struct SetupRequest {
+    /// The URL of a privileged login, which replaces the connector's.
+    pub(crate) login_url: Option<String>,
+    /// Whether the SQL is run instead of printed.
+    pub(crate) should_apply: bool,
+}
+
+/// What `init` needs to know besides the SQL that creates an outbox.
+#[derive(Default)]
+pub(crate) struct NewTablePlan {
+    /// Whether `setup --apply` can run that SQL.
+    pub(crate) can_apply: bool,
+    /// The findings that do not depend on the table.
+    pub(crate) server_findings: Vec<Finding>,
+}
+
+/// Writes or runs the SQL that prepares a connector's database.
+pub(crate) async fn set_up(
+    config: &Connector,
+    request: &SetupRequest,
+    output: &dyn Output,
+) -> Result<(), CommandError> {
+    if let Some(warning) = Box::pin(findings::check_namesakes(config.mode())).await {
+        output.notice(&format_args!("warning: {warning}"));
+    }
+    select(config).set_up(request, output).await
+}
+
+/// Reports the warnings about other instances, so that `setup` does not prepare a slot or table
+/// that belongs to another connector (rule R17).
+///
+/// # Errors
+/// Fails if one of them belongs to another connector.
+pub(super) fn admit(
+    findings: impl IntoIterator<Item = Finding>,
+    output: &dyn Output,
+) -> Result<(), String> {
+    for finding in findings {
+        if finding.severity == Severity::Error {
+            return Err(format!("nothing was changed: {finding}"));
+        }
+        output.notice(&format_args!("warning: {finding}"));
+    }
+    Ok(())
+}
+
+/// Like [`admit`], for the instances that the connector's own user can find. Before the first setup,
+/// that user or its table may not exist.
+pub(super) async fn admit_polling(
+    config: PollConfig<'_>,
+    output: &dyn Output,
+) -> Result<(), String> {
+    let Ok(outboxes) = PolledOutboxes::open(config).await else {
+        return Ok(());
+    };
+    let guard = TableGuard::new(config);
+    admit(
+        guard.check(&*outboxes.session, &outboxes.tables).await,
+        output,
+    )
+}
+
+/// Formats text as an SQL comment.
+pub(super) fn sql_comment(text: &str) -> String {
+    let lines: Vec<String> = text.lines().map(|line| format!("-- {line}")).collect();
+    lines.join("\n")
+}

@@ -1,0 +1,99 @@
+//! The driver for PostgreSQL's WAL.
+
+mod adopt;
+mod check;
+mod gaps;
+mod skip;
+mod status;
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+pub(crate) use gaps::StoredGaps;
+
+use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
+use super::polled::DeadRows;
+use super::postgres;
+use super::setup::{NewTablePlan, SetupRequest};
+use super::status::Summary;
+use super::takeover::Takeover;
+use crate::config::PostgresSettings;
+use crate::model::{Finding, SlotName};
+use crate::ops::ConnectorStatus;
+use crate::relay::{self, Failure, PeekedEvent, Stop};
+
+pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
+
+#[async_trait(?Send)]
+impl SourceDriver for WalDriver<'_> {
+    fn wording(&self) -> Wording {
+        Wording {
+            status_heading: "Replication slot",
+            nothing_pending: "the slot has no pending events",
+        }
+    }
+
+    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
+        let (mut findings, routes) = check::check_database(self.0, output).await;
+        postgres::check_payloads(self.0, &mut findings).await;
+        (findings, routes)
+    }
+
+    async fn set_up(
+        &self,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError> {
+        postgres::set_up(self.0, request, output).await
+    }
+
+    async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {
+        postgres::plan_new_table(self.0, output).await
+    }
+
+    async fn status(&self, _: bool, output: &dyn Output) -> Result<Summary, CommandError> {
+        status::summarize(self.0, output).await
+    }
+
+    async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
+        let mut on_event = |event: PeekedEvent| visit(&event.record, Some(&event.lsn));
+        relay::log::peek(self.0, &mut on_event).await
+    }
+
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        postgres::runbook_variables(self.0)
+    }
+
+    fn slot(&self) -> Option<&SlotName> {
+        Some(&self.0.source.slot)
+    }
+
+    fn cleanup_after(&self) -> Option<Duration> {
+        self.0.cleanup_after
+    }
+
+    async fn skip(
+        &self,
+        target: SkipTarget,
+        stop: &Stop,
+        status: &ConnectorStatus,
+    ) -> Result<String, CommandError> {
+        skip::skip(self.0, target, stop, status).await
+    }
+
+    async fn adopt(&self) -> Result<Takeover, CommandError> {
+        adopt::adopt(self.0).await
+    }
+
+    fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {
+        Ok(StoredGaps(self.0))
+    }
+
+    async fn dead_rows(&self) -> Result<DeadRows, CommandError> {
+        Err(CommandError::usage(
+            "this connector reads the WAL (outboxd.source.mode=log), which has no dead rows; an \
+             event that cannot be sent blocks all later events until you skip it with `outboxd skip`",
+        ))
+    }
+}

@@ -1,0 +1,111 @@
+//! `outboxd check` for the database of a connector that reads the WAL.
+
+use crate::config::PostgresSettings;
+use crate::driver::Output;
+use crate::relay::cleanup::check_cleanup;
+use crate::relay::findings::{self, Finding, Severity, SlotUse};
+use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server, log};
+use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
+
+/// Returns the database findings and a sample of the routing column's values.
+pub(super) async fn check_database(
+    config: &PostgresSettings,
+    output: &dyn Output,
+) -> (Vec<Finding>, Vec<String>) {
+    let source = &config.source;
+    let inspection = async {
+        let database = Database::connect(source).await?;
+        let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
+        let owner = database.slot_owner(source).await?;
+        Ok((database, facts, owner))
+    };
+    let (database, facts, owner) = match inspection.await {
+        Ok(result) => result,
+        Err(error) => return (vec![findings::diagnose_login(&error, source)], Vec::new()),
+    };
+    let mut findings = Vec::from_iter(check_slot_owner(&owner, config));
+    if findings.iter().any(|it| it.severity == Severity::Error) {
+        // The fixes of other findings would alter the other connector's publication.
+        return (findings, Vec::new());
+    }
+    findings.extend(log::findings::check_database(
+        &facts,
+        config,
+        SlotUse::Unknown,
+    ));
+    if let Ok(history) = database.slot_history(source, &facts.stream).await {
+        findings.extend(log::findings::check_slot_history(
+            history,
+            &facts.stream,
+            config,
+        ));
+    }
+    findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
+    if let Ok(cleanup_findings) = check_cleanup(&database, config, &facts.stream).await {
+        findings.extend(cleanup_findings);
+    }
+    if let Ok(standby_findings) = check_standby_lag(&database, &source.slot).await {
+        findings.extend(standby_findings);
+    }
+    let can_replicate = facts
+        .role
+        .as_ref()
+        .is_some_and(|role| role.superuser || role.replication);
+    // Without the privilege, the login would fail for a reason that has already been reported.
+    if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
+        findings.push(findings::diagnose_replication_login(&error, source));
+    }
+    findings.extend(check_preexisting_rows(&database, &facts, config).await);
+    (
+        findings,
+        sample_route_values(&database, &facts, config).await,
+    )
+}
+
+async fn check_preexisting_rows(
+    database: &Database,
+    facts: &Facts,
+    config: &PostgresSettings,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
+        return findings;
+    }
+    for outbox in outboxes_with_data(database, facts).await {
+        // If the table cannot be read, the missing privilege has already been reported.
+        if let Ok(true) = database.has_rows(&outbox.table).await {
+            findings.push(findings::existing_rows_warning(&outbox.table.name));
+        }
+    }
+    findings
+}
+
+/// Returns the outboxes that may have rows.
+async fn outboxes_with_data<'f>(database: &Database, facts: &'f Facts) -> Vec<&'f OutboxFacts> {
+    let outboxes = &facts.stream.tables;
+    let with_data = database.outboxes_with_data(outboxes).await;
+    with_data.unwrap_or_else(|_| outboxes.iter().collect())
+}
+
+/// Samples the routing column. Unreadable tables are skipped; they have already been reported.
+async fn sample_route_values(
+    database: &Database,
+    facts: &Facts,
+    config: &PostgresSettings,
+) -> Vec<String> {
+    let mut values = Vec::new();
+    if config.router.has_fixed_topic() {
+        return values;
+    }
+    for outbox in outboxes_with_data(database, facts).await {
+        let router = config.router.with_detected_columns(&outbox.relation());
+        let column = &router.route_column;
+        values.extend(
+            database
+                .sample_values(&outbox.table, column)
+                .await
+                .unwrap_or_default(),
+        );
+    }
+    values
+}
