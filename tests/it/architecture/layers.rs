@@ -5,7 +5,7 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// The modules that each top-level module may import.
-const ALLOWED_IMPORTS: [(&str, &[&str]); 15] = [
+const ALLOWED_IMPORTS: [(&str, &[&str]); 16] = [
     ("model", &[]),
     ("tls", &[]),
     ("token", &["model", "tls"]),
@@ -37,15 +37,22 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 15] = [
         ],
     ),
     (
+        "driver",
+        &[
+            "model", "source", "router", "sink", "config", "ops", "relay",
+        ],
+    ),
+    (
         "cli",
         &[
-            "model", "tls", "source", "router", "convert", "sink", "infer", "config", "ops",
-            "relay",
+            "driver", "model", "tls", "source", "router", "convert", "sink", "infer", "config",
+            "ops", "relay",
         ],
     ),
     (
         "compat",
         &[
+            "driver",
             "model",
             "token",
             "source",
@@ -153,6 +160,10 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
             let mut loops = LOOP_BACKENDS.iter();
             loops.all(|(name, database)| name != from || *database == Some(to))
         }
+        // `init` writes a file before there is a connector, and thus a driver.
+        (["cli", from @ ..], ["source", to, ..]) if is_database(to) => {
+            from.first() == Some(&"init")
+        }
         ([from, ..], [to, ..]) => {
             let mut modules = ALLOWED_IMPORTS.iter();
             from == to || modules.any(|(name, below)| name == from && below.contains(to))
@@ -247,6 +258,8 @@ fn forbidden_imports_are_reported() {
         ("source/poll/batch.rs", "crate::source::postgres::StoredRow"),
         ("source/table/row.rs", "crate::source::poll::RowId"),
         ("source/postgres/mod.rs", "crate::relay::Stop"),
+        ("cli/status.rs", "crate::source::postgres::Database"),
+        ("relay/audit.rs", "crate::driver::select"),
         ("cli/check.rs", "crate::compat::polling::PolledConfig"),
     ] {
         assert_eq!(
