@@ -58,19 +58,17 @@ pub(super) fn admit(
 }
 
 /// Like [`admit`], for the instances that the connector's own user can find. Before the first setup,
-/// that user or its table may not exist.
+/// that user or its table may not exist, so a failed search is only a warning.
 pub(super) async fn admit_polling(
     config: PollConfig<'_>,
     output: &dyn Output,
 ) -> Result<(), String> {
-    let Ok(outboxes) = PolledOutboxes::open(config).await else {
-        return Ok(());
-    };
     let guard = TableGuard::new(config);
-    admit(
-        guard.check(&*outboxes.session, &outboxes.tables).await,
-        output,
-    )
+    let peers = match PolledOutboxes::open(config).await {
+        Ok(outboxes) => guard.check(&*outboxes.session, &outboxes.tables).await,
+        Err(error) => Err(TableGuard::unknown_peers(&error)),
+    };
+    admit(peers.unwrap_or_else(|unknown| vec![unknown]), output)
 }
 
 /// Formats text as an SQL comment.

@@ -80,10 +80,14 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
     let is_blocking = |finding: &&Finding| finding.severity >= Severity::Wait;
     let guard = TableGuard::new(config);
     let peers = guard.check(&*outboxes.session, &outboxes.tables).await;
-    let problems = outboxes.findings.iter().chain(&peers).filter(is_blocking);
+    let problems = outboxes
+        .findings
+        .iter()
+        .chain(peers.iter().flatten())
+        .filter(is_blocking);
     let mut status = PolledStatus {
         problems: problems.map(Finding::to_string).collect(),
-        warnings: Vec::new(),
+        warnings: Vec::from_iter(peers.as_ref().err().map(Finding::to_string)),
         tables: Vec::with_capacity(outboxes.tables.len()),
         open_transactions: outboxes
             .session

@@ -54,7 +54,8 @@ async fn check_session(
     let has_errors = findings.iter().any(|it| it.severity == Severity::Error);
     if !has_errors {
         let guard = TableGuard::new(config);
-        findings.extend(guard.check(session, &inspection.tables).await);
+        let peers = guard.check(session, &inspection.tables).await;
+        findings.extend(peers.unwrap_or_else(|unknown| vec![unknown]));
     }
     let mut routes = Vec::new();
     for table in &inspection.tables {

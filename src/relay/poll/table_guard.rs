@@ -1,6 +1,7 @@
 //! Keeps a connector away from the tables that another connector polls (rule R17).
 
 use std::collections::HashSet;
+use std::fmt::Display;
 
 use super::table::PolledTable;
 use crate::config::{Instances, PollConfig};
@@ -47,19 +48,30 @@ impl TableGuard {
     }
 
     /// Searches for peers and returns the findings about them, for a command.
+    ///
+    /// # Errors
+    /// Returns a warning if the search fails.
     pub(crate) async fn check(
         &self,
         session: &dyn PollSession,
         tables: &[TableMapping],
-    ) -> Vec<Finding> {
+    ) -> Result<Vec<Finding>, Finding> {
         let tables: Vec<_> = tables.iter().collect();
         match session.peers(&self.identity, &ids(&tables)).await {
-            Ok(peers) => self.judge(peers, &tables),
-            Err(error) => vec![Finding::warning(
-                format!("It is unknown whether another connector polls the same outbox: {error}."),
-                advice("fix the cause, and run outboxd check"),
-            )],
+            Ok(peers) => Ok(self.judge(peers, &tables)),
+            Err(error) => Err(Self::unknown_peers(&error)),
         }
+    }
+
+    /// Returns the warning for a search that has failed or is incomplete.
+    pub(crate) fn unknown_peers(cause: &dyn Display) -> Finding {
+        Finding::warning(
+            format!(
+                "It is unknown whether another connector polls the same outbox: {}.",
+                cause.to_string().trim_end_matches('.')
+            ),
+            advice("fix the cause, and run outboxd check"),
+        )
     }
 
     fn overlap(&self, mut peer: Peer, tables: &[&TableMapping]) -> Option<Overlap> {

@@ -2,8 +2,8 @@
 
 use super::{assert_command_refuses, assert_refused, rename, wait_for_probe};
 use crate::sqlserver::{instance_setup, wait_until_all_marked};
-use crate::sqlserver_mock::MockSqlServer;
 use crate::sqlserver_mock::table::Table;
+use crate::sqlserver_mock::{FaultKind, LOCK_TIMEOUT, MockSqlServer};
 use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::outboxd::Setup;
 use crate::support::polled::PolledOutbox;
@@ -90,6 +90,44 @@ async fn sql_server_locks_identify_their_connector() {
     };
     only_the_replica_takes_over(setup, deliver, &["check", "setup"]).await;
     mock.assert_no_unknown_statements();
+}
+
+const UNKNOWN_PEERS: &str = "unknown whether another connector polls";
+
+fn assert_setup_cannot_tell(setup: &Setup) {
+    let output = setup.run_command("setup", &[]);
+    output.assert_exit(0, &["GRANT"]);
+    assert!(output.stderr.contains(UNKNOWN_PEERS), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_search_for_connectors_is_reported() {
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    let bus = MockServiceBus::start(&["--queue", "claim-events"]);
+    let mut setup = instance_setup(&mock, "single", &bus);
+    let output = setup.run_command("status", &[]);
+    assert!(!output.stdout.contains(UNKNOWN_PEERS), "{output}");
+    mock.inject_fault("APPLOCK_TEST", FaultKind::Error(LOCK_TIMEOUT));
+    let output = setup.run_command("status", &[]);
+    output.assert_exit(0, &[UNKNOWN_PEERS]);
+    setup.set("database.password", "wrong");
+    assert_setup_cannot_tell(&setup);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn setup_reports_an_unreadable_lease_table() {
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
+    let database = &polled.database;
+    let mut setup = Setup::new(database);
+    setup.use_polling();
+    setup.set("outboxd.poll.lease.table", "public.outboxd_leases");
+    setup.use_role_from_setup(database, &database.name, "pw");
+    let revoke = format!(
+        "REVOKE ALL ON public.outboxd_leases FROM \"{}\"",
+        database.name
+    );
+    database.execute(&revoke).await;
+    assert_setup_cannot_tell(&setup);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -65,7 +65,11 @@ impl PollSetupState {
             .await
         {
             // The connector's own role may still lack the privileges that a later step grants.
-            Err(error) if error.sqlstate() == Some("42501") => database.polling_peers(None).await?,
+            Err(error) if error.sqlstate() == Some("42501") => {
+                let unknown = TableGuard::unknown_peers(&error);
+                output.notice(&format_args!("warning: {unknown}"));
+                database.polling_peers(None).await?
+            }
             peers => peers?,
         };
         let guard = TableGuard::new(PollConfig::new(config, polling, &config.source));
