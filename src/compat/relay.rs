@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::config::{AnyConfig, Common, Config, SqlServerConfig};
 use super::error::{RelayError, RunError};
-use crate::config::{Connector, Polling};
+use crate::config::{Connector, Polling, SqlServerSettings};
 use crate::model::{Finding, TopicName};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::SlotUse;
@@ -84,7 +84,7 @@ pub async fn peek_changes(
 
 /// Checks the prerequisites for reading change tables.
 pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
-    changes::check_change_tables(&config.into()).await
+    changes::check_changes(&SqlServerSettings::from(config)).await
 }
 
 /// Checks the prerequisites for deleting delivered rows.

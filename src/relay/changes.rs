@@ -1,37 +1,34 @@
-//! The relay for SQL Server change tables.
+//! The relay for any change log whose position outboxd must store.
+//!
+//! It names no database: see `source::changes` for the interface.
 //!
 //! - `reader` manages the connector's lifecycle.
 //! - `read_loop` runs one connection attempt.
-//! - `captured` tracks the change tables.
-//! - `window` reads the changes captured since the last poll.
-//! - `progress` tracks log positions.
+//! - `progress` maps the ack window's checkpoints to the source's positions.
+//! - `planner` registers the source's tables with the translator.
+//! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
 //! - `watch` measures lag.
-//! - `findings` checks prerequisites and `gaps` detects missing events, for `check` and `run`.
-//! - `access` checks privileges, masks, encryption and policies.
-//! - `status`, `peek` and `undelivered` implement the inspection commands.
+//! - `status`, `peek` and `undelivered` implement the inspection commands, using `scan`.
 //! - `skip` skips poison events.
-//! - `adopt` prepares a takeover from Debezium.
 
-mod access;
-mod adopt;
-mod captured;
-mod findings;
-mod gaps;
+mod config;
 mod peek;
+mod planner;
 mod preflight;
 mod progress;
 mod read_loop;
 mod reader;
+mod scan;
 mod skip;
 mod status;
 mod undelivered;
 mod watch;
-mod window;
 
-pub use adopt::{ChangeOffset, ChangesAdoption};
-pub(crate) use peek::peek_changes;
-pub(crate) use preflight::check_change_tables;
+pub(crate) use config::{ChangeConfig, peek_changes};
+pub(crate) use peek::peek_pending_changes;
+pub(super) use preflight::Preflight;
+pub(crate) use preflight::{check_changes, check_changes as check_change_tables};
 pub(super) use reader::ChangeReader;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes};
-pub use status::ChangeTableStatus;
+pub(crate) use status::ChangeStatus;
 pub(super) use undelivered::PositionSnapshot;

@@ -6,13 +6,14 @@
 //!
 //! - `log` for the PostgreSQL WAL
 //! - `poll` for polled tables and containers
-//! - `changes` for SQL Server change tables
+//! - `changes` for change logs whose position outboxd stores, such as SQL Server's change tables
 //!
 //! The loops share `supervisor`, `event` and `delivery`, and never import one another.
 //! ARCHITECTURE.md describes the layers.
 
 mod audit;
 mod backoff;
+mod change_tables;
 pub(crate) mod changes;
 pub(crate) mod cleanup;
 mod delivery;
@@ -29,6 +30,7 @@ mod poll;
 pub(crate) mod recovery_command;
 mod replay;
 pub(crate) mod run;
+mod run_id;
 mod stop;
 mod supervisor;
 
@@ -45,7 +47,7 @@ pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_report
 pub(crate) use crate::translate::avro::readable_text;
 pub(crate) use audit::AvroValues;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
-pub use changes::{ChangeOffset, ChangeTableStatus, ChangesAdoption};
+pub use change_tables::{ChangeOffset, ChangeTableStatus, ChangesAdoption};
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 #[doc(hidden)] // public only for benchmarks and tests
 pub use delivery::ack;

@@ -6,7 +6,7 @@
 //! - `key_field` selects events by a key that is a JSON field.
 //! - `logged` finds the tables for WAL streaming.
 //! - `polled` finds the tables for polling.
-//! - `captured` finds the tables for SQL Server CDC.
+//! - `captured` finds the tables behind a change log.
 
 mod captured;
 mod key_field;

@@ -17,6 +17,7 @@ use super::stop::Stop;
 use super::supervisor::{ProcessMode, RunContext, supervise};
 use crate::config::{Connector, RelayMode};
 use crate::ops;
+use crate::relay::changes::ChangeConfig;
 
 /// Runs one connector until a stop is requested, retrying transient errors and reporting its state
 /// to `status`.
@@ -46,9 +47,12 @@ pub(crate) async fn run(
                 let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);
                 supervise(connector, process_mode).await.map(drop)
             }
-            RelayMode::Cdc(config) => supervise(ChangeReader::new(config, context), process_mode)
-                .await
-                .map(drop),
+            RelayMode::Cdc(config) => supervise(
+                ChangeReader::new(config.change_source(), context),
+                process_mode,
+            )
+            .await
+            .map(drop),
             RelayMode::Poll(config) => supervise(Publisher::new(config, context), process_mode)
                 .await
                 .map(drop),

@@ -1,8 +1,10 @@
 //! An in-memory polled table for testing the loop without servers.
 //!
 //! It is compiled only into test builds and passes the same contract tests as the databases. Its
-//! rows have text IDs that are unrelated to their order.
+//! rows have text IDs that are unrelated to their order. `changes` is a change log of that table.
 
+#[cfg(test)]
+pub(crate) mod changes;
 mod reader;
 mod session;
 mod state;

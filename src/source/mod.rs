@@ -1,7 +1,8 @@
 //! The databases that events are read from.
 //!
-//! No database module imports another. Shared code is in `table` and `poll`.
+//! No database module imports another. Shared code is in `table`, `poll` and `changes`.
 
+pub(crate) mod changes;
 pub mod cosmos;
 mod error;
 mod heartbeat;

@@ -44,6 +44,23 @@ impl Position {
         }
     }
 
+    /// Returns the position of an event that has no place in the WAL, as of now.
+    pub(crate) fn outside_wal() -> Self {
+        Self::outside_wal_at(SystemTime::now().into())
+    }
+
+    /// Like [`Self::outside_wal`], for an event that was written at a known time.
+    pub(crate) const fn outside_wal_at(written: Timestamp) -> Self {
+        Self {
+            begin: Begin {
+                final_lsn: Lsn::ZERO,
+                commit_time: written,
+                xid: Xid::NONE,
+            },
+            sequence: 0,
+        }
+    }
+
     /// Returns whether the event belongs to a transaction.
     pub(crate) fn is_in_transaction(self) -> bool {
         self.begin.xid != Xid::NONE

@@ -8,9 +8,10 @@ use tokio::time::sleep;
 use super::ledger::Ledger;
 use super::proof::Digest;
 use super::rows::id_column;
-use crate::config::{Connector, PostgresSettings, RelayMode, SqlServerSettings};
+use crate::config::{Connector, PostgresSettings, RelayMode};
 use crate::convert;
 use crate::model::{ErrorChain, Lsn};
+use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::PositionSnapshot;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
@@ -35,14 +36,14 @@ pub(super) enum Bookmark<'c> {
     Unknown,
     /// A copy of the slot, and a WAL position that follows all the rows.
     Slot(&'c PostgresSettings, Box<(Database, SlotCopy)>, Lsn),
-    ChangeTables(Box<PositionSnapshot>),
+    Changes(Box<PositionSnapshot<'c>>),
 }
 
 impl<'c> Bookmark<'c> {
     pub(super) async fn take(config: &'c Connector) -> Result<Self, Failure> {
         match config.mode() {
             RelayMode::Log(config) => Box::pin(Self::of_slot(config)).await,
-            RelayMode::Cdc(config) => Box::pin(Self::of_change_tables(config)).await,
+            RelayMode::Cdc(config) => Box::pin(Self::of_change_log(config)).await,
             // `exclude_unmarked` has removed the pending rows.
             RelayMode::Poll(_) => Ok(Self::Passed),
         }
@@ -80,7 +81,7 @@ impl<'c> Bookmark<'c> {
         }
     }
 
-    async fn of_change_tables(config: &SqlServerSettings) -> Result<Self, Failure> {
+    async fn of_change_log(config: &'c dyn ChangeConfig) -> Result<Self, Failure> {
         let Some(snapshot) = PositionSnapshot::read(config).await? else {
             tracing::warn!(
                 "The outbox has no change table, so no events are pending. Create one before you send missing \
@@ -89,7 +90,7 @@ impl<'c> Bookmark<'c> {
             );
             return Ok(Self::Passed);
         };
-        Ok(Self::ChangeTables(Box::new(snapshot)))
+        Ok(Self::Changes(Box::new(snapshot)))
     }
 
     /// Marks the pending rows in the ledger.
@@ -102,7 +103,7 @@ impl<'c> Bookmark<'c> {
             _ if ledger.absent_count() == 0 => Ok(()),
             Self::Passed | Self::Unknown => Ok(()),
             Self::Slot(config, slot, end) => Box::pin(read_slot(config, *slot, end, ledger)).await,
-            Self::ChangeTables(snapshot) => Box::pin(read_changes(&snapshot, rows, ledger)).await,
+            Self::Changes(snapshot) => Box::pin(read_changes(*snapshot, rows, ledger)).await,
         }
     }
 }
@@ -135,7 +136,7 @@ async fn read_slot(
 }
 
 async fn read_changes(
-    snapshot: &PositionSnapshot,
+    snapshot: PositionSnapshot<'_>,
     rows: &mut Replay,
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
@@ -147,7 +148,9 @@ async fn read_changes(
             ledger.add_pending(id, None);
         }
     };
-    let captured_from = snapshot.for_each_event(on_event).await?;
+    let Some(captured_from) = snapshot.for_each_event(on_event).await? else {
+        return Ok(());
+    };
     let captured_from = captured_from.duration_since(SystemTime::UNIX_EPOCH);
     let captured_from = i64::try_from(captured_from.unwrap_or_default().as_micros()).ok();
     let captured = IdSet::new(captured);

@@ -1,49 +1,31 @@
-//! Preview of the pending changes in the change tables.
+//! Preview of the pending events in a change log.
 
 use std::ops::ControlFlow;
 
-use super::preflight::CdcPreflight;
-use super::window::ChangeWindow;
-use crate::config::SqlServerSettings;
-use crate::model::Lsn;
-use crate::relay::error::{EventLocation, Failure, PreflightError};
-use crate::relay::event::{PeekedRecord, event_from_row};
-use crate::source::sqlserver::{ChangeLog, LogPosition};
+use super::preflight::{Preflight, ensure_readable};
+use super::scan::scan;
+use crate::relay::changes::ChangeConfig;
+use crate::relay::error::{EventLocation, Failure};
+use crate::relay::event::PeekedRecord;
+use crate::source::changes::SourcePosition;
 use crate::translate::Position;
 
-/// Invokes the callback for each pending change, with its record (or the reason it cannot be sent)
-/// and its commit position, until the callback returns `Break`. Does not store a position.
+/// Invokes the callback for each pending event, with its record (or the reason it cannot be sent)
+/// and its transaction's position, until the callback returns `Break`. Does not store a position.
 ///
 /// # Errors
-/// Fails if the change tables cannot be read.
-pub(crate) async fn peek_changes(
-    config: &SqlServerSettings,
-    visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
+/// Fails if the log cannot be read.
+pub(crate) async fn peek_pending_changes(
+    config: &dyn ChangeConfig,
+    visit: &mut dyn FnMut(Result<PeekedRecord, String>, &SourcePosition) -> ControlFlow<()>,
 ) -> Result<(), Failure> {
-    let log = ChangeLog::connect(&config.source).await?;
-    let mut preflight = CdcPreflight::run(&log, config, "").await?;
-    if let Some(error) = PreflightError::from_findings(&preflight.findings) {
-        return Err(error.into());
-    }
-    let Some(capture_progress) = log.capture_progress().await? else {
-        return Ok(());
-    };
-    let after = preflight.start_position(config, Some(capture_progress.position));
-    let mut window = ChangeWindow::new(
-        &log,
-        &preflight.tables,
-        after.unwrap_or_default(),
-        capture_progress.position,
-    );
-    while let Some((relation, change)) = window.next().await? {
-        let event = event_from_row(relation, &change.row)?;
-        let position = Position::from_table_row(Lsn::ZERO, 0);
-        let (translator, location) = (&mut preflight.translator, EventLocation::ChangeTable);
-        if let Some(record) = PeekedRecord::from_event(translator, &event, position, location)?
-            && visit(record, change.place.commit).is_break()
-        {
-            break;
-        }
-    }
-    Ok(())
+    let (mut session, mut preflight) = Preflight::connect(config).await?;
+    ensure_readable(&preflight.findings)?;
+    let (planner, after) = (&mut preflight.planner, preflight.start.as_ref());
+    scan(&mut *session, planner, after, |translator, event, at| {
+        let (position, location) = (Position::outside_wal(), EventLocation::ChangeTable);
+        let record = PeekedRecord::from_event(translator, event, position, location)?;
+        Ok(record.map_or(ControlFlow::Continue(()), |it| visit(it, &at.transaction)))
+    })
+    .await
 }

@@ -2,109 +2,105 @@
 
 use std::collections::VecDeque;
 
-use crate::model::Lsn;
-use crate::source::sqlserver::LogPosition;
+use crate::model::{Confirmed, Lsn};
+use crate::source::changes::SourcePosition;
 
-/// The read, delivered and stored positions in the transaction log. The ack window identifies
-/// transactions by number, and a transaction keeps its number when it is read again.
-#[derive(Debug, Default)]
-pub(super) struct CdcProgress {
+/// The read, delivered and stored positions in a change log, and the checkpoints that stand for
+/// them in the ack window. A transaction keeps its checkpoint when it is read again.
+#[derive(Debug)]
+pub(super) struct Progress {
     /// The position up to which everything has been passed to the producer.
-    read: LogPosition,
-    /// The number of the last transaction with events.
-    last_number: u64,
-    /// Unacknowledged transactions, each with the read position that it covers.
-    in_flight: VecDeque<(u64, LogPosition)>,
+    read: SourcePosition,
+    /// The number of transactions up to `delivered`.
+    delivered_count: u64,
+    /// For each unacknowledged transaction, the read position that it covers.
+    in_flight: VecDeque<SourcePosition>,
     /// The position up to which everything is acknowledged.
-    delivered: LogPosition,
-    /// The position stored in the database.
-    stored: LogPosition,
+    delivered: SourcePosition,
+    stored: SourcePosition,
 }
 
-impl CdcProgress {
-    /// Resumes after the position stored in the database.
-    pub(super) fn start_at(&mut self, stored: LogPosition) {
-        *self = Self {
-            read: stored,
-            delivered: stored,
+impl Progress {
+    /// Resumes after the stored position.
+    pub(super) fn new(stored: SourcePosition) -> Self {
+        Self {
+            read: stored.clone(),
+            delivered_count: 0,
+            in_flight: VecDeque::new(),
+            delivered: stored.clone(),
             stored,
-            ..Self::default()
-        };
+        }
     }
 
-    pub(super) fn read(&self) -> LogPosition {
-        self.read
+    pub(super) fn read(&self) -> &SourcePosition {
+        &self.read
     }
 
-    pub(super) fn stored(&self) -> LogPosition {
-        self.stored
+    pub(super) fn stored(&self) -> &SourcePosition {
+        &self.stored
     }
 
-    /// Returns the number of the next transaction.
-    pub(super) fn next_number(&self) -> Lsn {
-        Lsn::new(self.last_number + 1)
+    /// Returns the checkpoint of the next transaction.
+    pub(super) fn next_checkpoint(&self) -> Lsn {
+        Lsn::new(1 + self.delivered_count + self.in_flight.len() as u64)
     }
 
     /// Records that the next transaction has been passed to the producer.
-    pub(super) fn on_sent(&mut self, commit: LogPosition) {
-        self.last_number += 1;
-        self.read = commit;
-        self.in_flight.push_back((self.last_number, commit));
+    pub(super) fn on_sent(&mut self, end: SourcePosition) {
+        self.read = end.clone();
+        self.in_flight.push_back(end);
     }
 
     /// Records that there are no more events up to `position`.
-    pub(super) fn advance_to(&mut self, position: LogPosition) {
-        if position <= self.read {
+    pub(super) fn advance_to(&mut self, position: SourcePosition) {
+        if self.read.covers(&position) {
             return;
         }
-        self.read = position;
-        match self.in_flight.back_mut() {
-            Some((_, covered_position)) => *covered_position = position,
-            None => self.delivered = position,
-        }
+        self.read = position.clone();
+        *self.in_flight.back_mut().unwrap_or(&mut self.delivered) = position;
     }
 
-    /// Records that the transactions up to `number` are acknowledged.
-    pub(super) fn on_acknowledged(&mut self, number: Lsn) {
-        while let Some((oldest, covered_position)) = self.in_flight.front().copied()
-            && oldest <= number.offset()
+    /// Records that the transactions up to a checkpoint are acknowledged (rule R1).
+    pub(super) fn on_acknowledged(&mut self, confirmed: Confirmed<Lsn>) {
+        while Lsn::new(1 + self.delivered_count) <= confirmed.position()
+            && let Some(position) = self.in_flight.pop_front()
         {
-            self.delivered = covered_position;
-            self.in_flight.pop_front();
+            self.delivered = position;
+            self.delivered_count += 1;
         }
     }
 
     /// Returns the position to store, if it has advanced.
-    pub(super) fn position_to_store(&self) -> Option<LogPosition> {
-        (self.delivered > self.stored).then_some(self.delivered)
+    pub(super) fn position_to_store(&self) -> Option<SourcePosition> {
+        (!self.stored.covers(&self.delivered)).then(|| self.delivered.clone())
     }
 
-    pub(super) fn on_stored(&mut self, position: LogPosition) {
+    pub(super) fn on_stored(&mut self, position: SourcePosition) {
         self.stored = position;
     }
 
     /// Rewinds after the producer is discarded, so that undelivered events are read again.
     pub(super) fn rewind(&mut self) {
-        if let Some((first, _)) = self.in_flight.front() {
-            self.last_number = first - 1;
-        }
         self.in_flight.clear();
-        self.read = self.delivered;
+        self.read = self.delivered.clone();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::memory::changes::position;
 
-    fn position(slot: u8) -> LogPosition {
-        format!("00000027:00000758:{slot:04x}").parse().unwrap()
+    /// Sends a transaction, and returns what the ack window reports once it is acknowledged.
+    fn send(progress: &mut Progress, end: usize) -> Confirmed<Lsn> {
+        let checkpoint = progress.next_checkpoint();
+        progress.on_sent(position(end));
+        Confirmed::everything_before(checkpoint)
     }
 
     #[test]
     fn only_contiguously_acknowledged_positions_are_stored() {
-        let mut progress = CdcProgress::default();
-        progress.start_at(position(1));
+        let mut progress = Progress::new(position(1));
         assert_eq!(progress.position_to_store(), None);
         progress.advance_to(position(2));
         assert_eq!(
@@ -113,30 +109,25 @@ mod tests {
             "nothing was in flight"
         );
         progress.on_stored(position(2));
-        assert_eq!(progress.next_number(), Lsn::new(1));
-        progress.on_sent(position(3));
-        progress.on_sent(position(4));
+        let (first, second) = (send(&mut progress, 3), send(&mut progress, 4));
         progress.advance_to(position(6));
+        progress.on_acknowledged(Confirmed::default());
         assert_eq!(progress.position_to_store(), None);
-        progress.on_acknowledged(Lsn::new(1));
+        progress.on_acknowledged(first);
         assert_eq!(progress.position_to_store(), Some(position(3)));
-        progress.on_acknowledged(Lsn::new(2));
+        progress.on_acknowledged(second);
         assert_eq!(progress.position_to_store(), Some(position(6)));
     }
 
     #[test]
-    fn rewound_transaction_keeps_its_number() {
-        let mut progress = CdcProgress::default();
-        progress.start_at(position(1));
-        progress.on_sent(position(2));
-        progress.on_sent(position(3));
-        progress.on_acknowledged(Lsn::new(1));
-        progress.rewind();
-        assert_eq!(
-            (progress.read(), progress.next_number()),
-            (position(2), Lsn::new(2))
-        );
-        progress.rewind();
-        assert_eq!(progress.next_number(), Lsn::new(2), "nothing is in flight");
+    fn rewound_transaction_keeps_its_checkpoint() {
+        let mut progress = Progress::new(position(1));
+        let (first, second) = (send(&mut progress, 2), send(&mut progress, 3));
+        progress.on_acknowledged(first);
+        for _ in 0..2 {
+            progress.rewind();
+            assert_eq!(progress.read(), &position(2));
+            assert_eq!(progress.next_checkpoint(), second.position());
+        }
     }
 }

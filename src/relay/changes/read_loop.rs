@@ -1,41 +1,40 @@
-//! The loop that reads change tables and delivers their events.
+//! The loop that reads a change log and delivers its events.
+//!
+//! A position is stored only after the broker has acknowledged every event before it (rule R1),
+//! only between transactions (rule R2), and only while the session holds the connector's claim.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::time::sleep_until;
+use tokio::time::Instant;
 
-use super::captured::CapturedTables;
-use super::findings::check_start_position;
-use super::gaps::{check_foreign_position, find_gaps};
-use super::progress::CdcProgress;
+use super::planner::{Planner, to_failure};
+use super::preflight::ensure_readable;
+use super::progress::Progress;
+use super::scan::EventPosition;
 use super::skip::ChangeSkip;
-use super::window::ChangeWindow;
-use crate::config::SqlServerSettings;
 use crate::model::{Begin, RelationId, Timestamp, UnsentReason, Xid, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth};
-use crate::relay::error::{EventLocation, Failure, PreflightError};
+use crate::relay::error::{EventLocation, Failure, ProtocolViolation};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::stop::Stop;
-use crate::source::sqlserver::{
-    CapturedInsert, ChangeLog, LogPosition, SqlServerError, StoredPosition,
-};
-use crate::translate::{EventTranslator, Position};
+use crate::source::changes::{Change, ChangeSession, SourcePosition};
+use crate::source::table::StoredRow;
+use crate::translate::Position;
 
 /// The interval between session checks while waiting for the broker.
-const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const PING_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which the position is stored during delivery.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The read loop of one attempt. Its session holds the connector's lock.
+/// The read loop of one attempt. Its session holds the connector's claim.
 pub(super) struct ChangeReadLoop<'r, 'c> {
-    pub(super) config: &'c SqlServerSettings,
-    pub(super) log: &'r ChangeLog,
-    pub(super) tables: CapturedTables,
-    pub(super) translator: EventTranslator,
-    pub(super) positions: Vec<StoredPosition>,
+    pub(super) session: Box<dyn ChangeSession>,
+    pub(super) planner: Planner<'c>,
     pub(super) delivery: &'r mut Delivery,
-    pub(super) progress: &'r mut CdcProgress,
+    pub(super) progress: &'r mut Progress,
+    /// The position of the open transaction's next event, and its commit time.
+    pub(super) transaction: Option<(EventPosition, Timestamp)>,
     pub(super) health: DeliveryHealth<'r>,
     pub(super) stop: &'r Stop,
     pub(super) status: &'c ConnectorStatus,
@@ -44,8 +43,8 @@ pub(super) struct ChangeReadLoop<'r, 'c> {
     pub(super) skip: Option<&'r mut ChangeSkip>,
     /// The earliest time at which the position is stored again.
     pub(super) next_store: Instant,
-    /// The time of the next query for the capture job's progress.
-    pub(super) next_poll: Instant,
+    /// The earliest time at which a wait for the broker checks the session again.
+    pub(super) next_ping: std::time::Instant,
 }
 
 impl ChangeReadLoop<'_, '_> {
@@ -53,6 +52,7 @@ impl ChangeReadLoop<'_, '_> {
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         match self.read_until_stopped().await {
             Ok(()) => self.drain().await,
+            Err(Failure::Overdue) if self.stop.is_requested() => self.drain().await,
             Err(error) if error.preserves_producer() => match self.drain().await {
                 // The producer failed while draining.
                 Err(drain_error) if !drain_error.preserves_producer() => Err(drain_error),
@@ -63,54 +63,43 @@ impl ChangeReadLoop<'_, '_> {
     }
 
     async fn read_until_stopped(&mut self) -> Result<(), Failure> {
-        while !self.stop.is_requested() {
+        while !self.can_stop() {
             self.tick().await?;
-            if Instant::now() >= self.next_poll {
-                match self.read().await {
-                    Err(Failure::Overdue) if self.stop.is_requested() => break,
-                    outcome => outcome?,
-                }
-                if self
-                    .last_commit()
-                    .is_some_and(|last| last <= self.progress.read())
-                {
-                    break;
-                }
-                self.next_poll = Instant::now() + scale_interval(self.config.changes.pause);
-                continue;
-            }
+            let is_stopping = self.stop.is_requested();
             tokio::select! {
-                () = self.delivery.wait_for_report() => {}
-                () = self.stop.requested() => {}
-                () = sleep_until(self.next_poll.into()) => {}
+                biased;
+                () = self.stop.requested(), if !is_stopping => continue,
+                () = self.stop.overdue(), if is_stopping => return Err(Failure::Overdue),
+                () = self.session.readable() => {}
+                () = self.delivery.wait_for_report() => continue,
             }
+            self.read().await?;
         }
         Ok(())
     }
 
-    /// Returns the commit after which the loop ends, if any.
-    fn last_commit(&self) -> Option<LogPosition> {
-        self.skip.as_ref().map(|skip| skip.last_commit())
+    /// Returns whether a stop was requested or the skip is complete, and no transaction is open.
+    fn can_stop(&self) -> bool {
+        let skip = self.skip.as_ref();
+        let is_done = skip.is_some_and(|skip| skip.ends_by(self.progress.read()));
+        self.transaction.is_none() && (self.stop.is_requested() || is_done)
     }
 
-    /// Waits for in-flight events and stores the position while this session still holds the lock.
+    /// Waits for in-flight events and stores the position while this session still holds the claim.
     ///
     /// After the session ends, in-flight events could arrive after newer ones from another
     /// instance. Also, the events before a poison event would otherwise be resent on every attempt.
     async fn drain(&mut self) -> Result<(), Failure> {
         self.delivery.on_disconnected();
-        let mut next_check = Instant::now();
+        let mut next_ping = Instant::now();
         loop {
             self.tick().await?;
             if self.delivery.in_flight() == 0 {
                 return self.store().await;
             }
-            if Instant::now() >= next_check {
-                // Check that the session is still alive.
-                self.status
-                    .alive_during(self.log.capture_progress())
-                    .await?;
-                next_check = Instant::now() + scale_interval(SESSION_CHECK_INTERVAL);
+            if Instant::now() >= next_ping {
+                self.status.alive_during(self.session.ping()).await?;
+                next_ping = Instant::now() + scale_interval(PING_INTERVAL);
             }
             tokio::select! {
                 () = self.delivery.wait_for_report_eagerly() => {}
@@ -139,179 +128,101 @@ impl ChangeReadLoop<'_, '_> {
     fn collect(&mut self) -> Result<(), Failure> {
         let outcome = self.delivery.collect();
         // Record progress even if collecting failed.
-        self.progress
-            .on_acknowledged(self.delivery.confirmed().lsn());
+        self.progress.on_acknowledged(self.delivery.confirmed());
         outcome?;
         self.health.report(self.delivery.stall_reason());
         Ok(())
     }
 
-    /// Sends everything that has been captured since the last poll.
+    /// Reads and sends one batch, or its start if the loop can stop.
     async fn read(&mut self) -> Result<(), Failure> {
-        let status = self.status;
-        let captured = status.alive_during(self.log.capture_progress()).await?;
-        let read_position = self.progress.read();
-        let Some(until) = captured.map(|captured| captured.position) else {
-            return Ok(());
-        };
-        if until <= read_position {
-            let finding = check_foreign_position(self.config, &self.tables, until, read_position);
-            return PreflightError::from_findings(finding.as_slice())
-                .map_or(Ok(()), |error| Err(error.into()));
-        }
-        self.refresh_tables().await?;
-        self.check_gaps().await?;
-        // The window borrows the tables, which do not change while it is read.
-        let tables = std::mem::take(&mut self.tables);
-        let until = self.last_commit().map_or(until, |last| last.min(until));
-        let outcome = self.send_all(&tables, until).await;
-        self.tables = tables;
-        outcome
-    }
-
-    /// Refreshes the change tables. Fails if a table is not being captured, because the position
-    /// must not advance without it. The next attempt reports what is missing.
-    async fn refresh_tables(&mut self) -> Result<(), Failure> {
-        let previous_instances = self.tables.instances.clone();
-        let selection = &self.config.source.tables;
-        let refresh = self
-            .tables
-            .refresh(self.log, selection, &mut self.translator);
-        self.status.alive_during(refresh).await?;
-        let unstarted = self.tables.instances.iter().find_map(check_start_position);
-        if let Some(error) = PreflightError::from_findings(unstarted.as_slice()) {
-            return Err(error.into());
-        }
-        match previous_instances
-            .iter()
-            .find(|instance| !self.tables.is_captured(instance.source))
-        {
-            None => Ok(()),
-            Some(dropped_instance) => {
-                let message = format!(
-                    "capture instance {} no longer exists, and its table has no other capture instance",
-                    dropped_instance.name
-                );
-                Err(SqlServerError::NotYet(message).into())
-            }
-        }
-    }
-
-    async fn check_gaps(&self) -> Result<(), Failure> {
-        let (read_position, tables) = (self.progress.read(), &self.tables);
-        let search = find_gaps(
-            self.log,
-            self.config,
-            tables,
-            &self.positions,
-            read_position,
-        );
-        match PreflightError::from_findings(&self.status.alive_during(search).await?) {
-            Some(error) => Err(error.into()),
-            None => Ok(()),
-        }
-    }
-
-    async fn send_all(
-        &mut self,
-        tables: &CapturedTables,
-        until: LogPosition,
-    ) -> Result<(), Failure> {
-        let status = self.status;
-        let (after, max_bytes) = (self.progress.read(), self.config.delivery.max_read_bytes());
-        let mut window = ChangeWindow::with_max_bytes(self.log, tables, after, until, max_bytes);
-        let mut open_transaction: Option<(LogPosition, Position)> = None;
-        loop {
-            let next = if window.needs_fetch() {
-                self.tick().await?;
-                status.alive_during(window.next()).await?
-            } else {
-                window.next().await?
-            };
-            let commit = next.as_ref().map(|(_, change)| change.place.commit);
-            if let Some((open_commit, position)) = open_transaction
-                && commit != Some(open_commit)
-            {
-                self.delivery.commit(position.commit_lsn())?;
-                self.progress.on_sent(open_commit);
-                open_transaction = None;
-                // With a slow broker, delivering one fetch can take a long time.
-                if Instant::now() >= self.next_store {
-                    self.tick().await?;
-                }
-                if self.stop.is_requested() {
-                    return Ok(());
+        let read = self.session.read(&mut self.planner);
+        let batch = self.status.alive_during(read).await.map_err(to_failure)?;
+        ensure_readable(&batch.findings)?;
+        self.delivery.tick();
+        for change in batch.changes {
+            match change {
+                Change::Begin {
+                    position,
+                    committed,
+                } => self.begin(position, committed)?,
+                Change::Insert(relation, row) => self.send(relation, &row).await?,
+                Change::End(position) => {
+                    self.end(position)?;
+                    // With a slow broker, delivering one batch can take a long time.
+                    if Instant::now() >= self.next_store {
+                        self.tick().await?;
+                    }
+                    if self.can_stop() {
+                        break;
+                    }
                 }
             }
-            let Some((relation, change)) = next else {
-                break;
-            };
-            let mut position = match open_transaction {
-                Some((_, position)) => position,
-                None => {
-                    let begin = Begin {
-                        final_lsn: self.progress.next_number(),
-                        commit_time: Timestamp::from_unix_micros(change.committed),
-                        xid: Xid(1),
-                    };
-                    self.delivery.begin(begin)?;
-                    Position { begin, sequence: 0 }
-                }
-            };
-            self.send(relation, &change, position).await?;
-            position.sequence += 1;
-            open_transaction = Some((change.place.commit, position));
         }
-        self.progress.advance_to(until);
         Ok(())
     }
 
-    async fn send(
-        &mut self,
-        relation: RelationId,
-        change: &CapturedInsert,
-        position: Position,
-    ) -> Result<(), Failure> {
-        // Already handled before the connection was lost in the middle of this transaction.
-        if self.delivery.is_handled() {
-            self.status.record_unsent(UnsentReason::AlreadySent, 1);
-            self.delivery.mark_handled();
-            return Ok(());
+    fn begin(&mut self, transaction: SourcePosition, committed: Timestamp) -> Result<(), Failure> {
+        let checkpoint = self.progress.next_checkpoint();
+        self.delivery.begin(Begin {
+            final_lsn: checkpoint,
+            commit_time: committed,
+            xid: Xid::NONE,
+        })?;
+        let first = EventPosition {
+            transaction,
+            index: 0,
+        };
+        self.transaction = Some((first, committed));
+        Ok(())
+    }
+
+    fn end(&mut self, position: SourcePosition) -> Result<(), Failure> {
+        if self.transaction.take().is_some() {
+            self.delivery.commit(self.progress.next_checkpoint())?;
+            self.progress.on_sent(position);
+        } else {
+            self.progress.advance_to(position);
         }
-        let event = event_from_row(relation, &change.row)?;
-        if let Some(skip) = &mut self.skip
-            && skip.consume(&self.translator, &event, change.place)
+        Ok(())
+    }
+
+    async fn send(&mut self, relation: RelationId, row: &StoredRow) -> Result<(), Failure> {
+        let transaction = self.transaction.as_mut();
+        let (at, committed) = transaction.ok_or(ProtocolViolation::EventOutsideTransaction)?;
+        let event = event_from_row(relation, row)?;
+        if self.delivery.is_handled() {
+            // The connection was lost in the middle of this transaction.
+            self.status.record_unsent(UnsentReason::AlreadySent, 1);
+        } else if let Some(skip) = &mut self.skip
+            && skip.consume(&self.planner.translator, &event, at)
         {
             self.status.record_unsent(UnsentReason::Operator, 1);
-            self.delivery.mark_handled();
-            return Ok(());
+        } else {
+            let (session, status) = (&*self.session, self.status);
+            let mut sender = EventSender {
+                delivery: &mut *self.delivery,
+                translator: &mut self.planner.translator,
+                poison: &self.planner.settings.poison,
+                status,
+                waiter: CheckedWait {
+                    wait: BrokerWait {
+                        health: &mut self.health,
+                        stop: self.stop,
+                        status,
+                    },
+                    next_check: &mut self.next_ping,
+                    interval: scale_interval(PING_INTERVAL),
+                    check: async |_| Ok(status.alive_during(session.ping()).await?),
+                },
+            };
+            let position = Position::outside_wal_at(*committed);
+            sender
+                .send(&event, position, EventLocation::ChangeTable)
+                .await?;
         }
-        let mut sender = EventSender {
-            delivery: &mut *self.delivery,
-            translator: &mut self.translator,
-            poison: &self.config.poison,
-            status: self.status,
-            waiter: CheckedWait {
-                wait: BrokerWait {
-                    health: &mut self.health,
-                    stop: self.stop,
-                    status: self.status,
-                },
-                next_check: &mut self.next_poll,
-                interval: scale_interval(SESSION_CHECK_INTERVAL),
-                check: async |_| {
-                    Ok(self
-                        .status
-                        .alive_during(self.log.capture_progress())
-                        .await
-                        .map(drop)?)
-                },
-            },
-        };
-        sender
-            .send(&event, position, EventLocation::ChangeTable)
-            .await?;
         self.delivery.mark_handled();
+        at.index += 1;
         Ok(())
     }
 
@@ -319,42 +230,11 @@ impl ChangeReadLoop<'_, '_> {
         let Some(position) = self.progress.position_to_store() else {
             return Ok(());
         };
-        let (position_table, previous_position) =
-            (&self.config.changes.kept_in, self.progress.stored());
-        let store_future = self.log.store(
-            position_table,
-            &self.config.name,
-            previous_position,
-            position,
-        );
-        self.status.alive_during(store_future).await?;
+        let store = self.session.position_store();
+        let write = store.store(self.progress.stored(), &position);
+        self.status.alive_during(write).await?;
         self.progress.on_stored(position);
         *self.has_stored = true;
-        // While a window is being read, `self.tables` is empty. A later call registers the tables.
-        let (log, config, tables) = (self.log, self.config, &self.tables);
-        register_tables(log, config, tables, &mut self.positions, position).await
+        Ok(())
     }
-}
-
-/// Starts storing a position for each table whose changes are now being read. This makes it
-/// possible to determine later which tables may have missing events.
-pub(super) async fn register_tables(
-    log: &ChangeLog,
-    config: &SqlServerSettings,
-    tables: &CapturedTables,
-    positions: &mut Vec<StoredPosition>,
-    position: LogPosition,
-) -> Result<(), Failure> {
-    let oldest = tables.by_table().filter_map(<[_]>::first);
-    for instance in oldest.filter(|entry| !entry.start.is_none() && entry.start <= position.next())
-    {
-        let table = instance.source;
-        if !positions.iter().any(|entry| entry.table == table) {
-            let stored_position = StoredPosition { table, position };
-            log.insert_position(&config.changes.kept_in, &config.name, stored_position)
-                .await?;
-            positions.push(stored_position);
-        }
-    }
-    Ok(())
 }

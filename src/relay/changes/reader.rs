@@ -1,30 +1,31 @@
-//! The lifecycle of a connector that reads change tables.
+//! The lifecycle of a connector that reads a change log.
 
-use std::time::Instant;
+use std::sync::Arc;
 
-use super::access::check_position_table;
-use super::captured::CapturedTables;
-use super::preflight::CdcPreflight;
-use super::progress::CdcProgress;
-use super::read_loop::{ChangeReadLoop, register_tables};
+use tokio::time::Instant;
+
+use super::preflight::{Preflight, ensure_readable};
+use super::progress::Progress;
+use super::read_loop::ChangeReadLoop;
 use super::skip::ChangeSkip;
 use super::watch::CaptureMonitor;
-use crate::config::SqlServerSettings;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
-use crate::relay::error::{Failure, PreflightError};
+use crate::relay::error::Failure;
+use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
-use crate::source::sqlserver::{ChangeLog, SqlServerError};
+use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
 
-/// A connector that reads SQL Server change tables, with the state that outlives an attempt.
+/// A connector that reads a change log, with the state that outlives an attempt.
 pub(in crate::relay) struct ChangeReader<'c> {
-    config: &'c SqlServerSettings,
+    source: Arc<dyn ChangeSource>,
     context: RunContext<'c>,
     /// The run ID sent in the context headers, analogous to a Debezium task ID.
     run_id: String,
-    /// The producer, used only while the session holds the connector's lock.
+    /// The producer, used only while the session holds the connector's claim.
     producer: Producer,
-    progress: CdcProgress,
+    /// `None` until a position has been loaded.
+    progress: Option<Progress>,
     /// Whether a position has been stored since the supervisor last checked.
     has_progressed: bool,
     has_started: bool,
@@ -34,84 +35,62 @@ pub(in crate::relay) struct ChangeReader<'c> {
 }
 
 impl<'c> ChangeReader<'c> {
-    pub(in crate::relay) fn new(config: &'c SqlServerSettings, context: RunContext<'c>) -> Self {
+    pub(in crate::relay) fn new(source: Arc<dyn ChangeSource>, context: RunContext<'c>) -> Self {
         Self {
-            config,
+            _watch: CaptureMonitor::start(Arc::clone(&source), context.status),
+            source,
             context,
-            run_id: uuid::Uuid::now_v7().to_string(),
-            producer: Producer::new(&config.sink),
-            progress: CdcProgress::default(),
+            run_id: new_run_id().to_string(),
+            producer: Producer::new(&context.config.sink),
+            progress: None,
             has_progressed: false,
             has_started: false,
             skip: None,
-            _watch: CaptureMonitor::start(config, context.status),
         }
     }
 
-    async fn open(&mut self) -> Result<(ChangeLog, CdcPreflight), Failure> {
-        let config = self.config;
-        let log = ChangeLog::connect(&config.source).await?;
-        if !log.claim(&config.name).await? {
-            return Err(SqlServerError::NotYet(format!(
+    /// Claims and checks the log, and returns the stored position.
+    async fn open(
+        &mut self,
+    ) -> Result<(Box<dyn ChangeSession>, Preflight<'c>, SourcePosition), Failure> {
+        let settings = self.context.config;
+        let mut session = self.source.connect().await?;
+        if !session.claim().await? {
+            return Err(Failure::NotYet(format!(
                 "connector {} is running on another instance; this instance will take over when that one stops",
-                config.name
-            ))
-            .into());
+                settings.name
+            )));
         }
-        let mut preflight = CdcPreflight::run(&log, config, &self.run_id).await?;
-        preflight
-            .findings
-            .extend(check_position_table(&log, config).await?);
-        if let Some(error) = PreflightError::from_findings(&preflight.findings) {
-            return Err(error.into());
-        }
-        let newest = log
-            .capture_progress()
-            .await?
-            .map(|captured| captured.position);
-        let position = preflight.start_position(config, newest).ok_or_else(|| {
-            let message =
-                "the SQL Server capture job has not started, so no log position is available";
-            SqlServerError::NotYet(message.to_owned())
-        })?;
-        if preflight.positions.is_empty() {
+        let origin = self.source.origin();
+        let mut preflight = Preflight::run(settings, origin, &mut *session, &self.run_id).await?;
+        let store = session.position_store();
+        preflight.findings.extend(store.check_writable().await?);
+        ensure_readable(&preflight.findings)?;
+        let Some(start) = preflight.start.take() else {
+            let location = self.source.location();
+            let message = format!("{location} has no log position to start from yet");
+            return Err(Failure::NotYet(message));
+        };
+        if preflight.stored.is_none() {
             tracing::info!(
-                "This connector has not delivered any events yet. Starting after {position}."
+                "This connector has not delivered any events yet. Starting after {start}."
             );
         }
-        let CdcPreflight {
-            tables, positions, ..
-        } = &mut preflight;
-        register_tables(&log, config, tables, positions, position).await?;
-        if self.progress.stored() != position {
+        store.initialise(&start).await?;
+        if self.progress.as_ref().map(Progress::stored) != Some(&start) {
             // This is the first attempt, or another instance has advanced the position since.
             self.producer.reset().await;
-            self.progress.start_at(position);
+            self.progress = None;
         }
-        Ok((log, preflight))
+        Ok((session, preflight, start))
     }
 
     /// Rewinds so that undelivered events are read again.
-    fn rewind(&mut self, outcome: &DeliveryOutcome) {
-        self.progress.on_acknowledged(outcome.confirmed.lsn());
-        self.progress.rewind();
-    }
-
-    fn log_startup(&self, log: &ChangeLog, tables: &CapturedTables) {
-        let names: Vec<&str> = tables
-            .instances
-            .iter()
-            .map(|instance| instance.name.as_str())
-            .collect();
-        tracing::info!(
-            connector = %self.config.name,
-            "Reading the change tables of {} in database {} at {} and sending to {}, starting after {}.",
-            names.join(", "),
-            log.name(),
-            log.server(),
-            self.config.sink,
-            self.progress.read(),
-        );
+    fn rewind(&mut self, outcome: Option<DeliveryOutcome>) {
+        if let Some((progress, outcome)) = self.progress.as_mut().zip(outcome) {
+            progress.on_acknowledged(outcome.confirmed);
+            progress.rewind();
+        }
     }
 }
 
@@ -123,52 +102,53 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
     }
 
     fn describe_pause(&self) -> &'static str {
-        "Changes remain in their change tables until the cleanup job removes them"
+        self.source.describe_retention()
     }
 
     /// Runs one attempt. Returns `Ok` only if a stop was requested or a skip is complete.
     async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
-        let status = self.context.status;
+        let RunContext { config, status, .. } = self.context;
         let open_future = Box::pin(self.open());
-        let (log, preflight) = tokio::select! {
+        let (mut session, preflight, start) = tokio::select! {
             result = status.alive_during(open_future) => result?,
             () = stop.requested() => return Ok(()),
         };
+        let progress = self.progress.get_or_insert_with(|| Progress::new(start));
         // Another instance may have passed the events to skip.
-        if self.is_done() {
+        if (self.skip.as_ref()).is_some_and(|skip| skip.ends_by(progress.stored())) {
             return Ok(());
         }
-        self.log_startup(&log, &preflight.tables);
-        let placeholders = preflight.tables.check_placeholders(&preflight.translator);
-        for finding in placeholders.iter().chain(&preflight.left_behind) {
+        let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
+        status.alive_during(follow).await?;
+        tracing::info!(
+            connector = %config.name,
+            "Reading {} and sending to {}, starting after {}.",
+            session.describe(),
+            config.sink,
+            progress.read(),
+        );
+        let placeholders = preflight.planner.check_placeholders(&preflight.tables);
+        for finding in placeholders.iter().chain(&session.warnings()) {
             tracing::warn!("{finding}.");
         }
-        let delivery = self.producer.open(&self.config.delivery, status).await?;
+        let delivery = self.producer.open(&config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
         let health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
-        let CdcPreflight {
-            tables,
-            translator,
-            positions,
-            ..
-        } = preflight;
         let read_loop = ChangeReadLoop {
-            config: self.config,
-            log: &log,
-            tables,
-            translator,
-            positions,
+            session,
+            planner: preflight.planner,
             delivery,
-            progress: &mut self.progress,
+            progress,
+            transaction: None,
             health,
             stop,
             status,
             has_stored: &mut self.has_progressed,
             skip: self.skip.as_mut(),
-            next_poll: Instant::now(),
             next_store: Instant::now(),
+            next_ping: Instant::now().into(),
         };
         read_loop.run().await
     }
@@ -182,20 +162,18 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
     }
 
     fn is_done(&self) -> bool {
-        let last_commit = self.skip.as_ref().map(ChangeSkip::last_commit);
-        last_commit.is_some_and(|last| last <= self.progress.stored())
+        let skip = self.skip.as_ref().zip(self.progress.as_ref());
+        skip.is_some_and(|(skip, progress)| skip.ends_by(progress.stored()))
     }
 
     async fn on_error(&mut self, error: &Failure) {
-        if let Some(outcome) = self.producer.on_claim_lost(error).await {
-            self.rewind(&outcome);
-        }
+        let outcome = self.producer.on_claim_lost(error).await;
+        self.rewind(outcome);
     }
 
     async fn reset(&mut self) {
-        if let Some(outcome) = self.producer.close().await {
-            self.rewind(&outcome);
-        }
+        let outcome = self.producer.close().await;
+        self.rewind(outcome);
         self.context.status.set_starting();
     }
 

@@ -1,26 +1,26 @@
 //! `outboxd skip`: runs the connector until the requested changes are skipped.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
-use super::preflight::CdcPreflight;
+use super::preflight::{Preflight, ensure_readable};
 use super::reader::ChangeReader;
-use super::window::ChangeWindow;
-use crate::config::SqlServerSettings;
+use super::scan::{EventPosition, scan};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::{Failure, PreflightError, RunFailure};
-use crate::relay::event::event_from_row;
+use crate::relay::changes::ChangeConfig;
+use crate::relay::error::{Failure, RunFailure};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
-use crate::source::sqlserver::{ChangeLog, ChangePosition, LogPosition};
+use crate::source::changes::SourcePosition;
 use crate::translate::{Event, EventTranslator};
 
-/// A request to skip pending events in the change tables permanently.
+/// A request to skip pending events in a change log permanently.
 pub(crate) struct ChangeSkipRequest {
     /// The event ids as text. A position covers a whole transaction, so all of its poison events
     /// must be skipped together.
     pub(crate) events: Vec<String>,
-    /// The commit of the events, which is needed only if an id occurs in several transactions.
-    pub(crate) commit: Option<LogPosition>,
+    /// The position of the events' transaction as messages show it. It is needed only if an id
+    /// occurs in several transactions.
+    pub(crate) commit: Option<crate::source::sqlserver::LogPosition>,
     /// The reason to log.
     pub(crate) reason: String,
 }
@@ -31,11 +31,11 @@ pub(crate) enum ChangeSkipError {
     #[error(
         "nothing was skipped: event {event} is not pending in a change table{}; use the id from the \
          event's error message",
-        .commit.map(|commit| format!(" at {commit}")).unwrap_or_default()
+        .commit.as_ref().map(|commit| format!(" at {commit}")).unwrap_or_default()
     )]
     NotPending {
         event: String,
-        commit: Option<LogPosition>,
+        commit: Option<String>,
     },
     #[error(
         "nothing was skipped: {count} pending transactions contain an event {event}; to skip the \
@@ -44,7 +44,7 @@ pub(crate) enum ChangeSkipError {
     Ambiguous {
         event: String,
         count: usize,
-        oldest: LogPosition,
+        oldest: SourcePosition,
     },
     #[error("event {0} was not skipped, because another instance has already passed it")]
     Passed(String),
@@ -54,19 +54,25 @@ pub(crate) enum ChangeSkipError {
     Run(RunFailure),
 }
 
+/// An event to skip.
+struct Target {
+    position: EventPosition,
+    id: String,
+    is_skipped: bool,
+}
+
 /// The progress of a skip request, which outlives an attempt.
 pub(super) struct ChangeSkip {
-    /// The id of each change to skip.
-    targets: BTreeMap<ChangePosition, String>,
-    skipped: BTreeSet<ChangePosition>,
+    /// The events in log order.
+    targets: Vec<Target>,
     reason: String,
 }
 
 impl ChangeSkip {
-    /// Returns the commit of the last change to skip.
-    pub(super) fn last_commit(&self) -> LogPosition {
-        let last = self.targets.last_key_value();
-        last.map(|(place, _)| place.commit).unwrap_or_default()
+    /// Returns whether all events to skip are at or before this position.
+    pub(super) fn ends_by(&self, position: &SourcePosition) -> bool {
+        let last = self.targets.last();
+        last.is_none_or(|last| position.covers(&last.position.transaction))
     }
 
     /// Logs the event and returns `true` if it is one to skip.
@@ -74,18 +80,19 @@ impl ChangeSkip {
         &mut self,
         translator: &EventTranslator,
         event: &Event<'_>,
-        place: ChangePosition,
+        position: &EventPosition,
     ) -> bool {
-        let Some(target) = self.targets.get(&place) else {
+        let Some(target) = self.targets.iter_mut().find(|it| it.position == *position) else {
             return false;
         };
-        let Some((id, outbox)) = translator.identify(event).filter(|(id, _)| id == target) else {
+        let identity = translator.identify(event);
+        let Some((id, outbox)) = identity.filter(|(id, _)| *id == target.id) else {
             return false;
         };
-        if self.skipped.insert(place) {
+        if !std::mem::replace(&mut target.is_skipped, true) {
             tracing::warn!(
                 "Event {id} from {outbox}, in the transaction that commits at {}, was skipped and will not be sent: {}",
-                place.commit,
+                position.transaction,
                 self.reason
             );
         }
@@ -100,7 +107,7 @@ impl ChangeSkip {
 /// Fails before anything is sent if an event is not pending, and otherwise like
 /// [`run`](crate::relay::run) with `outboxd.on.fatal=exit`.
 pub(crate) async fn skip_changes(
-    config: &SqlServerSettings,
+    config: &dyn ChangeConfig,
     stop: &Stop,
     status: &ConnectorStatus,
     request: ChangeSkipRequest,
@@ -111,17 +118,20 @@ pub(crate) async fn skip_changes(
     };
     let targets = targets.map_err(|error| ChangeSkipError::Run(RunFailure::Preflight(error)))?;
     for event in &request.events {
-        ensure_one_transaction(&targets, event, request.commit)?;
+        ensure_one_transaction(
+            &targets,
+            event,
+            request.commit.map(|it| it.to_string()).as_deref(),
+        )?;
     }
     let context = RunContext {
-        config,
+        config: config.settings(),
         stop,
         status,
     };
-    let mut reader = ChangeReader::new(config, context);
+    let mut reader = ChangeReader::new(config.change_source(), context);
     reader.skip = Some(ChangeSkip {
         targets,
-        skipped: BTreeSet::new(),
         reason: request.reason,
     });
     let reader = Box::pin(supervise(reader, ProcessMode::Alone)).await;
@@ -129,55 +139,55 @@ pub(crate) async fn skip_changes(
     let Some(skip) = reader.skip.as_ref().filter(|_| reader.is_done()) else {
         return Err(ChangeSkipError::Interrupted);
     };
-    let mut targets = skip.targets.iter();
-    match targets.find(|(place, _)| !skip.skipped.contains(place)) {
-        Some((_, event)) => Err(ChangeSkipError::Passed(event.clone())),
-        None => Ok(skip.skipped.len()),
+    match skip.targets.iter().find(|target| !target.is_skipped) {
+        Some(target) => Err(ChangeSkipError::Passed(target.id.clone())),
+        None => Ok(skip.targets.len()),
     }
 }
 
-/// Returns the pending changes that match the request, with their ids.
+/// Returns the pending events that match the request.
 async fn find_targets(
-    config: &SqlServerSettings,
+    config: &dyn ChangeConfig,
     request: &ChangeSkipRequest,
-) -> Result<BTreeMap<ChangePosition, String>, Failure> {
-    let log = ChangeLog::connect(&config.source).await?;
-    let preflight = CdcPreflight::run(&log, config, "").await?;
-    if let Some(error) = PreflightError::from_findings(&preflight.findings) {
-        return Err(error.into());
-    }
-    let newest = log.capture_progress().await?.map(|it| it.position);
-    let after = preflight.start_position(config, newest).unwrap_or_default();
-    let until = newest.unwrap_or_default();
-    let mut window = ChangeWindow::new(&log, &preflight.tables, after, until);
-    let mut targets = BTreeMap::new();
-    while let Some((relation, change)) = window.next().await? {
-        let event = event_from_row(relation, &change.row)?;
-        if let Some((id, _)) = preflight.translator.identify(&event)
+) -> Result<Vec<Target>, Failure> {
+    let (mut session, mut preflight) = Preflight::connect(config).await?;
+    ensure_readable(&preflight.findings)?;
+    let (planner, after) = (&mut preflight.planner, preflight.start.as_ref());
+    let mut targets = Vec::new();
+    scan(&mut *session, planner, after, |translator, event, at| {
+        if let Some((id, _)) = translator.identify(event)
             && request.events.contains(&id)
-            && request.commit.is_none_or(|it| it == change.place.commit)
+            && (request.commit.as_ref())
+                .is_none_or(|it| it.to_string() == at.transaction.to_string())
         {
-            targets.insert(change.place, id);
+            targets.push(Target {
+                position: at.clone(),
+                id,
+                is_skipped: false,
+            });
         }
-    }
+        Ok(ControlFlow::Continue(()))
+    })
+    .await?;
     Ok(targets)
 }
 
 fn ensure_one_transaction(
-    targets: &BTreeMap<ChangePosition, String>,
+    targets: &[Target],
     event: &str,
-    commit: Option<LogPosition>,
+    commit: Option<&str>,
 ) -> Result<(), ChangeSkipError> {
-    let matches = targets.iter().filter(|(_, id)| *id == event);
-    let commits: BTreeSet<LogPosition> = matches.map(|(place, _)| place.commit).collect();
-    let event = event.to_owned();
-    match (commits.first(), commits.len()) {
-        (None, _) => Err(ChangeSkipError::NotPending { event, commit }),
-        (Some(_), 1) => Ok(()),
-        (Some(&oldest), count) => Err(ChangeSkipError::Ambiguous {
+    let matches = targets.iter().filter(|target| target.id == event);
+    let mut transactions = Vec::from_iter(matches.map(|target| &target.position.transaction));
+    transactions.dedup();
+    let (event, commit) = (event.to_owned(), commit.map(str::to_owned));
+    match transactions[..] {
+        [] => Err(ChangeSkipError::NotPending { event, commit }),
+        [_] => Ok(()),
+        [oldest, ..] => Err(ChangeSkipError::Ambiguous {
             event,
-            count,
-            oldest,
+            count: transactions.len(),
+            oldest: oldest.clone(),
         }),
     }
 }

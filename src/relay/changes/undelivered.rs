@@ -1,81 +1,59 @@
-//! Identification of the events in the change tables that are not yet delivered.
+//! Identification of the events in a change log that are not yet delivered.
 
-use std::time::{Duration, SystemTime};
+use std::ops::ControlFlow;
+use std::time::SystemTime;
 
-use super::gaps::instances_with_gap;
-use super::preflight::CdcPreflight;
-use super::window::ChangeWindow;
-use crate::config::SqlServerSettings;
+use super::planner::Planner;
+use super::preflight::Preflight;
+use super::scan::scan;
+use crate::relay::changes::ChangeConfig;
 use crate::relay::error::Failure;
-use crate::relay::event::event_from_row;
-use crate::source::sqlserver::{ChangeLog, LogPosition};
+use crate::source::changes::{ChangeSession, SourcePosition};
 
 /// A snapshot of a connector's position, used later to determine which events were still pending.
-pub(in crate::relay) struct PositionSnapshot {
-    log: ChangeLog,
-    preflight: CdcPreflight,
-    position: LogPosition,
+pub(in crate::relay) struct PositionSnapshot<'c> {
+    session: Box<dyn ChangeSession>,
+    planner: Planner<'c>,
+    /// `None` if the log had no position yet, so that every event is pending.
+    position: Option<SourcePosition>,
 }
 
-impl PositionSnapshot {
-    /// Reads the current position. Returns `None` if there are no change tables.
+impl<'c> PositionSnapshot<'c> {
+    /// Reads the current position. Returns `None` if the log has no outbox.
     pub(in crate::relay) async fn read(
-        config: &SqlServerSettings,
+        config: &'c dyn ChangeConfig,
     ) -> Result<Option<Self>, Failure> {
-        let log = ChangeLog::connect(&config.source).await?;
-        let preflight = CdcPreflight::run(&log, config, "").await?;
-        if preflight.tables.instances.is_empty() {
+        let (session, preflight) = Preflight::connect(config).await?;
+        if preflight.tables.is_empty() {
             return Ok(None);
         }
-        let newest = log.capture_progress().await?.map(|entry| entry.position);
-        let position = preflight.start_position(config, newest).unwrap_or_default();
-        // Recovery from a gap resumes after the gap, for all tables.
-        let gapped_instances =
-            instances_with_gap(&preflight.tables, &preflight.positions, position);
+        let position = preflight.start.map(|it| session.position_after_gaps(&it));
         Ok(Some(Self {
-            position: gapped_instances
-                .map(|entry| entry.start.previous())
-                .max()
-                .unwrap_or(position),
-            log,
-            preflight,
+            position: position.transpose()?,
+            session,
+            planner: preflight.planner,
         }))
     }
 
-    /// Invokes the callback with the ID of each event in the change tables and whether it was
-    /// pending.
+    /// Invokes the callback with the ID of each pending event, and `true`.
     ///
-    /// Any other row is either older than the change tables or not yet captured. Returns a time
-    /// that separates these two groups: the midpoint of the period that the change tables cover, so
-    /// that clock skew and long transactions do not affect the result.
+    /// If the log has a [capture boundary](ChangeSession::capture_boundary), this returns it, and
+    /// also reports the delivered events of the log, with `false`.
     pub(in crate::relay) async fn for_each_event(
-        &self,
+        mut self,
         mut visit: impl FnMut(&[u8], bool),
-    ) -> Result<SystemTime, Failure> {
-        let Self { log, preflight, .. } = self;
-        let Some(capture_progress) = log.capture_progress().await? else {
-            return Ok(SystemTime::UNIX_EPOCH);
-        };
-        let now = SystemTime::now();
-        let oldest = preflight.tables.by_table().filter_map(<[_]>::first);
-        let start = oldest
-            .map(|instance| instance.start)
-            .max()
-            .unwrap_or_default();
-        let span = log.lag(start.previous()).await?;
-        let mut window = ChangeWindow::new(
-            log,
-            &preflight.tables,
-            LogPosition::NONE,
-            capture_progress.position,
-        );
-        while let Some((relation, change)) = window.next().await? {
-            let event = event_from_row(relation, &change.row)?;
-            if let Some(id) = preflight.translator.row_id(&event) {
-                visit(id, change.place.commit > self.position);
+    ) -> Result<Option<SystemTime>, Failure> {
+        let boundary = self.session.capture_boundary().await?;
+        let position = self.position.as_ref();
+        let after = position.filter(|_| boundary.is_none());
+        let (session, planner) = (&mut *self.session, &mut self.planner);
+        scan(session, planner, after, |translator, event, at| {
+            if let Some(id) = translator.row_id(event) {
+                visit(id, !position.is_some_and(|it| it.covers(&at.transaction)));
             }
-        }
-        let age = Duration::from_secs(capture_progress.age.max(0).unsigned_abs() + span / 2);
-        Ok(now.checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH))
+            Ok(ControlFlow::Continue(()))
+        })
+        .await?;
+        Ok(boundary)
     }
 }

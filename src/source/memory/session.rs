@@ -60,7 +60,7 @@ impl Drop for MemorySession {
     }
 }
 
-fn table() -> Table {
+pub(super) fn table() -> Table {
     let column = |name: &str| Column {
         name: name.to_owned(),
         type_oid: TypeOid::TEXT,

@@ -1,14 +1,33 @@
 //! Reads the change tables that SQL Server's CDC capture job populates.
 //!
 //! The change tables are queried directly, which requires no privileges on the source tables.
+//!
+//! - `source`, `session`, `position_store` and `stored_tables` implement `source::changes`.
+//! - `captured` tracks the change tables, and `window` merges their rows.
+//! - `preflight` runs the checks of `findings`, `access_findings` and `gaps`.
+//! - `takeover` continues from Debezium's offset.
+//! - This file, `access`, `jobs` and `position_table` contain the queries.
 
 mod access;
+mod access_findings;
+mod captured;
+mod findings;
+mod gaps;
 mod jobs;
 mod position;
+mod position_store;
 mod position_table;
+mod preflight;
+mod session;
+mod source;
+mod stored_tables;
+mod takeover;
+mod window;
 
 pub use position::{LogPosition, ParseLogPositionError};
 pub use position_table::StoredPosition;
+pub(crate) use session::ChangeTableSession;
+pub(crate) use source::ChangeTableSource;
 
 use tiberius::ToSql;
 

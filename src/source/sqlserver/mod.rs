@@ -21,6 +21,7 @@ pub use changes::{
     CaptureInstance, CaptureProgress, CapturedInsert, ChangeLog, ChangePosition, LogPosition,
     ParseLogPositionError, StoredPosition,
 };
+pub(crate) use changes::{ChangeTableSession, ChangeTableSource};
 pub use connection::Session;
 pub use error::SqlServerError;
 pub use options::{ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions};

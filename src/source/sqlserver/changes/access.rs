@@ -22,16 +22,16 @@ impl ChangeLog {
     }
 
     /// Returns the name of the database user, which can differ from the login's.
-    pub(crate) async fn user_name(&self) -> Result<String, SqlServerError> {
+    pub(super) async fn user_name(&self) -> Result<String, SqlServerError> {
         Ok(self.query_value(USER_SQL, &[]).await?.unwrap_or_default())
     }
 
-    pub(crate) async fn is_azure_sql_database(&self) -> Result<bool, SqlServerError> {
+    pub(super) async fn is_azure_sql_database(&self) -> Result<bool, SqlServerError> {
         Ok(self.query_value(EDITION_SQL, &[]).await?.as_deref() == Some("5"))
     }
 
     /// Returns those of the privileges on a table that the user lacks.
-    pub(crate) async fn missing_privileges<'p>(
+    pub(super) async fn missing_privileges<'p>(
         &self,
         table: &TableName,
         privileges: &[&'p str],
@@ -47,7 +47,7 @@ impl ChangeLog {
     }
 
     /// Fails if a change table is hidden from the user, in which case it seems to have no columns.
-    pub(crate) async fn require_visible(
+    pub(super) async fn require_visible(
         &self,
         instance: &CaptureInstance,
     ) -> Result<(), SqlServerError> {
@@ -64,13 +64,13 @@ impl ChangeLog {
     }
 
     /// Records the columns of a change table from which events are built.
-    pub(crate) fn declare_use(&self, instance: &CaptureInstance, usage: TableUse) {
+    pub(super) fn declare_use(&self, instance: &CaptureInstance, usage: TableUse) {
         self.table_uses.declare(&instance.change_table(), usage);
     }
 
     /// Returns an error for each reason why a change table does not show what was written. Masks
     /// and policies on the source table are not among them: the capture job reads the log.
-    pub(crate) async fn find_restrictions(
+    pub(super) async fn find_restrictions(
         &self,
         instance: &CaptureInstance,
     ) -> Result<Vec<Finding>, SqlServerError> {
@@ -87,7 +87,7 @@ impl ChangeLog {
 
     /// Returns an error for each reason why a query of the source table does not show what was
     /// written.
-    pub(crate) async fn find_source_restrictions(
+    pub(super) async fn find_source_restrictions(
         &self,
         instance: &CaptureInstance,
         table: &TableName,
@@ -110,7 +110,7 @@ impl ChangeLog {
     }
 
     /// Reports a user who cannot see whether policies exist.
-    pub(crate) async fn check_policy_visibility(&self) -> Result<Option<Finding>, SqlServerError> {
+    pub(super) async fn check_policy_visibility(&self) -> Result<Option<Finding>, SqlServerError> {
         check_policy_visibility(&self.session).await
     }
 }

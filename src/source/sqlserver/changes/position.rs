@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::source::changes::LogOrder;
+
 /// A position in the SQL Server transaction log (`binary(10)`), such as a commit LSN. Displayed in
 /// Debezium's format: `00000027:00000758:0005`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,6 +61,12 @@ impl LogPosition {
             .then(|| u128::from_str_radix(digits, 16).ok())
             .flatten()
             .map(Self::from_u128)
+    }
+}
+
+impl LogOrder for LogPosition {
+    fn covers(&self, other: &Self) -> bool {
+        self >= other
     }
 }
 

@@ -1,12 +1,10 @@
 //! Detection of events that are missing from the change tables.
 
 use super::captured::CapturedTables;
-use crate::config::SqlServerSettings;
+use super::{CaptureInstance, ChangeLog, ChangeTableSource, LogPosition, StoredPosition};
 use crate::model::{Finding, Fix, TableName};
-use crate::relay::recovery_command;
-use crate::source::sqlserver::{
-    CaptureInstance, ChangeLog, LogPosition, SqlServerError, StoredPosition, literal, quoted,
-};
+use crate::source::changes::ChangeContext;
+use crate::source::sqlserver::{SqlServerError, literal, quoted};
 
 /// Returns the oldest capture instance of each outbox that has a gap: the outbox was read up to
 /// `position`, but its available changes start later.
@@ -21,39 +19,42 @@ pub(super) fn instances_with_gap<'t>(
         .any(|entry| !tables.is_captured(entry.table));
     let was_read =
         move |table| is_any_dropped || stored_positions.iter().any(|entry| entry.table == table);
-    let oldest = tables.by_table().filter_map(<[_]>::first);
-    oldest.filter(move |entry| entry.start > position.next() && was_read(entry.source))
+    tables
+        .oldest()
+        .filter(move |entry| entry.start > position.next() && was_read(entry.source))
 }
 
 /// Reports events that were never read and are no longer in any change table.
 pub(super) async fn find_gaps(
     log: &ChangeLog,
-    config: &SqlServerSettings,
+    source: &ChangeTableSource,
     tables: &CapturedTables,
     stored_positions: &[StoredPosition],
     position: LogPosition,
+    context: &mut dyn ChangeContext,
 ) -> Result<Vec<Finding>, SqlServerError> {
     let mut findings = Vec::new();
     for oldest in instances_with_gap(tables, stored_positions, position) {
         if let Some(table) = &oldest.table {
-            let position_table = &config.changes.kept_in;
+            let position_table = &source.position_table;
             let times = log
-                .gap_time_range(position_table, &config.name, oldest.start)
+                .gap_time_range(position_table, &source.connector, oldest.start)
                 .await?;
-            findings.push(gap_finding(config, table, oldest, position, times));
+            let [since, until] = times.map(|time| time.unwrap_or_else(|| "TIME".to_owned()));
+            let command = context.recovery_command(Some((&since, &until)));
+            findings.push(gap_finding(source, table, oldest, position, &command));
         }
     }
     Ok(findings)
 }
 
 fn gap_finding(
-    config: &SqlServerSettings,
+    source: &ChangeTableSource,
     table: &TableName,
     oldest: &CaptureInstance,
     position: LogPosition,
-    times: [Option<String>; 2],
+    command: &str,
 ) -> Finding {
-    let [since, until] = times.map(|time| time.unwrap_or_else(|| "TIME".to_owned()));
     Finding::error(
         format!(
             "Events from {table} between {position} and {} were either removed from the change tables by \
@@ -63,8 +64,8 @@ fn gap_finding(
         ),
         Fix::Sql(format!(
             "-- First, send the missing events from the table; the time range includes a one-hour margin at each end:\n-- {}\n-- Then resume delivery after the gap:\n{}",
-            recovery_command::time_range_command(config, &since, &until),
-            resume_statement(config, oldest.start),
+            command,
+            resume_statement(source, oldest.start),
         )),
     )
 }
@@ -72,10 +73,11 @@ fn gap_finding(
 /// Reports a stored position beyond the end of this database's transaction log. Such a position was
 /// copied along with the data, and all changes before it would be treated as delivered.
 pub(super) fn check_foreign_position(
-    config: &SqlServerSettings,
+    source: &ChangeTableSource,
     tables: &CapturedTables,
     captured: LogPosition,
     position: LogPosition,
+    context: &dyn ChangeContext,
 ) -> Option<Finding> {
     let starts = || tables.instances.iter().map(|instance| instance.start);
     let (first, end) = (starts().min()?, starts().max()?.max(captured));
@@ -84,23 +86,23 @@ pub(super) fn check_foreign_position(
             format!(
                 "The position stored in {} is {position}, but this database's changes end at {end}. The \
                  position was copied from another database along with the data.",
-                config.changes.kept_in
+                source.position_table
             ),
             Fix::Sql(format!(
                 "-- Resume delivery from the oldest change. Earlier events may be missing:\n-- {}\n{}",
-                recovery_command::missing_events_command(config, None),
-                resume_statement(config, first),
+                context.recovery_command(None),
+                resume_statement(source, first),
             )),
         )
     })
 }
 
 /// Returns the statement that makes the connector resume at this commit.
-fn resume_statement(config: &SqlServerSettings, commit: LogPosition) -> String {
+fn resume_statement(source: &ChangeTableSource, commit: LogPosition) -> String {
     format!(
         "UPDATE {} SET commit_lsn = {}, stored_at = SYSUTCDATETIME() WHERE connector = {};",
-        quoted(&config.changes.kept_in),
+        quoted(&source.position_table),
         commit.previous().literal(),
-        literal(&config.name),
+        literal(&source.connector),
     )
 }

@@ -1,25 +1,28 @@
 //! Merged reading of several change tables in transaction log order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::captured::{CapturedSchema, CapturedTables};
-use crate::model::RelationId;
-use crate::source::sqlserver::{
-    CaptureInstance, CapturedInsert, ChangeLog, ChangePosition, LogPosition, SqlServerError,
-};
+use super::{CaptureInstance, CapturedInsert, ChangeLog, ChangePosition, LogPosition};
+use crate::model::{RelationId, Timestamp};
+use crate::source::changes::{Batch, Change, SourcePosition};
+use crate::source::sqlserver::SqlServerError;
 use crate::source::table::FetchSize;
 
 /// A reader that merges the changes in a range of positions from all change tables, in transaction
 /// log order. Only a few changes are in memory at a time.
-pub(super) struct ChangeWindow<'w> {
-    log: &'w ChangeLog,
-    cursors: Vec<TableCursor<'w>>,
+pub(super) struct ChangeWindow {
+    cursors: Vec<TableCursor>,
+    until: LogPosition,
+    /// The commit of the transaction that has begun but not ended.
+    open_commit: Option<LogPosition>,
 }
 
 /// A cursor over one change table's part of the window.
-struct TableCursor<'w> {
-    instance: &'w CaptureInstance,
-    schema: &'w CapturedSchema,
+struct TableCursor {
+    instance: CaptureInstance,
+    schema: Arc<CapturedSchema>,
     /// The position up to which changes have been fetched.
     fetched_position: ChangePosition,
     until: LogPosition,
@@ -30,20 +33,10 @@ struct TableCursor<'w> {
     is_done: bool,
 }
 
-impl<'w> ChangeWindow<'w> {
-    pub(super) fn new(
-        log: &'w ChangeLog,
-        tables: &'w CapturedTables,
-        after: LogPosition,
-        until: LogPosition,
-    ) -> Self {
-        Self::with_max_bytes(log, tables, after, until, FetchSize::MAX_BYTES)
-    }
-
+impl ChangeWindow {
     /// Creates a window whose change tables share a read buffer of `max_bytes`.
-    pub(super) fn with_max_bytes(
-        log: &'w ChangeLog,
-        tables: &'w CapturedTables,
+    pub(super) fn new(
+        tables: &CapturedTables,
         after: LogPosition,
         until: LogPosition,
         max_bytes: usize,
@@ -52,8 +45,8 @@ impl<'w> ChangeWindow<'w> {
         let max_bytes = max_bytes / ranges.len().max(1);
         let cursors = ranges.into_iter().filter_map(|range| {
             Some(TableCursor {
-                instance: range.instance,
-                schema: tables.schema(range.instance)?,
+                instance: range.instance.clone(),
+                schema: Arc::clone(tables.schema(range.instance)?),
                 fetched_position: ChangePosition::after(range.after),
                 until: range.until,
                 changes: VecDeque::new(),
@@ -61,8 +54,37 @@ impl<'w> ChangeWindow<'w> {
                 is_done: range.until <= range.after,
             })
         });
-        let cursors = cursors.collect();
-        Self { log, cursors }
+        Self {
+            cursors: cursors.collect(),
+            until,
+            open_commit: None,
+        }
+    }
+
+    /// Fetches changes, and returns those that can be merged without another query.
+    pub(super) async fn read(&mut self, log: &ChangeLog) -> Result<Batch, SqlServerError> {
+        self.fetch(log).await?;
+        let end = |position| Change::End(SourcePosition::new(position));
+        let mut batch = Batch::default();
+        while let Some((relation, change)) = self.pop() {
+            let commit = change.place.commit;
+            if self.open_commit != Some(commit) {
+                batch
+                    .changes
+                    .extend(self.open_commit.replace(commit).map(end));
+                batch.changes.push(Change::Begin {
+                    position: SourcePosition::new(commit),
+                    committed: Timestamp::from_unix_micros(change.committed),
+                });
+            }
+            batch.changes.push(Change::Insert(relation, change.row));
+        }
+        batch.has_more = self.needs_fetch();
+        if !batch.has_more {
+            batch.changes.extend(self.open_commit.take().map(end));
+            batch.changes.push(end(self.until));
+        }
+        Ok(batch)
     }
 
     /// Returns whether the next change requires a query to the server.
@@ -70,29 +92,28 @@ impl<'w> ChangeWindow<'w> {
         self.cursors.iter().any(TableCursor::needs_fetch)
     }
 
-    /// Returns the next change and the ID of its change table.
-    pub(super) async fn next(
-        &mut self,
-    ) -> Result<Option<(RelationId, CapturedInsert)>, SqlServerError> {
-        for cursor in self
-            .cursors
-            .iter_mut()
-            .filter(|cursor| cursor.needs_fetch())
-        {
-            Box::pin(cursor.fetch(self.log)).await?;
+    pub(super) async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
+        for cursor in &mut self.cursors {
+            if cursor.needs_fetch() {
+                Box::pin(cursor.fetch(log)).await?;
+            }
         }
-        let front_position =
-            |cursor: &TableCursor<'_>| cursor.changes.front().map(|change| change.place);
-        let cursors = self
-            .cursors
-            .iter_mut()
-            .filter(|cursor| !cursor.changes.is_empty());
-        let first = cursors.min_by_key(|cursor| front_position(cursor));
-        Ok(first.and_then(|cursor| Some((cursor.instance.id, cursor.changes.pop_front()?))))
+        Ok(())
+    }
+
+    /// Returns the next change and the ID of its change table, unless that requires a query.
+    pub(super) fn pop(&mut self) -> Option<(RelationId, CapturedInsert)> {
+        if self.needs_fetch() {
+            return None;
+        }
+        let cursors = self.cursors.iter_mut();
+        let cursors = cursors.filter(|cursor| !cursor.changes.is_empty());
+        let first = cursors.min_by_key(|cursor| cursor.changes.front().map(|it| it.place))?;
+        Some((first.instance.id, first.changes.pop_front()?))
     }
 }
 
-impl TableCursor<'_> {
+impl TableCursor {
     fn needs_fetch(&self) -> bool {
         !self.is_done && self.changes.is_empty()
     }
@@ -118,7 +139,7 @@ impl TableCursor<'_> {
     async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
         let columns = self.schema.used_columns();
         let fetch_future = log.read_batch(
-            self.instance,
+            &self.instance,
             &columns,
             self.fetched_position,
             self.until,
@@ -132,7 +153,7 @@ impl TableCursor<'_> {
             Err(error) => error.number().is_some() && !error.class().is_transient(),
         };
         if is_affected_by_types {
-            self.schema.verify(log, self.instance).await?;
+            self.schema.verify(log, &self.instance).await?;
         }
         let (changes, has_more) = result?;
         self.check_not_cleaned_up(log).await?;

@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 
-use crate::model::{
-    Column, Finding, MatchError, Relation, RelationId, TableFacts, TableKind, TableName,
-    TableSelection,
-};
-use crate::relay::error::Failure;
-use crate::source::sqlserver::{CaptureInstance, ChangeLog, LogPosition, SqlServerError, TableUse};
-use crate::translate::EventTranslator;
+use super::{CaptureInstance, ChangeLog, LogPosition};
+use crate::model::{Column, MatchError, RelationId, TableKind, TableName, TableSelection};
+use crate::source::DatabaseError;
+use crate::source::changes::ChangeContext;
+use crate::source::sqlserver::SqlServerError;
+use crate::source::sqlserver::queue::TableUse;
+use crate::source::table::Table;
 
 /// The current change tables of the outboxes. A table can have two, in which case the older one is
 /// read up to the start of the newer one.
@@ -18,13 +19,12 @@ pub(super) struct CapturedTables {
     /// The capture instances, grouped by source table, with the newest last in each group.
     pub(super) instances: Vec<CaptureInstance>,
     /// The schema of every capture instance; `None` if it does not belong to an outbox.
-    schemas: HashMap<RelationId, Option<CapturedSchema>>,
+    schemas: HashMap<RelationId, Option<Arc<CapturedSchema>>>,
 }
 
-/// The columns of a change table, as they are registered with the translator.
+/// The columns of a change table, as they are registered with the connector.
 pub(super) struct CapturedSchema {
-    pub(super) relation: Relation,
-    facts: TableFacts,
+    table: Table,
     /// Whether events use each column.
     is_used: Vec<bool>,
 }
@@ -32,7 +32,7 @@ pub(super) struct CapturedSchema {
 impl CapturedSchema {
     /// Returns the columns, with `None` for those that no event uses.
     pub(super) fn used_columns(&self) -> Vec<Option<&Column>> {
-        let columns = self.relation.columns.iter().zip(&self.is_used);
+        let columns = self.table.relation.columns.iter().zip(&self.is_used);
         let columns = columns.map(|(column, is_used)| is_used.then_some(column));
         columns.collect()
     }
@@ -44,10 +44,10 @@ impl CapturedSchema {
         log: &ChangeLog,
         instance: &CaptureInstance,
     ) -> Result<(), SqlServerError> {
-        let table = &self.relation.table;
+        let table = self.table.name();
         let current = log.columns(instance, table).await?;
-        match current.relation().columns == self.relation.columns
-            && current.facts.has_same_schemas(&self.facts)
+        match current.relation().columns == self.table.relation.columns
+            && current.facts.has_same_schemas(&self.table.facts)
         {
             true => Ok(()),
             false => Err(SqlServerError::NotYet(format!(
@@ -58,13 +58,13 @@ impl CapturedSchema {
 }
 
 impl CapturedTables {
-    /// Refreshes the list of change tables and registers new ones with the translator.
+    /// Refreshes the list of change tables and registers new ones with the connector.
     pub(super) async fn refresh(
         &mut self,
         log: &ChangeLog,
         selection: &TableSelection,
-        translator: &mut EventTranslator,
-    ) -> Result<(), Failure> {
+        context: &mut dyn ChangeContext,
+    ) -> Result<(), DatabaseError> {
         let mut instances = log.instances().await?;
         let started = instances.iter().filter(|it| !it.start.is_none());
         let started: Vec<RelationId> = started.map(|it| it.source).collect();
@@ -74,7 +74,11 @@ impl CapturedTables {
             .retain(|id, _| instances.iter().any(|candidate| candidate.id == *id));
         for instance in &instances {
             if let Entry::Vacant(entry) = self.schemas.entry(instance.id) {
-                entry.insert(load_schema(log, instance, selection, translator).await?);
+                entry.insert(
+                    load_schema(log, instance, selection, context)
+                        .await?
+                        .map(Arc::new),
+                );
             }
         }
         instances.retain(|candidate| self.schema(candidate).is_some());
@@ -89,16 +93,25 @@ impl CapturedTables {
             .any(|instance| instance.source == table && !instance.start.is_none())
     }
 
-    pub(super) fn schema(&self, instance: &CaptureInstance) -> Option<&CapturedSchema> {
+    pub(super) fn schema(&self, instance: &CaptureInstance) -> Option<&Arc<CapturedSchema>> {
         self.schemas.get(&instance.id)?.as_ref()
     }
 
-    /// Returns the warnings about columns that are sent as placeholders.
-    pub(super) fn check_placeholders(&self, translator: &EventTranslator) -> Vec<Finding> {
+    /// Returns the definition of each change table.
+    pub(super) fn definitions(&self) -> Vec<Table> {
         let schemas = self.instances.iter().filter_map(|it| self.schema(it));
-        let findings =
-            schemas.flat_map(|it| translator.check_placeholders(&it.relation, &it.facts));
-        findings.collect()
+        schemas.map(|schema| schema.table.clone()).collect()
+    }
+
+    /// Returns the names of the capture instances, separated by commas.
+    pub(super) fn names(&self) -> String {
+        let names = self.instances.iter().map(|instance| instance.name.as_str());
+        names.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the oldest capture instance of each table.
+    pub(super) fn oldest(&self) -> impl Iterator<Item = &CaptureInstance> {
+        self.by_table().filter_map(<[_]>::first)
     }
 
     /// Returns the part of the range `(after, until]` to read from each change table.
@@ -142,8 +155,8 @@ async fn load_schema(
     log: &ChangeLog,
     instance: &CaptureInstance,
     selection: &TableSelection,
-    translator: &mut EventTranslator,
-) -> Result<Option<CapturedSchema>, Failure> {
+    context: &mut dyn ChangeContext,
+) -> Result<Option<CapturedSchema>, DatabaseError> {
     let Some(table) = &instance.table else {
         return Ok(None);
     };
@@ -155,17 +168,11 @@ async fn load_schema(
         return Ok(None);
     }
     log.require_visible(instance).await?;
-    let outbox = log.columns(instance, table).await?;
-    let relation = outbox.relation();
-    translator.register_relation(&relation, &outbox.facts)?;
-    let Some(plan) = translator.plan(relation.id) else {
+    let table = log.columns(instance, table).await?.to_table();
+    let Some(is_used) = context.register(&table)? else {
         return Ok(None);
     };
-    let schema = CapturedSchema {
-        is_used: Vec::from_iter((0..relation.columns.len()).map(|index| plan.uses_column(index))),
-        relation,
-        facts: outbox.facts,
-    };
+    let schema = CapturedSchema { table, is_used };
     let used = schema.used_columns().into_iter().flatten();
     let usage = TableUse::read_only(used.map(|column| column.name.clone()));
     log.declare_use(instance, usage);

@@ -1,9 +1,9 @@
 //! Findings about the user's privileges, and about masked, encrypted or hidden data.
 
 use super::captured::CapturedTables;
-use crate::config::SqlServerSettings;
+use super::{CaptureInstance, ChangeLog, ChangeTableSource};
 use crate::model::{Finding, Severity, TableName, sql};
-use crate::source::sqlserver::{CaptureInstance, ChangeLog, SqlServerError, bracketed, quoted};
+use crate::source::sqlserver::{SqlServerError, bracketed, quoted};
 
 type Result<T> = std::result::Result<T, SqlServerError>;
 
@@ -33,7 +33,7 @@ async fn check_privileges(
 /// Reports the missing privileges without which the other checks cannot run.
 pub(super) async fn check_metadata(
     log: &ChangeLog,
-    config: &SqlServerSettings,
+    source: &ChangeTableSource,
 ) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     if !log.is_enabled().await? {
@@ -44,8 +44,8 @@ pub(super) async fn check_metadata(
         findings.extend(check_privileges(log, &TableName { schema, name }, &["SELECT"]).await?);
     }
     // Only a query tells a hidden table from a missing one.
-    let position_table = &config.changes.kept_in;
-    match log.positions(position_table, &config.name).await {
+    let position_table = &source.position_table;
+    match log.positions(position_table, &source.connector).await {
         Err(error) if error.number() == Some(PERMISSION_DENIED) => {
             findings.extend(check_privileges(log, position_table, &POSITION_PRIVILEGES).await?);
         }
@@ -57,10 +57,10 @@ pub(super) async fn check_metadata(
 /// Reports a position table that exists but cannot be written.
 pub(super) async fn check_position_table(
     log: &ChangeLog,
-    config: &SqlServerSettings,
+    source: &ChangeTableSource,
 ) -> Result<Option<Finding>> {
-    let table = &config.changes.kept_in;
-    match log.positions(table, &config.name).await? {
+    let table = &source.position_table;
+    match log.positions(table, &source.connector).await? {
         Some(_) => check_privileges(log, table, &POSITION_PRIVILEGES).await,
         None => Ok(None),
     }
@@ -123,7 +123,7 @@ pub(super) async fn check_source_tables(
 /// Reports change tables whose source table is hidden from the user, and may be an outbox.
 pub(super) fn check_visibility(
     instances: &[CaptureInstance],
-    config: &SqlServerSettings,
+    source: &ChangeTableSource,
     user: &str,
 ) -> Option<Finding> {
     let hidden = instances.iter().filter(|instance| instance.table.is_none());
@@ -132,7 +132,7 @@ pub(super) fn check_visibility(
         let mut visible = instances.iter().filter_map(|it| it.table.as_ref());
         visible.any(|it| it.to_string().eq_ignore_ascii_case(&name.to_string()))
     };
-    let named = config.source.tables.named_outboxes().unwrap_or_default();
+    let named = source.options.tables.named_outboxes().unwrap_or_default();
     let are_all_found = !named.is_empty() && named.iter().all(is_visible);
     (!hidden.is_empty() && !are_all_found).then(|| {
         Finding::warning(

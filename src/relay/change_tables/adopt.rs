@@ -2,14 +2,12 @@
 
 use serde_json::Value;
 
-use super::gaps::find_gaps;
-use super::preflight::CdcPreflight;
-use super::window::ChangeWindow;
+use super::inspect;
 use crate::config::SqlServerSettings;
 use crate::model::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
-use crate::source::sqlserver::{ChangeLog, LogPosition, StoredPosition, literal, quoted};
+use crate::source::sqlserver::LogPosition;
 
 /// The state of Debezium and outboxd before a takeover.
 pub struct ChangesAdoption {
@@ -70,9 +68,8 @@ impl ChangesAdoption {
     /// # Errors
     /// Fails if the database cannot be read.
     pub(crate) async fn assess(config: &SqlServerSettings) -> Result<Self, Failure> {
-        let log = ChangeLog::connect(&config.source).await?;
-        let database = log.canonical_name().await?;
-        let preflight = CdcPreflight::run(&log, config, "").await?;
+        let (session, mut preflight) = inspect(config).await?;
+        let database = session.log().canonical_name().await?;
         let matches_database = |partition: &Value| {
             // Older versions do not store the database name.
             let partition_database = partition.get("database").and_then(Value::as_str);
@@ -80,9 +77,9 @@ impl ChangesAdoption {
         };
         let offset = offsets::find(config, matches_database, ChangeOffset::parse).await;
         let mut adoption = Self {
-            server: log.server().to_owned(),
+            server: session.log().server().to_owned(),
             offset,
-            stored: preflight.stored_position(),
+            stored: session.stored_position(),
             obstacles: Vec::new(),
             repeats: None,
             taking_over: None,
@@ -94,49 +91,18 @@ impl ChangesAdoption {
                 .stored
                 .is_none_or(|entry| entry < offset.delivered())
         {
-            let position = offset.delivered();
-            let tables = preflight.tables.by_table().filter_map(<[_]>::first);
-            let takeover_positions = tables.map(|entry| StoredPosition {
-                table: entry.source,
-                position,
+            let (position, planner) = (offset.delivered(), &mut preflight.planner);
+            let statements = session.plan_takeover(position, &mut findings, planner);
+            adoption.taking_over = Some(statements.await?);
+            adoption.repeats = Some(match offset.change {
+                Some(last) => session.count_changes(offset.commit, last).await?,
+                None => 0,
             });
-            let takeover_positions: Vec<_> = takeover_positions.collect();
-            // Only gaps after Debezium's position matter, not those after an older outboxd
-            // position.
-            let tables = &preflight.tables;
-            if let Some(stored) = adoption.stored {
-                let earlier_gaps =
-                    find_gaps(&log, config, tables, &preflight.positions, stored).await?;
-                findings.retain(|finding| !earlier_gaps.iter().any(|gap| gap.what == finding.what));
-            }
-            findings.extend(find_gaps(&log, config, tables, &takeover_positions, position).await?);
-            adoption.taking_over = Some(takeover_statements(config, &takeover_positions));
-            let mut window = ChangeWindow::new(&log, &preflight.tables, position, offset.commit);
-            let mut duplicates = 0;
-            while let Some((_, change)) = window.next().await? {
-                duplicates += u64::from(
-                    offset
-                        .change
-                        .is_some_and(|entry| change.place.sequence <= entry),
-                );
-            }
-            adoption.repeats = Some(duplicates);
         }
         findings.retain(|finding| finding.severity == Severity::Error);
         adoption.obstacles = findings;
         Ok(adoption)
     }
-}
-
-fn takeover_statements(config: &SqlServerSettings, positions: &[StoredPosition]) -> String {
-    let (position_table, connector) = (quoted(&config.changes.kept_in), literal(&config.name));
-    let rows = positions.iter().map(|StoredPosition { table, position }| {
-        format!("({connector}, {}, {})", table.0, position.literal())
-    });
-    format!(
-        "DELETE FROM {position_table} WHERE connector = {connector};\nINSERT INTO {position_table} (connector, table_id, commit_lsn) VALUES {};",
-        rows.collect::<Vec<_>>().join(", ")
-    )
 }
 
 #[cfg(test)]

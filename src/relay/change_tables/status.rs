@@ -1,0 +1,65 @@
+//! The status of a connector that reads change tables.
+
+use super::inspect;
+use crate::config::SqlServerSettings;
+use crate::model::Finding;
+use crate::relay::changes::ChangeStatus;
+use crate::relay::error::Failure;
+use crate::source::changes::SourcePosition;
+use crate::source::sqlserver::{CaptureInstance, CaptureProgress, LogPosition};
+
+/// The status of a connector that reads change tables, as reported by `outboxd status`.
+pub struct ChangeTableStatus {
+    /// The connector's capture instances.
+    pub instances: Vec<CaptureInstance>,
+    /// The position up to which everything is delivered; `None` before the first start.
+    pub position: Option<LogPosition>,
+    /// The capture job's progress; `None` until it has seen a transaction.
+    pub captured: Option<CaptureProgress>,
+    /// The number of captured but undelivered events, capped at
+    /// [`ChangeLog::MAX_COUNT`](crate::source::sqlserver::ChangeLog::MAX_COUNT).
+    pub pending: u64,
+    /// Seconds between the oldest pending commit and the newest captured commit.
+    pub lag: u64,
+    /// The cleanup job's retention period in seconds, if it can be read.
+    pub retention: Option<u64>,
+    /// Whether an instance holds the connector's lock.
+    pub is_read: bool,
+    /// The findings that affect delivery.
+    pub problems: Vec<Finding>,
+}
+
+impl ChangeTableStatus {
+    /// Queries the database without changing anything.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be queried.
+    pub(crate) async fn read(config: &SqlServerSettings) -> Result<Self, Failure> {
+        let (session, preflight) = inspect(config).await?;
+        let log = session.log();
+        let captured = match log.is_enabled().await? {
+            true => log.capture_progress().await?,
+            false => None,
+        };
+        let lag = match (&preflight.start, captured) {
+            (Some(start), Some(_)) => log.lag(*start.get()?).await?,
+            _ => 0,
+        };
+        let status = ChangeStatus::of_session(&session, preflight).await?;
+        let position = status
+            .position
+            .as_ref()
+            .map(SourcePosition::get)
+            .transpose()?;
+        Ok(Self {
+            instances: session.instances().to_vec(),
+            position: position.copied(),
+            captured,
+            pending: status.pending.unwrap_or_default(),
+            lag,
+            retention: log.retention().await?,
+            is_read: status.is_claimed,
+            problems: status.problems,
+        })
+    }
+}

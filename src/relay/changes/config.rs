@@ -1,0 +1,49 @@
+//! The view of a configuration that this loop needs.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use crate::config::{FirstChange, Settings, SqlServerSettings};
+use crate::relay::error::Failure;
+use crate::relay::event::PeekedRecord;
+use crate::source::changes::{ChangeSource, SourcePosition};
+use crate::source::sqlserver::{ChangeTableSource, LogPosition};
+
+/// The database-independent configuration of a connector that reads a change log.
+pub(crate) trait ChangeConfig: Sync {
+    fn settings(&self) -> &Settings;
+
+    fn change_source(&self) -> Arc<dyn ChangeSource>;
+}
+
+impl ChangeConfig for SqlServerSettings {
+    fn settings(&self) -> &Settings {
+        self
+    }
+
+    fn change_source(&self) -> Arc<dyn ChangeSource> {
+        Arc::new(self.change_tables())
+    }
+}
+
+impl SqlServerSettings {
+    pub(crate) fn change_tables(&self) -> ChangeTableSource {
+        ChangeTableSource {
+            options: self.source.clone(),
+            connector: self.name.clone(),
+            position_table: self.changes.kept_in.clone(),
+            starts_at_oldest: self.changes.first == FirstChange::Oldest,
+            poll_interval: self.changes.pause,
+        }
+    }
+}
+
+/// [`peek_pending_changes`](super::peek_pending_changes) with SQL Server's positions.
+pub(crate) async fn peek_changes(
+    config: &SqlServerSettings,
+    visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
+) -> Result<(), Failure> {
+    let mut visit =
+        |record, commit: &SourcePosition| visit(record, commit.get().copied().unwrap_or_default());
+    super::peek_pending_changes(config, &mut visit).await
+}

@@ -1,0 +1,207 @@
+//! The interface to a change log whose position outboxd must store, such as SQL Server's change
+//! tables.
+//!
+//! A database implements [`ChangeSource`] and [`ChangeSession`]. The loop in `relay::changes`, and
+//! `check`, `peek`, `skip`, `audit` and `replay`, then work without further code. Provided methods
+//! cover the features that a source can omit.
+//!
+//! - `position` defines positions, and the [`PositionStore`] that keeps them.
+//! - `stored_tables` is the access to the outbox tables themselves.
+
+mod position;
+mod stored_tables;
+
+use std::error::Error;
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+
+pub(crate) use position::{LogOrder, PositionStore, SourcePosition};
+pub(crate) use stored_tables::{RowOrder, StoredTables};
+
+use super::table::{StoredRow, Table};
+use super::{DatabaseError, SourceOrigin};
+use crate::model::{CaptureView, ErrorClass, Finding, RelationId, Timestamp};
+
+pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
+
+/// The settings of one connector for reading a change log.
+#[async_trait]
+pub(crate) trait ChangeSource: Send + Sync {
+    /// Describes the location of the log, such as "database claims at db.example.com".
+    fn location(&self) -> String;
+
+    fn origin(&self) -> SourceOrigin<'_>;
+
+    /// Returns the expiry time of the current access token, if authentication uses one.
+    fn token_expiry(&self) -> Option<SystemTime> {
+        None
+    }
+
+    /// Describes how long changes remain available while nobody reads them.
+    fn describe_retention(&self) -> &'static str;
+
+    async fn connect(&self) -> Result<Box<dyn ChangeSession>>;
+
+    /// Connects in order to read the outbox tables instead of the log.
+    async fn connect_to_tables(&self) -> Result<Box<dyn StoredTables>> {
+        let message = format!(
+            "the outbox tables of {} cannot be read, so audit, find and replay are unavailable",
+            self.location()
+        );
+        Err(DatabaseError::new(ErrorClass::Fatal, message))
+    }
+
+    /// Explains an error of this source, with a fix.
+    fn diagnose(&self, _error: &(dyn Error + 'static), _class: ErrorClass) -> Option<Finding> {
+        None
+    }
+}
+
+/// What a session needs from the connector that uses it.
+pub(crate) trait ChangeContext: Send {
+    /// Registers a table's definition, which applies to the changes that are returned from now on.
+    /// Returns for each column whether events use it, or `None` if the table is not an outbox.
+    fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>>;
+
+    /// Returns the command that recovers the events written between two times, or at any time.
+    fn recovery_command(&self, period: Option<(&str, &str)>) -> String;
+}
+
+/// The outbox tables that a session found.
+#[derive(Default)]
+pub(crate) struct Inspection {
+    /// Whether the server keeps no log at all. No position is then loaded.
+    pub(crate) is_disabled: bool,
+    pub(crate) tables: Vec<Table>,
+    /// `run` refuses to start if any of these is an error.
+    pub(crate) findings: Vec<Finding>,
+}
+
+/// An entry of the log. Only committed transactions appear, in commit order.
+pub(crate) enum Change {
+    /// The start of a transaction with at least one insert.
+    Begin {
+        /// The position that identifies the transaction, also in messages. The position of its
+        /// [`Change::End`] is the first to cover it.
+        position: SourcePosition,
+        /// The commit time, which must be the same each time the transaction is read.
+        committed: Timestamp,
+    },
+    /// A row inserted into a registered table.
+    Insert(RelationId, StoredRow),
+    /// The end of the open transaction, if there is one. Everything up to this position has been
+    /// returned, so reading can resume after it.
+    End(SourcePosition),
+}
+
+/// Consecutive entries of the log. A batch can end inside a transaction.
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub(crate) changes: Vec<Change>,
+    /// Whether more entries can be read at once.
+    pub(crate) has_more: bool,
+    /// The reasons why reading must not continue, such as changes that were removed unread
+    /// (rule R8). The entries of such a batch are not delivered.
+    pub(crate) findings: Vec<Finding>,
+}
+
+/// A connection to a change log. After an error, the caller discards it.
+#[async_trait]
+pub(crate) trait ChangeSession: Send + Sync {
+    // Checks, in the order in which they run. None of them changes anything.
+
+    /// Reports the missing privileges without which the other checks cannot run. Only `check`
+    /// calls this.
+    async fn check_privileges(&self) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
+
+    /// Discovers the outbox tables and registers them.
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection>;
+
+    /// Returns the store in the source's own database.
+    fn position_store(&mut self) -> &mut dyn PositionStore;
+
+    /// Reports why the log cannot be read from the stored position: changes after it are missing,
+    /// or it belongs to another log (rule R8). `None` means that this is the first start.
+    async fn check_position(
+        &self,
+        stored: Option<&SourcePosition>,
+        context: &mut dyn ChangeContext,
+    ) -> Result<Vec<Finding>>;
+
+    /// Returns the position after which a new connector starts (`snapshot.mode`), or `None` if the
+    /// log has no position yet.
+    async fn first_position(&self) -> Result<Option<SourcePosition>>;
+
+    /// Returns the warnings that `run` logs and `check` prints.
+    fn warnings(&self) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// Runs the checks that delivery does not depend on. Only `check` calls this.
+    async fn check_environment(&self) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
+
+    /// Describes what the session reads, as in "Reading …".
+    fn describe(&self) -> String;
+
+    /// Returns the sentence with which `check` reports a usable log.
+    fn summary(&self) -> String {
+        format!("Events can be read from {}.", self.describe())
+    }
+
+    // One active instance
+
+    /// Tries to become the connector's only reader, until the session ends.
+    async fn claim(&mut self) -> Result<bool>;
+
+    /// Returns whether another session is the connector's reader.
+    async fn is_claimed(&self) -> Result<bool>;
+
+    /// Fails if the session, and therefore its claim, is lost.
+    async fn ping(&self) -> Result<()>;
+
+    // Reading
+
+    /// Starts reading for delivery, which has no end. A batch may exceed `max_bytes` by one row
+    /// per table (rule R5).
+    async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()>;
+
+    /// Starts reading up to the current end of the log, for a command. `None` starts at the oldest
+    /// change. This needs no claim, and must not disturb the session that holds it.
+    async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()>;
+
+    /// Waits until [`read`](Self::read) may have something to return. Cancel-safe.
+    async fn readable(&mut self);
+
+    /// Returns the next entries, without waiting for new ones.
+    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch>;
+
+    // Monitoring and audit
+
+    /// Measures the delay of the log and the connector's lag. A session that is used for this is
+    /// used for nothing else.
+    async fn measure(&mut self) -> Result<Option<CaptureView>> {
+        Ok(None)
+    }
+
+    /// Counts the events after a position, up to a limit of the source's choice.
+    async fn count_pending(&self, _after: &SourcePosition) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
+    /// Returns the position at which delivery resumes once an operator has accepted the gaps
+    /// after `position`.
+    fn position_after_gaps(&self, position: &SourcePosition) -> Result<SourcePosition> {
+        Ok(position.clone())
+    }
+
+    /// For a log that receives changes some time after their commit, returns a time that divides
+    /// the rows that are not in it: older ones have been removed, and newer ones are still to come.
+    async fn capture_boundary(&self) -> Result<Option<SystemTime>> {
+        Ok(None)
+    }
+}

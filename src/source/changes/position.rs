@@ -1,0 +1,128 @@
+//! Opaque positions in a change log, and their storage.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use super::Result;
+use crate::model::{ErrorClass, Finding};
+use crate::source::DatabaseError;
+
+/// A source's own type of position. Its text appears in messages.
+pub(crate) trait LogOrder: Any + fmt::Display + Send + Sync {
+    /// Returns whether every transaction up to `other` is also at or before this position. The
+    /// order can be partial, as between sets of transaction IDs.
+    fn covers(&self, other: &Self) -> bool;
+}
+
+/// [`LogOrder`] as a trait object.
+trait ErasedOrder: Any + fmt::Display + Send + Sync {
+    fn covers_any(&self, other: &dyn Any) -> bool;
+}
+
+impl<P: LogOrder> ErasedOrder for P {
+    fn covers_any(&self, other: &dyn Any) -> bool {
+        other.downcast_ref().is_some_and(|other| self.covers(other))
+    }
+}
+
+/// A position between two transactions. Only its source can look inside.
+#[derive(Clone)]
+pub(crate) struct SourcePosition(Arc<dyn ErasedOrder>);
+
+impl SourcePosition {
+    pub(crate) fn new(position: impl LogOrder) -> Self {
+        Self(Arc::new(position))
+    }
+
+    /// See [`LogOrder::covers`].
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.0.covers_any(other.as_any())
+    }
+
+    /// Returns the source's own position.
+    ///
+    /// # Errors
+    /// Fails if another kind of source created it.
+    pub(crate) fn get<P: LogOrder>(&self) -> Result<&P> {
+        self.as_any().downcast_ref().ok_or_else(|| {
+            let message = format!("position {self} belongs to another kind of source");
+            DatabaseError::new(ErrorClass::Fatal, message)
+        })
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        &*self.0
+    }
+}
+
+impl PartialEq for SourcePosition {
+    fn eq(&self, other: &Self) -> bool {
+        self.covers(other) && other.covers(self)
+    }
+}
+
+impl fmt::Display for SourcePosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl fmt::Debug for SourcePosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The durable record of the position up to which a connector's events are delivered (rule R7).
+/// Only the session that holds the connector's claim writes to it.
+#[async_trait]
+pub(crate) trait PositionStore: Send + Sync {
+    /// Returns the position, or `None` before the first start. A store that is unreadable must
+    /// fail, or add an error to `findings`, because a first start can skip events.
+    async fn load(&mut self, findings: &mut Vec<Finding>) -> Result<Option<SourcePosition>>;
+
+    /// Reports why positions cannot be stored, without writing one.
+    async fn check_writable(&self) -> Result<Option<Finding>> {
+        Ok(None)
+    }
+
+    /// Records the position at which delivery starts, unless [`load`](Self::load) has returned it.
+    async fn initialise(&mut self, start: &SourcePosition) -> Result<()>;
+
+    /// Replaces the position. Fails with a transient error if it is no longer `previous`, so that
+    /// an operator's correction is not overwritten.
+    async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A set of transactions, one for each bit.
+    struct Set(u8);
+
+    impl fmt::Display for Set {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            write!(f, "{:04b}", self.0)
+        }
+    }
+
+    impl LogOrder for Set {
+        fn covers(&self, other: &Self) -> bool {
+            self.0 & other.0 == other.0
+        }
+    }
+
+    #[test]
+    fn positions_can_be_partially_ordered() {
+        let set = |bits| SourcePosition::new(Set(bits));
+        assert!(set(0b111).covers(&set(0b101)) && !set(0b101).covers(&set(0b111)));
+        assert!(!set(0b110).covers(&set(0b011)) && !set(0b011).covers(&set(0b110)));
+        assert_eq!(set(0b110), set(0b110));
+        assert_ne!(set(0b111), set(0b110));
+        assert_eq!(set(0b110).get::<Set>().unwrap().0, 0b110);
+    }
+}

@@ -1,0 +1,250 @@
+//! An in-memory change log and position store, for testing the loop without servers.
+//!
+//! It implements only what every change source must, so it also serves as an example.
+
+use std::fmt;
+
+use async_trait::async_trait;
+use tokio::sync::watch;
+
+use super::session::table;
+use crate::model::{ErrorClass, Finding, TableSelection, Timestamp, advice};
+use crate::source::changes::{
+    Batch, Change, ChangeContext, ChangeSession, ChangeSource, Inspection, LogOrder, PositionStore,
+    Result, SourcePosition,
+};
+use crate::source::table::StoredRow;
+use crate::source::{DatabaseError, SourceOrigin};
+
+/// The number of transactions before a position.
+struct Offset(usize);
+
+impl fmt::Display for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl LogOrder for Offset {
+    fn covers(&self, other: &Self) -> bool {
+        self.0 >= other.0
+    }
+}
+
+/// Returns the position after this many transactions.
+pub(crate) fn position(transactions: usize) -> SourcePosition {
+    SourcePosition::new(Offset(transactions))
+}
+
+fn offset(position: &SourcePosition) -> Result<usize> {
+    Ok(position.get::<Offset>()?.0)
+}
+
+/// The server's state, which a test reads, changes and waits for.
+#[derive(Default)]
+pub(crate) struct LogState {
+    /// The route and the ID of each transaction's events. The ID is also the payload.
+    pub(crate) transactions: Vec<Vec<(&'static str, &'static str)>>,
+    /// The number of transactions that have been removed from the log.
+    pub(crate) removed: usize,
+    pub(crate) stored: Option<usize>,
+    pub(crate) is_claimed: bool,
+    pub(crate) refused_claims: usize,
+    /// The number of events that have been read for delivery.
+    pub(crate) events_read: usize,
+    /// The value of `events_read` at which the reader's connection is lost, once.
+    pub(crate) disconnect_at: Option<usize>,
+}
+
+/// The log of the table `public.outbox`. Clones share it.
+#[derive(Clone)]
+pub(crate) struct MemoryLog {
+    pub(crate) tables: TableSelection,
+    pub(crate) state: watch::Sender<LogState>,
+}
+
+#[async_trait]
+impl ChangeSource for MemoryLog {
+    fn location(&self) -> String {
+        "an in-memory log".to_owned()
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        SourceOrigin {
+            connector: "memory",
+            tables: &self.tables,
+            messages: None,
+        }
+    }
+
+    fn describe_retention(&self) -> &'static str {
+        "Changes remain in memory"
+    }
+
+    async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
+        Ok(Box::new(MemoryLogSession {
+            log: self.clone(),
+            has_claim: false,
+            is_lost: false,
+            next: (0, 0),
+        }))
+    }
+}
+
+struct MemoryLogSession {
+    log: MemoryLog,
+    has_claim: bool,
+    is_lost: bool,
+    /// The index of the next transaction to read, and of its next event.
+    next: (usize, usize),
+}
+
+impl MemoryLogSession {
+    /// Runs a statement on the server.
+    fn execute<T>(&self, statement: impl FnOnce(&mut LogState) -> T) -> Result<T> {
+        let mut result = None;
+        if !self.is_lost {
+            (self.log.state).send_modify(|state| result = Some(statement(state)));
+        }
+        result.ok_or_else(|| DatabaseError::new(ErrorClass::Retry, "the connection is lost"))
+    }
+
+    fn release_claim(&mut self) {
+        if std::mem::take(&mut self.has_claim) {
+            self.log.state.send_modify(|state| state.is_claimed = false);
+        }
+    }
+
+    fn check_retention(&self, after: usize) -> Vec<Finding> {
+        let has_gap = after < self.log.state.borrow().removed;
+        let gap = || Finding::error("Unread changes were removed.", advice("replay them"));
+        Vec::from_iter(has_gap.then(gap))
+    }
+}
+
+impl Drop for MemoryLogSession {
+    fn drop(&mut self) {
+        self.release_claim();
+    }
+}
+
+#[async_trait]
+impl ChangeSession for MemoryLogSession {
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
+        let is_outbox = context.register(&table())?.is_some();
+        Ok(Inspection {
+            tables: Vec::from_iter(is_outbox.then(table)),
+            ..Inspection::default()
+        })
+    }
+
+    fn position_store(&mut self) -> &mut dyn PositionStore {
+        self
+    }
+
+    async fn check_position(
+        &self,
+        stored: Option<&SourcePosition>,
+        _: &mut dyn ChangeContext,
+    ) -> Result<Vec<Finding>> {
+        let stored = stored.map(offset).transpose()?;
+        Ok(stored.map_or_else(Vec::new, |it| self.check_retention(it)))
+    }
+
+    async fn first_position(&self) -> Result<Option<SourcePosition>> {
+        self.execute(|state| Some(position(state.removed)))
+    }
+
+    fn describe(&self) -> String {
+        self.log.location()
+    }
+
+    async fn claim(&mut self) -> Result<bool> {
+        self.has_claim = self.execute(|state| {
+            state.refused_claims += usize::from(state.is_claimed);
+            !std::mem::replace(&mut state.is_claimed, true)
+        })?;
+        Ok(self.has_claim)
+    }
+
+    async fn is_claimed(&self) -> Result<bool> {
+        self.execute(|state| state.is_claimed)
+    }
+
+    async fn ping(&self) -> Result<()> {
+        self.execute(|_| ())
+    }
+
+    async fn follow(&mut self, after: &SourcePosition, _: usize) -> Result<()> {
+        self.scan(Some(after)).await
+    }
+
+    async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()> {
+        let after = after.map(offset).transpose()?;
+        self.next = (self.execute(|state| after.unwrap_or(state.removed))?, 0);
+        Ok(())
+    }
+
+    async fn readable(&mut self) {
+        let (mut state, (next, _)) = (self.log.state.subscribe(), self.next);
+        // The sender is in `self`, so the channel stays open.
+        let _ = state.wait_for(|it| it.transactions.len() > next).await;
+    }
+
+    /// Returns one event at a time, so that batches end inside transactions.
+    async fn read(&mut self, _: &mut dyn ChangeContext) -> Result<Batch> {
+        let (number, index) = self.next;
+        if self.execute(|it| {
+            it.disconnect_at
+                .take_if(|at| *at == it.events_read)
+                .is_some()
+        })? {
+            self.is_lost = true;
+            self.release_claim();
+        }
+        let Some(events) = self.execute(|it| it.transactions.get(number).cloned())? else {
+            return Ok(Batch::default());
+        };
+        let mut changes = Vec::new();
+        if let Some(&(route, id)) = events.get(index) {
+            changes.extend((index == 0).then(|| Change::Begin {
+                position: position(number + 1),
+                committed: Timestamp(0),
+            }));
+            let values = [id, route, "key", id].map(|it| Some(it.to_owned()));
+            let row = StoredRow::from_texts(values.into());
+            changes.push(Change::Insert(table().relation.id, row));
+            self.execute(|state| state.events_read += usize::from(self.has_claim))?;
+            self.next.1 += 1;
+        } else {
+            changes.push(Change::End(position(number + 1)));
+            self.next = (number + 1, 0);
+        }
+        Ok(Batch {
+            changes,
+            has_more: true,
+            findings: self.check_retention(number),
+        })
+    }
+}
+
+#[async_trait]
+impl PositionStore for MemoryLogSession {
+    async fn load(&mut self, _: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
+        self.execute(|state| state.stored.map(position))
+    }
+
+    async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
+        let start = offset(start)?;
+        self.execute(|state| state.stored = state.stored.or(Some(start)))
+    }
+
+    async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()> {
+        let (previous, position) = (offset(previous)?, offset(position)?);
+        let result = self.execute(|state| {
+            let stored = state.stored.as_mut().filter(|it| **it == previous);
+            stored.map(|stored| *stored = position)
+        })?;
+        result.ok_or_else(|| DatabaseError::new(ErrorClass::Retry, "the position has changed"))
+    }
+}

@@ -1,0 +1,57 @@
+//! The change tables as a [`ChangeSource`].
+
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
+
+use super::ChangeTableSession;
+use super::stored_tables::SourceTables;
+use crate::model::{ErrorClass, Finding, TableName};
+use crate::source::SourceOrigin;
+use crate::source::changes::{ChangeSession, ChangeSource, Result, StoredTables};
+use crate::source::poll::PollSource;
+use crate::source::sqlserver::SqlServerOptions;
+
+/// The settings of a connector that reads change tables.
+#[derive(Clone)]
+pub(crate) struct ChangeTableSource {
+    pub(crate) options: SqlServerOptions,
+    /// The connector's name, which identifies its lock and its position.
+    pub(crate) connector: String,
+    pub(crate) position_table: TableName,
+    /// Whether a new connector starts with the oldest change, instead of the next one.
+    pub(crate) starts_at_oldest: bool,
+    pub(crate) poll_interval: Duration,
+}
+
+#[async_trait]
+impl ChangeSource for ChangeTableSource {
+    fn location(&self) -> String {
+        self.options.location()
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        self.options.origin()
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        self.options.token_expiry()
+    }
+
+    fn describe_retention(&self) -> &'static str {
+        "Changes remain in their change tables until the cleanup job removes them"
+    }
+
+    async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
+        Ok(Box::new(ChangeTableSession::connect(self.clone()).await?))
+    }
+
+    async fn connect_to_tables(&self) -> Result<Box<dyn StoredTables>> {
+        Ok(Box::new(SourceTables::connect(&self.options).await?))
+    }
+
+    fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {
+        Some(self.options.diagnose(error, class))
+    }
+}
