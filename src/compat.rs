@@ -11,6 +11,7 @@ pub(crate) mod error;
 mod ops;
 pub(crate) mod polling;
 pub(crate) mod postgres;
+mod reasons;
 pub(crate) mod relay;
 mod renamed;
 mod tables;

@@ -12,6 +12,7 @@ use super::config_args::{ConfigArgs, LoadedConnectors};
 use super::{Exit, connector_info, events, new_monitor, print_error, traces, version};
 use crate::config::ConfigErrors;
 use crate::convert::STACK_BYTES;
+use crate::model::{Cause, Problem};
 use crate::ops::{
     self, AccessSettings, ConnectorInfo, ListenError, LogFormat, Monitor, Server, SpanExporter,
 };
@@ -169,11 +170,12 @@ fn report_invalid_connector(
     );
     tracing::error!(
         connector = name,
+        cause = %Cause::InvalidConfiguration,
         "Cannot start the connector in {}: {reason}",
         file.display()
     );
     let status = monitor.connector(ConnectorInfo::named(&name));
-    status.set_failed(&reason);
+    status.report_failed(Problem::new(Cause::InvalidConfiguration, reason));
     // Keep the connector live: a restart by the liveness probe would stop the other connectors.
     tokio::spawn(async move { status.alive_during(std::future::pending::<()>()).await });
 }

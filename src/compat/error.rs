@@ -1,11 +1,11 @@
 //! The released error types, which are exhaustive and name each database.
 
 use crate::convert::ConvertError;
-use crate::model::{ErrorChain, ErrorClass, Lsn, TableName, quantity};
+use crate::model::{Cause, ErrorChain, ErrorClass, Lsn, Problem, TableName, quantity};
+use crate::ops::Runbook;
 use crate::relay::findings::PreflightError;
 use crate::relay::{
-    AckError, EventError, Failure, HeartbeatError, ProtocolViolation, RunFailure, SkipError,
-    runbook,
+    AckError, EventError, Failure, HeartbeatError, ProtocolViolation, RunFailure, SkipError, cause,
 };
 use crate::sink::{DeliveryFailure, SinkError};
 use crate::source::DatabaseError;
@@ -256,21 +256,21 @@ impl RelayError {
         }
     }
 
-    fn runbook(&self) -> Option<&'static str> {
+    fn cause(&self) -> Cause {
         match self {
-            Self::Source(error) => runbook::database_runbook(error.kind(), error),
-            Self::SqlServer(error) => runbook::database_runbook(error.kind(), error),
-            Self::Cosmos(error) => runbook::database_runbook(error.kind(), error),
-            Self::Unfit(error) => error.runbook(),
-            Self::Snapshot { why, .. } => why.runbook(),
-            Self::Sink(error) => runbook::sink_runbook(error),
-            Self::Unsendable(failure) => Some(runbook::delivery_runbook(failure)),
-            Self::Event(error) => Some(runbook::event_runbook(error)),
+            Self::Source(error) => cause::of_database(error.kind(), error),
+            Self::SqlServer(error) => cause::of_database(error.kind(), error),
+            Self::Cosmos(error) => cause::of_database(error.kind(), error),
+            Self::Unfit(error) => error.cause(),
+            Self::Snapshot { why, .. } => Self::cause(why),
+            Self::Sink(error) => cause::of_sink(error),
+            Self::Unsendable(failure) => cause::of_delivery(failure),
+            Self::Event(error) => cause::of_event(error),
             Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
-                Some("poison-event")
+                Cause::EventRejected
             }
-            Self::Silent { .. } | Self::ServerGoing => Some("database-unavailable"),
-            _ => None,
+            Self::Silent { .. } | Self::ServerGoing => Cause::DatabaseUnavailable,
+            _ => Cause::Other,
         }
     }
 }
@@ -279,6 +279,6 @@ impl RunError {
     /// Formats the error with its causes and a reference to its runbook.
     pub fn with_runbook(&self) -> String {
         let (Self::Preflight(error) | Self::Stopped(error)) = self;
-        runbook::append_runbook(ErrorChain(self).to_string(), error.runbook())
+        Runbook::refer(Problem::new(error.cause(), ErrorChain(self).to_string())).detail
     }
 }

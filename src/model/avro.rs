@@ -107,14 +107,9 @@ pub(crate) struct RegistryOptions {
     pub(crate) proxy: Option<String>,
 }
 
-impl RegistryOptions {
-    /// The words by which a message is recognised as being about a registry.
-    pub(crate) const NOUN: &str = "the schema registry";
-}
-
 impl fmt::Display for RegistryOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}", Self::NOUN, self.urls.join(", "))
+        write!(f, "the schema registry at {}", self.urls.join(", "))
     }
 }
 

@@ -1,5 +1,7 @@
 //! A gap in the stream as shown to operators, and the settings for auditing it.
 
+use super::Cause;
+
 /// The settings of the audits that `run` starts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GapAuditOptions {
@@ -24,7 +26,7 @@ pub(crate) struct GapView {
     pub(crate) state: GapState,
     /// The number of events that are known to be missing.
     pub(crate) missing: u64,
-    /// The cause, the result and the next step, as complete sentences.
+    /// The cause, the result, the runbook and the next step, as complete sentences.
     pub(crate) description: String,
 }
 
@@ -47,6 +49,13 @@ impl GapState {
         Self::Unknown,
         Self::Unverified,
     ];
+
+    pub(crate) const fn cause(self) -> Cause {
+        match self {
+            Self::Checking | Self::Missing | Self::Unknown => Cause::GapOpen,
+            Self::Unverified => Cause::GapUnverified,
+        }
+    }
 
     pub(crate) const fn name(self) -> &'static str {
         match self {

@@ -6,7 +6,7 @@
 //! new sink or source uses the existing ones.
 
 use std::fmt;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 /// How urgently a problem needs a person. The names are those of the alerts' `severity` label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +55,7 @@ causes! {
     RelayStalled: "relay_stalled", Page, Some("restart");
     PositionLost: "position_lost", Page, Some("slot-lost");
     DatabaseUnavailable: "database_unavailable", Page, Some("database-unavailable");
+    DatabaseThrottling: "database_throttling", Page, Some("request-units");
     AuthenticationFailed: "authentication_failed", Page, Some("credentials");
     BrokerUnavailable: "broker_unavailable", Page, Some("broker-away");
     BrokerThrottling: "broker_throttling", Page, Some("throttling");
@@ -136,6 +137,12 @@ impl Problem {
             since: SystemTime::now(),
             detail: detail.into(),
         }
+    }
+
+    /// Moves the start time back, for a problem that is noticed only once it has lasted for `age`.
+    pub(crate) fn backdate(mut self, age: Duration) -> Self {
+        self.since = self.since.checked_sub(age).unwrap_or(self.since);
+        self
     }
 
     /// Keeps the start time of the previous report if that had the same cause.

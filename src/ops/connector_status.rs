@@ -22,13 +22,13 @@ use super::status_summary::{StatusInput, StatusSummary};
 use super::traces::Tracer;
 use super::trend::{Trend, TrendSample};
 use crate::model::{
-    CaptureView, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView, SlotView,
-    UnsentReason,
+    CaptureView, Cause, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView,
+    Problem, SlotView, UnsentReason,
 };
 
 /// A handle for reporting a connector's state and reading its desired state.
 ///
-/// It is cheap to clone and to call, and never blocks. Reasons are exposed at `/health/ready`, so
+/// It is cheap to clone and to call, and never blocks. Problems are exposed at `/health/ready`, so
 /// they must not contain secrets or payloads.
 #[derive(Clone)]
 pub struct ConnectorStatus {
@@ -64,9 +64,13 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl ConnectorStatus {
     pub(super) fn new(info: ConnectorInfo, class: ConnectorClass, registry: Arc<Metrics>) -> Self {
+        let pause_cause = match info.names.contains_key("SLOT") {
+            true => Cause::PausedRetainingLog,
+            false => Cause::Paused,
+        };
         let shared = StatusInner {
             metrics: registry.register_connector(&info, class.database),
-            health: Health::new(info.max_unacknowledged, Instant::now()),
+            health: Health::new(info.max_unacknowledged, pause_cause, Instant::now()),
             control: Control::default(),
             counters: ActivityCounters::default(),
             info,
@@ -156,45 +160,43 @@ impl ConnectorStatus {
     }
 
     /// Reports that the connector is disconnected because of a transient error and will retry.
-    pub fn set_waiting(&self, reason: &str) {
-        self.set_state(ConnectorHealthState::Waiting(reason.to_owned()));
+    pub(crate) fn report_waiting(&self, problem: Problem) {
+        self.set_state(ConnectorHealthState::Waiting(problem));
     }
 
     /// Reports that another instance is delivering and this one will take over when it stops.
-    pub fn set_standby(&self, reason: &str) {
-        self.set_state(ConnectorHealthState::Standby(reason.to_owned()));
+    pub(crate) fn report_standby(&self, problem: Problem) {
+        self.set_state(ConnectorHealthState::Standby(problem));
     }
 
     /// Reports why this standby could not deliver after a takeover, or `None` if it could.
-    pub(crate) fn set_standby_problem(&self, problem: Option<String>) {
+    pub(crate) fn set_standby_problem(&self, problem: Option<Problem>) {
         *self.shared.health.standby_problem() = problem;
     }
 
     /// Reports that the connector is streaming. If `problem` is set, the connector is degraded.
-    pub fn set_streaming(&self, problem: Option<&str>) {
-        self.set_state(match problem {
-            None => ConnectorHealthState::Streaming,
-            Some(reason) => ConnectorHealthState::Degraded(reason.to_owned()),
-        });
+    pub(crate) fn report_streaming(&self, problem: Option<Problem>) {
+        self.set_state(problem.map_or(
+            ConnectorHealthState::Streaming,
+            ConnectorHealthState::Degraded,
+        ));
     }
 
     /// Reports that the connector is delivering only the events written before an error occurred.
-    pub fn set_finishing(&self, reason: &str) {
-        self.set_state(ConnectorHealthState::Finishing(reason.to_owned()));
+    pub(crate) fn report_finishing(&self, problem: Problem) {
+        self.set_state(ConnectorHealthState::Finishing(problem));
     }
 
     /// Reports that the connector cannot deliver. Has no effect while it is waiting, on standby,
     /// failed or paused.
-    pub fn set_degraded(&self, reason: &str) {
+    pub(crate) fn report_degraded(&self, problem: Problem) {
         self.shared.health.transition(|state| match state {
             ConnectorHealthState::Streaming
             | ConnectorHealthState::Degraded(_)
-            | ConnectorHealthState::Finishing(_) => {
-                Some(ConnectorHealthState::Degraded(reason.to_owned()))
-            }
+            | ConnectorHealthState::Finishing(_) => Some(ConnectorHealthState::Degraded(problem)),
             // The connector is still sending its initial snapshot.
             ConnectorHealthState::Starting(_) => {
-                Some(ConnectorHealthState::Starting(Some(reason.to_owned())))
+                Some(ConnectorHealthState::Starting(Some(problem)))
             }
             ConnectorHealthState::Waiting(_)
             | ConnectorHealthState::Standby(_)
@@ -203,7 +205,7 @@ impl ConnectorStatus {
         });
     }
 
-    /// Reports that delivery has recovered after [`set_degraded`](Self::set_degraded).
+    /// Reports that delivery has recovered after it was degraded.
     pub fn clear_degraded(&self) {
         self.shared.health.transition(|state| match state {
             ConnectorHealthState::Degraded(_) | ConnectorHealthState::Finishing(_) => {
@@ -215,13 +217,18 @@ impl ConnectorStatus {
     }
 
     /// Reports an error that requires manual intervention.
-    pub fn set_failed(&self, reason: &str) {
-        self.set_state(ConnectorHealthState::Failed(reason.to_owned()));
+    pub(crate) fn report_failed(&self, problem: Problem) {
+        self.set_state(ConnectorHealthState::Failed(problem));
     }
 
     /// Reports that the connector has been paused on request.
     pub fn set_paused(&self) {
         self.set_state(ConnectorHealthState::Paused);
+    }
+
+    /// Returns the cause that is reported while the connector is paused.
+    pub(crate) fn pause_cause(&self) -> Cause {
+        self.shared.health.pause_cause
     }
 
     /// Reports that the connector is restarting.
@@ -315,11 +322,10 @@ impl ConnectorStatus {
         self.shared.health.set_oldest_unacknowledged(oldest);
     }
 
-    /// Records an error that interrupted delivery. The message is exposed over HTTP, so it must not
-    /// contain secrets or payloads.
-    pub fn record_error(&self, class: ErrorClass, message: &str) {
+    /// Records an error that interrupted delivery.
+    pub(crate) fn record_problem(&self, class: ErrorClass, problem: &Problem) {
         self.shared.metrics.record_error(class);
-        self.recent_errors().add(class, message, SystemTime::now());
+        self.recent_errors().add(class, problem, SystemTime::now());
     }
 
     /// Records the Kafka client's statistics.

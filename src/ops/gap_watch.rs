@@ -2,9 +2,6 @@
 
 use crate::model::{GapState, GapView};
 
-/// The name of the runbook for an open gap.
-pub(super) const GAP_RUNBOOK: &str = "gap";
-
 /// What a connector has last reported about its gaps.
 #[derive(Debug, Clone, Default)]
 pub(super) struct GapWatch {

@@ -4,23 +4,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::model::{Cause, Problem};
+
 /// The lifecycle state of a connector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ConnectorHealthState {
-    /// Not streaming yet. Contains a reason if startup is blocked.
-    Starting(Option<String>),
+    /// Not streaming yet. Contains a problem if startup is blocked.
+    Starting(Option<Problem>),
     /// Retrying until an external problem is resolved.
-    Waiting(String),
+    Waiting(Problem),
     /// Connected and delivering.
     Streaming,
     /// Connected, but currently unable to deliver.
-    Degraded(String),
+    Degraded(Problem),
     /// Connected, but delivering only the events written before an error occurred.
-    Finishing(String),
+    Finishing(Problem),
     /// Waiting to take over from another instance.
-    Standby(String),
+    Standby(Problem),
     /// Stopped by an error that requires manual intervention.
-    Failed(String),
+    Failed(Problem),
     /// Paused on request. Nothing is read until the connector is resumed.
     Paused,
 }
@@ -39,17 +41,16 @@ impl ConnectorHealthState {
         }
     }
 
-    /// Returns the reason the connector is not delivering, or `None` if it is streaming.
-    pub(super) fn reason(&self) -> Option<&str> {
+    /// Returns the problem that was reported with the state.
+    pub(super) const fn problem(&self) -> Option<&Problem> {
         match self {
-            Self::Waiting(reason)
-            | Self::Degraded(reason)
-            | Self::Finishing(reason)
-            | Self::Standby(reason)
-            | Self::Failed(reason) => Some(reason),
-            Self::Paused => Some("paused; resume with PUT /connectors/NAME/resume"),
-            Self::Starting(reason) => Some(reason.as_deref().unwrap_or("starting")),
-            Self::Streaming => None,
+            Self::Waiting(problem)
+            | Self::Degraded(problem)
+            | Self::Finishing(problem)
+            | Self::Standby(problem)
+            | Self::Failed(problem)
+            | Self::Starting(Some(problem)) => Some(problem),
+            Self::Starting(None) | Self::Streaming | Self::Paused => None,
         }
     }
 }
@@ -68,7 +69,9 @@ pub(super) struct Health {
     oldest_enqueued_at: AtomicU64,
     state: Mutex<TimedState>,
     /// The reason why a standby could not deliver after a takeover.
-    standby_problem: Mutex<Option<String>>,
+    standby_problem: Mutex<Option<Problem>>,
+    /// The cause to report while paused, which depends on the source.
+    pub(super) pause_cause: Cause,
     max_unacknowledged: Duration,
 }
 
@@ -77,6 +80,8 @@ pub(super) struct Health {
 struct TimedState {
     state: ConnectorHealthState,
     since: SystemTime,
+    /// The last problem since the connector was healthy. A retry does not restart its time.
+    last_problem: Option<Problem>,
 }
 
 const NO_EVENT: u64 = u64::MAX;
@@ -86,7 +91,7 @@ impl Health {
     /// considered stalled, and a restart may help.
     const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-    pub(super) fn new(max_unacknowledged: Duration, now: Instant) -> Self {
+    pub(super) fn new(max_unacknowledged: Duration, pause_cause: Cause, now: Instant) -> Self {
         Self {
             created_at: now,
             last_alive: AtomicU64::new(0),
@@ -94,8 +99,10 @@ impl Health {
             state: Mutex::new(TimedState {
                 state: ConnectorHealthState::Starting(None),
                 since: SystemTime::now(),
+                last_problem: None,
             }),
             standby_problem: Mutex::default(),
+            pause_cause,
             max_unacknowledged,
         }
     }
@@ -119,6 +126,15 @@ impl Health {
             if std::mem::discriminant(&next) != std::mem::discriminant(&current.state) {
                 current.since = SystemTime::now();
             }
+            match (next.problem(), &next) {
+                (Some(problem), _) => {
+                    let mut problem = problem.clone();
+                    problem.continue_from(current.last_problem.as_ref());
+                    current.last_problem = Some(problem);
+                }
+                (None, ConnectorHealthState::Starting(_)) => {}
+                (None, _) => current.last_problem = None,
+            }
             current.state = next;
         }
     }
@@ -137,7 +153,7 @@ impl Health {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn standby_problem(&self) -> MutexGuard<'_, Option<String>> {
+    pub(super) fn standby_problem(&self) -> MutexGuard<'_, Option<Problem>> {
         let problem = self.standby_problem.lock();
         problem.unwrap_or_else(PoisonError::into_inner)
     }
@@ -151,35 +167,54 @@ impl Health {
     /// Checks that the relay loop is running.
     ///
     /// # Errors
-    /// Returns the reason if the loop has stalled.
-    pub(super) fn check_live(&self, now: Instant) -> Result<(), String> {
+    /// Returns the problem if the loop has stalled.
+    pub(super) fn check_live(&self, now: Instant) -> Result<(), Problem> {
         let age = self.elapsed(self.last_alive.load(Ordering::Relaxed), now);
         if age <= Self::STALL_TIMEOUT {
             return Ok(());
         }
-        Err(format!(
-            "the relay has been stalled for {} s",
-            age.as_secs()
-        ))
+        let detail = format!("the relay has been stalled for {} s", age.as_secs());
+        Err(Problem::new(Cause::RelayStalled, detail).backdate(age))
     }
 
     /// Checks that events are being delivered.
     ///
     /// # Errors
-    /// Returns the reason if the connector is not ready.
-    pub(super) fn check_ready(&self, now: Instant) -> Result<(), String> {
+    /// Returns the problem if the connector is not ready.
+    pub(super) fn check_ready(&self, now: Instant) -> Result<(), Problem> {
         self.check_live(now)?;
-        if let Some(reason) = self.state().reason() {
-            return Err(reason.to_owned());
+        if let Some(problem) = self.state_problem() {
+            return Err(problem);
         }
         match self.oldest_age(now) {
-            Some(age) if age > self.max_unacknowledged => Err(format!(
-                "the broker has not acknowledged the oldest event for {} s (outboxd.ready.max.unacknowledged.ms is {})",
-                age.as_secs(),
-                self.max_unacknowledged.as_millis()
-            )),
+            Some(age) if age > self.max_unacknowledged => {
+                let detail = format!(
+                    "the broker has not acknowledged the oldest event for {} s (outboxd.ready.max.unacknowledged.ms is {})",
+                    age.as_secs(),
+                    self.max_unacknowledged.as_millis()
+                );
+                Err(Problem::new(Cause::Unacknowledged, detail).backdate(age))
+            }
             _ => Ok(()),
         }
+    }
+
+    /// Returns why the state is not that of a delivering connector.
+    fn state_problem(&self) -> Option<Problem> {
+        let current = self.lock_state();
+        let (cause, detail) = match current.state {
+            ConnectorHealthState::Starting(None) => (Cause::Starting, "starting"),
+            ConnectorHealthState::Paused => (
+                self.pause_cause,
+                "paused; resume with PUT /connectors/NAME/resume",
+            ),
+            _ => return current.last_problem.clone(),
+        };
+        Some(Problem {
+            cause,
+            since: current.since,
+            detail: detail.to_owned(),
+        })
     }
 
     fn millis(&self, at: Instant) -> u64 {
@@ -198,26 +233,30 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
+    fn problem(detail: &str) -> Problem {
+        Problem::new(Cause::Other, detail)
+    }
+
     #[test]
     fn ready_only_while_streaming() {
         let now = Instant::now();
-        let health = Health::new(10 * SECOND, now);
+        let health = Health::new(10 * SECOND, Cause::Paused, now);
         for (state, ready) in [
             (ConnectorHealthState::Starting(None), Err("starting")),
             (
-                ConnectorHealthState::Starting(Some("broker unavailable".into())),
+                ConnectorHealthState::Starting(Some(problem("broker unavailable"))),
                 Err("broker unavailable"),
             ),
             (
-                ConnectorHealthState::Waiting("no route".into()),
+                ConnectorHealthState::Waiting(problem("no route")),
                 Err("no route"),
             ),
             (
-                ConnectorHealthState::Degraded("broker unavailable".into()),
+                ConnectorHealthState::Degraded(problem("broker unavailable")),
                 Err("broker unavailable"),
             ),
             (
-                ConnectorHealthState::Failed("slot lost".into()),
+                ConnectorHealthState::Failed(problem("slot lost")),
                 Err("slot lost"),
             ),
             (
@@ -227,23 +266,41 @@ mod tests {
             (ConnectorHealthState::Streaming, Ok(())),
         ] {
             health.transition(|_| Some(state));
-            assert_eq!(health.check_ready(now), ready.map_err(str::to_owned));
+            let actual = health.check_ready(now).map_err(|problem| problem.detail);
+            assert_eq!(actual, ready.map_err(str::to_owned));
             assert_eq!(health.check_live(now), Ok(()));
         }
     }
 
     #[test]
+    fn retries_keep_the_start_time_of_a_cause_until_delivery_resumes() {
+        let now = Instant::now();
+        let health = Health::new(10 * SECOND, Cause::Paused, now);
+        let report = |problem| {
+            health.transition(|_| Some(ConnectorHealthState::Waiting(problem)));
+            health.check_ready(now).unwrap_err().since
+        };
+        let first = report(problem("refused").backdate(3600 * SECOND));
+        health.transition(|_| Some(ConnectorHealthState::Starting(None)));
+        assert_eq!(report(problem("timed out")), first);
+        health.transition(|_| Some(ConnectorHealthState::Streaming));
+        assert!(report(problem("refused")) > first);
+    }
+
+    #[test]
     fn overdue_event_fails_readiness_until_acknowledged() {
         let now = Instant::now();
-        let health = Health::new(10 * SECOND, now);
+        let health = Health::new(10 * SECOND, Cause::Paused, now);
         health.transition(|_| Some(ConnectorHealthState::Streaming));
         health.set_oldest_unacknowledged(Some(now + SECOND));
         assert_eq!(health.check_ready(now + 11 * SECOND), Ok(()));
         let overdue_at = now + 12 * SECOND;
         assert_eq!(health.oldest_age(overdue_at), Some(11 * SECOND));
-        let reason = health
+        let problem = health
             .check_ready(overdue_at)
             .expect_err("an overdue event must fail readiness");
+        assert_eq!(problem.cause, Cause::Unacknowledged);
+        let reason = problem.detail;
         assert!(
             reason.contains("11 s") && reason.contains("10000"),
             "{reason}"
@@ -256,7 +313,7 @@ mod tests {
     #[test]
     fn stalled_loop_is_neither_live_nor_ready() {
         let now = Instant::now();
-        let health = Health::new(10 * SECOND, now);
+        let health = Health::new(10 * SECOND, Cause::Paused, now);
         health.transition(|_| Some(ConnectorHealthState::Streaming));
         health.record_alive(now + 5 * SECOND);
         assert_eq!(health.check_live(now + 35 * SECOND), Ok(()));

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 
 use super::metrics::unix_seconds;
+use crate::model::Problem;
 
 /// Maximum number of interruptions kept.
 const MAX_INTERRUPTIONS: usize = 50;
@@ -53,11 +54,11 @@ pub(super) struct Interruption {
     started_at: SystemTime,
     /// The end time or, for an ongoing interruption, the time of the last observation.
     ended_at: SystemTime,
-    /// The most frequent cause and its count. A server restart or a series of failed retries can
+    /// The most frequent problem and its count. A server restart or a series of failed retries can
     /// produce several different errors.
-    cause: (String, u32),
-    /// The most recent other cause and its count.
-    other_cause: (String, u32),
+    problem: (Problem, u32),
+    /// The most recent other problem and its count.
+    other_problem: Option<(Problem, u32)>,
 }
 
 /// An interruption as shown in API responses.
@@ -69,7 +70,9 @@ pub(super) struct InterruptionSummary {
     seconds: f64,
     /// Whether the interruption is ongoing.
     now: bool,
+    /// The problem's detail. The field is older than typed causes.
     cause: String,
+    cause_name: &'static str,
 }
 
 /// The count and total duration of the interruptions of one kind.
@@ -80,29 +83,28 @@ pub(super) struct InterruptionTotals {
 }
 
 impl Interruption {
-    pub(super) fn new(kind: InterruptionKind, started_at: SystemTime, cause: String) -> Self {
+    pub(super) fn new(kind: InterruptionKind, started_at: SystemTime, problem: Problem) -> Self {
         Self {
             kind,
             started_at,
             ended_at: started_at,
-            cause: (cause, 1),
-            other_cause: (String::new(), 0),
+            problem: (problem, 1),
+            other_problem: None,
         }
     }
 
     /// Extends the interruption with a new observation.
-    fn extend(&mut self, cause: String, now: SystemTime) {
+    fn extend(&mut self, problem: Problem, now: SystemTime) {
         self.ended_at = now.max(self.started_at);
-        if self.cause.0 == cause {
-            self.cause.1 += 1;
+        if self.problem.0 == problem {
+            self.problem.1 += 1;
             return;
         }
-        if self.other_cause.0 != cause {
-            self.other_cause = (cause, 0);
-        }
-        self.other_cause.1 += 1;
-        if self.other_cause.1 > self.cause.1 {
-            std::mem::swap(&mut self.cause, &mut self.other_cause);
+        self.other_problem.take_if(|(other, _)| *other != problem);
+        let other = self.other_problem.get_or_insert((problem, 0));
+        other.1 += 1;
+        if other.1 > self.problem.1 {
+            std::mem::swap(&mut self.problem, other);
         }
     }
 
@@ -134,7 +136,7 @@ impl Interruptions {
     pub(super) fn observe(&mut self, observation: Interruption, now: SystemTime) {
         match &mut self.current {
             Some(current) if current.kind == observation.kind => {
-                current.extend(observation.cause.0, now)
+                current.extend(observation.problem.0, now)
             }
             _ => {
                 self.end_current(observation.started_at, now);
@@ -197,7 +199,8 @@ impl InterruptionSummary {
             begin: unix_seconds(interruption.started_at),
             seconds: interruption.duration().as_secs_f64(),
             now: is_ongoing,
-            cause: interruption.cause.0.clone(),
+            cause: interruption.problem.0.detail.clone(),
+            cause_name: interruption.problem.0.cause.name(),
         }
     }
 }
@@ -207,13 +210,15 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use super::*;
+    use crate::model::Cause;
 
     fn at(seconds: u64) -> SystemTime {
         UNIX_EPOCH + Duration::from_secs(seconds)
     }
 
-    fn waiting(begin: u64, cause: &str) -> Interruption {
-        Interruption::new(InterruptionKind::Waiting, at(begin), cause.to_owned())
+    fn waiting(begin: u64, detail: &str) -> Interruption {
+        let problem = Problem::new(Cause::DatabaseUnavailable, detail);
+        Interruption::new(InterruptionKind::Waiting, at(begin), problem)
     }
 
     #[test]
@@ -230,7 +235,8 @@ mod tests {
         assert_eq!(interruptions.total(InterruptionKind::Waiting).count, 1);
 
         // The error becomes permanent.
-        let failed = Interruption::new(InterruptionKind::Failed, at(170), "slot lost".to_owned());
+        let problem = Problem::new(Cause::PositionLost, "slot lost");
+        let failed = Interruption::new(InterruptionKind::Failed, at(170), problem);
         interruptions.observe(failed, at(171));
         interruptions.end_current(at(200), at(201));
         let summaries: Vec<_> = interruptions

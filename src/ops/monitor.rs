@@ -191,6 +191,7 @@ mod tests {
     use crate::model::{
         BrokerStatistics, ClientStatistics, ErrorClass, GapState, GapView, SlotView, WalStatus,
     };
+    use crate::model::{Cause, Problem};
     use crate::ops::Stages;
 
     /// Returns the value of a series, given with its labels in the exposition format.
@@ -204,7 +205,7 @@ mod tests {
     fn metrics_are_labelled_with_the_connector() {
         let monitor = Monitor::new("2");
         let connector = monitor.connector(ConnectorInfo::named("claims"));
-        connector.set_streaming(None);
+        connector.report_streaming(None);
         connector.record_delivered("claim.events", 3);
         connector.record_delivered("claim.events", 4);
         connector.record_acknowledged(Duration::from_millis(3));
@@ -213,7 +214,10 @@ mod tests {
             decoded_to_enqueued: Duration::ZERO,
             enqueued_to_acknowledged: Duration::from_millis(2),
         });
-        connector.record_error(ErrorClass::Rewind, "the record was rejected");
+        connector.record_problem(
+            ErrorClass::Rewind,
+            &Problem::new(Cause::EventRejected, "the record was rejected"),
+        );
         connector.set_in_flight(2, 300, Some(Instant::now()));
         for (series, expected) in [
             (
@@ -316,7 +320,7 @@ mod tests {
     fn gaps_are_exported_once_reported_and_keep_readiness() {
         let monitor = Monitor::new("2");
         let connector = monitor.connector(ConnectorInfo::named("claims"));
-        connector.set_streaming(None);
+        connector.report_streaming(None);
         let values = || {
             [
                 r#"outboxd_open_gaps{connector="claims",state="missing"}"#,
@@ -346,6 +350,7 @@ mod tests {
         );
         assert_eq!(overview["gaps_stored"], true);
         assert_eq!(overview["runbook"], "gap");
+        assert_eq!(overview["cause"], "gap_open");
         connector.set_gaps(Vec::new(), false);
         connector.set_check_failure(None);
         assert_eq!(values(), ["0"; 5]);
@@ -430,19 +435,25 @@ mod tests {
         let monitor = Monitor::new("2");
         let claims = monitor.connector(ConnectorInfo::named("claims"));
         let orders = monitor.connector(ConnectorInfo::named("orders"));
-        claims.set_streaming(None);
+        claims.report_streaming(None);
         // The connector is still starting, so this does not make it degraded.
-        orders.set_degraded("the broker is unavailable");
+        orders.report_degraded(Problem::new(
+            Cause::BrokerUnavailable,
+            "no broker responded",
+        ));
         assert!(!monitor.ready().ok && monitor.live().ok);
-        orders.set_waiting("no route to host");
+        orders.report_waiting(Problem::new(Cause::Other, "no route to host"));
         let json = serde_json::to_string(&monitor.ready()).expect("JSON");
         assert_eq!(
             json,
-            r#"{"ok":false,"connectors":[{"connector":"claims","state":"streaming","ok":true},{"connector":"orders","state":"waiting","ok":false,"reason":"no route to host","runbook":"README"}]}"#
+            r#"{"ok":false,"connectors":[{"connector":"claims","state":"streaming","ok":true},{"connector":"orders","state":"waiting","ok":false,"reason":"no route to host","runbook":"README","cause":"other","severity":"page"}]}"#
         );
-        orders.set_streaming(None);
+        orders.report_streaming(None);
         assert!(monitor.ready().ok);
-        orders.set_degraded("the broker is unavailable");
+        orders.report_degraded(Problem::new(
+            Cause::BrokerUnavailable,
+            "no broker responded",
+        ));
         assert!(!monitor.ready().ok);
         orders.clear_degraded();
         assert!(monitor.ready().ok);

@@ -13,7 +13,7 @@ use super::slot_watch::SlotObservation;
 use super::status_summary::StatusSummary;
 use super::trend::Point;
 use super::{ConnectorStatus, Runbook};
-use crate::model::{CaptureView, ClientStatistics, GapState, GapView};
+use crate::model::{CaptureView, Cause, ClientStatistics, GapState, GapView, Problem};
 
 /// Maximum number of topics listed in an overview.
 const MAX_TOPICS: usize = 20;
@@ -26,9 +26,30 @@ pub(super) struct ConnectorState {
     pub(super) ok: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
+    #[serde(flatten)]
+    verdict: Option<Verdict>,
+    /// The time at which the cause of `reason` was first observed.
+    #[serde(skip)]
+    since: Option<SystemTime>,
+}
+
+/// A cause and what follows from it.
+#[derive(Debug, Clone, Copy, Serialize)]
+struct Verdict {
     /// The name of the relevant page under `/runbooks`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    runbook: Option<&'static str>,
+    runbook: &'static str,
+    cause: &'static str,
+    severity: &'static str,
+}
+
+impl From<Cause> for Verdict {
+    fn from(cause: Cause) -> Self {
+        Self {
+            runbook: Runbook::name_for(cause),
+            cause: cause.name(),
+            severity: cause.severity().name(),
+        }
+    }
 }
 
 /// A connector's recent errors and interruptions.
@@ -57,6 +78,8 @@ pub(super) struct Overview {
     runbook_titles: BTreeMap<&'static str, &'static str>,
     /// The time at which the current state was entered, in Unix seconds.
     since: u64,
+    /// The time at which the cause of `reason` was first observed, in Unix seconds.
+    cause_since: Option<u64>,
     /// Human-readable description of the source.
     source: String,
     target: String,
@@ -156,25 +179,22 @@ impl ConnectorStatus {
         let problem = self.health().standby_problem().clone();
         match (self.health().state(), problem) {
             (ConnectorHealthState::Standby(_), Some(problem)) => {
-                let reason = format!("on standby, but unable to deliver: {problem}");
-                let runbook = Runbook::select_for_reason(&problem);
-                self.state(Err(Runbook::append_reference(&reason, runbook)))
+                let detail = format!("on standby, but unable to deliver: {problem}");
+                self.state(Err(Runbook::refer(Problem { detail, ..problem })))
             }
             _ => self.ready_or_standby(now),
         }
     }
 
-    fn state(&self, result: Result<(), String>) -> ConnectorState {
-        let state = self.health().state();
-        let reason = result.err();
+    fn state(&self, result: Result<(), Problem>) -> ConnectorState {
+        let problem = result.err();
         ConnectorState {
             connector: self.info().name.clone(),
-            state: state.name(),
-            ok: reason.is_none(),
-            runbook: reason.as_deref().map(|message| {
-                Runbook::select(&state, message, self.info().names.contains_key("SLOT"))
-            }),
-            reason,
+            state: self.health().state().name(),
+            ok: problem.is_none(),
+            verdict: problem.as_ref().map(|problem| problem.cause.into()),
+            since: problem.as_ref().map(|problem| problem.since),
+            reason: problem.map(|problem| problem.detail),
         }
     }
 
@@ -206,11 +226,13 @@ impl ConnectorStatus {
         let oldest = self.health().oldest_age(now);
         let watch = self.gap_watch().clone();
         let (mut connector, headline) = (self.ready(now), self.status_summary(now));
-        connector.runbook = connector.runbook.or(headline.runbooks.first().copied());
-        let runbook_titles = (connector.runbook.iter().chain(&headline.runbooks))
+        connector.verdict = connector.verdict.or(headline.cause.map(Verdict::from));
+        let runbook = connector.verdict.map(|verdict| verdict.runbook);
+        let runbook_titles = (runbook.iter().chain(&headline.runbooks))
             .filter_map(|name| Some((*name, Runbook::find(Some(name))?.title())))
             .collect();
         Overview {
+            cause_since: connector.since.map(unix_seconds),
             connector,
             headline,
             runbook_titles,

@@ -48,6 +48,7 @@ mod tests {
     use axum::extract::Query;
 
     use super::*;
+    use crate::model::{Cause, Problem};
     use crate::ops::ConnectorInfo;
 
     fn parse(query: &str) -> Option<ReadinessQuery> {
@@ -57,18 +58,19 @@ mod tests {
 
     fn is_ready(query: &str, states: &[&str]) -> bool {
         let monitor = Monitor::new("2");
+        let problem = |cause| Problem::new(cause, "detail");
         for state in states {
             let connector = monitor.connector(ConnectorInfo::named(state));
             match *state {
-                "streaming" => connector.set_streaming(None),
-                "degraded" => connector.set_streaming(Some("the broker is unavailable")),
-                "standby" => connector.set_standby("the slot is in use"),
+                "streaming" => connector.report_streaming(None),
+                "degraded" => connector.report_streaming(Some(problem(Cause::BrokerUnavailable))),
+                "standby" => connector.report_standby(problem(Cause::Standby)),
                 "cut off" => {
-                    connector.set_standby_problem(Some("no broker responded".to_owned()));
-                    connector.set_standby("the slot is in use");
+                    connector.set_standby_problem(Some(problem(Cause::BrokerUnavailable)));
+                    connector.report_standby(problem(Cause::Standby));
                 }
-                "waiting" => connector.set_waiting("no route to host"),
-                "failed" => connector.set_failed("the file is invalid"),
+                "waiting" => connector.report_waiting(problem(Cause::DatabaseUnavailable)),
+                "failed" => connector.report_failed(problem(Cause::InvalidConfiguration)),
                 "paused" => connector.set_paused(),
                 "starting" => {}
                 other => panic!("unknown state {other}"),

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 
-use crate::model::ErrorClass;
+use crate::model::{ErrorClass, Problem};
 
 /// Maximum number of errors kept.
 const MAX_ERRORS: usize = 10;
@@ -24,16 +24,17 @@ pub(super) struct RecentError {
     last: u64,
     times: u64,
     class: &'static str,
+    cause: &'static str,
     error: String,
 }
 
 impl RecentErrors {
-    pub(super) fn add(&mut self, class: ErrorClass, message: &str, now: SystemTime) {
+    pub(super) fn add(&mut self, class: ErrorClass, problem: &Problem, now: SystemTime) {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         if let Some(existing) = self
             .errors
             .iter_mut()
-            .find(|existing| existing.error == message)
+            .find(|existing| existing.error == problem.detail)
         {
             existing.last = now;
             existing.times += 1;
@@ -47,7 +48,8 @@ impl RecentErrors {
             last: now,
             times: 1,
             class: class.name(),
-            error: message.to_owned(),
+            cause: problem.cause.name(),
+            error: problem.detail.clone(),
         });
     }
 
@@ -61,15 +63,17 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::model::Cause;
 
     #[test]
     fn keeps_latest_errors_and_counts_repeats() {
         let mut recent_errors = RecentErrors::default();
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        let error = |number| Problem::new(Cause::Other, format!("error {number}"));
         for number in 0..12 {
-            recent_errors.add(ErrorClass::Retry, &format!("error {number}"), at(number));
+            recent_errors.add(ErrorClass::Retry, &error(number), at(number));
         }
-        recent_errors.add(ErrorClass::Retry, "error 11", at(99));
+        recent_errors.add(ErrorClass::Retry, &error(11), at(99));
         let errors = recent_errors.all();
         assert_eq!(errors.len(), MAX_ERRORS);
         assert_eq!(errors[0].error, "error 2");

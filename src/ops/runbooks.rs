@@ -5,8 +5,7 @@ mod substitution;
 
 use std::collections::BTreeMap;
 
-use super::health::ConnectorHealthState;
-use crate::model::{RegistryOptions, shell_word};
+use crate::model::{Cause, Problem, shell_word};
 
 pub(super) use page::routes;
 
@@ -24,9 +23,6 @@ const ALIASES: [(&str, &str); 4] = [
     ("polling-lag", "polling-behind"),
     ("republish", "publish-again"),
 ];
-
-/// The text that precedes a runbook name in an error message.
-const REFERENCE_PREFIX: &str = "`outboxd runbook ";
 
 /// The known values of the variables in runbook commands.
 ///
@@ -110,62 +106,25 @@ impl Runbook {
     pub fn append_reference(message: &str, name: &str) -> String {
         let alias = ALIASES.iter().find(|(_, page)| *page == name);
         let name = alias.map_or(name, |(alias, _)| alias);
-        format!("{message} (see {REFERENCE_PREFIX}{name}`)")
+        format!("{message} (see `outboxd runbook {name}`)")
     }
 
-    /// A possible reason why a polled database is not responding.
-    pub const TABLE_LOCKED: &str = "another session may have locked the outbox table";
-
-    /// Selects the runbook for a connector that is connected but not delivering.
-    pub fn select_for_reason(reason: &str) -> &'static str {
-        if reason.contains(Self::TABLE_LOCKED) || reason.contains("outboxd.poll.pending") {
-            return "polling-behind";
+    /// Appends the reference to the runbook of the problem's cause, if it has one, to its detail.
+    pub(crate) fn refer(mut problem: Problem) -> Problem {
+        if let Some(name) = problem.cause.runbook() {
+            problem.detail = Self::append_reference(&problem.detail, name);
         }
-        if reason.contains(RegistryOptions::NOUN) {
-            return Self::SCHEMA_REGISTRY;
-        }
-        if reason.contains("PostgreSQL is not responding") {
-            return "database-unavailable";
-        }
-        if reason.contains("is throttling this client") {
-            return "throttling";
-        }
-        if ["cannot deliver exactly once", "transactional ID"]
-            .iter()
-            .any(|it| reason.contains(it))
-        {
-            return "exactly-once";
-        }
-        let topic_phrases = ["create the topic", "Write and Describe"];
-        match topic_phrases.iter().any(|phrase| reason.contains(phrase)) {
-            true => "topic-missing",
-            false => "broker-away",
-        }
+        problem
     }
 
-    /// Selects the runbook for a connector's state and reason.
-    pub(super) fn select(
-        state: &ConnectorHealthState,
-        reason: &str,
-        has_slot: bool,
-    ) -> &'static str {
-        if let Some((_, rest)) = reason.rsplit_once(REFERENCE_PREFIX)
-            && let Some((name, _)) = rest.split_once('`')
-            && let Some(runbook) = Self::find(Some(name))
-        {
-            return runbook.name;
-        }
-        match state {
-            ConnectorHealthState::Paused if has_slot => "slot-inactive",
-            ConnectorHealthState::Paused => "polling-behind",
-            ConnectorHealthState::Starting(_)
-            | ConnectorHealthState::Waiting(_)
-            | ConnectorHealthState::Failed(_) => INDEX_PAGE,
-            ConnectorHealthState::Degraded(_) => Self::select_for_reason(reason),
-            ConnectorHealthState::Finishing(_) => "publish-again",
-            ConnectorHealthState::Standby(_) => "two-relays",
-            ConnectorHealthState::Streaming => "behind",
-        }
+    /// Returns the name of the page to link to: the cause's runbook, or else the index.
+    pub(super) fn name_for(cause: Cause) -> &'static str {
+        cause.runbook().unwrap_or(INDEX_PAGE)
+    }
+
+    /// Returns the page's file name, without its suffix.
+    pub(crate) const fn name(&self) -> &'static str {
+        self.name
     }
 }
 
@@ -184,21 +143,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_message_selects_its_runbook() {
-        let select_for_failure = |message: &str| {
-            Runbook::select(
-                &ConnectorHealthState::Failed(message.to_owned()),
-                message,
-                true,
-            )
-        };
-        let message = Runbook::append_reference("the slot is lost", "slot-lost");
+    fn every_cause_is_documented_and_its_runbook_exists() {
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/causes.md");
+        let page = std::fs::read_to_string(page).unwrap();
+        let rows: Vec<&str> = page.lines().filter(|it| it.starts_with("| `")).collect();
+        assert_eq!(rows.len(), Cause::ALL.len());
+        for (row, cause) in rows.iter().zip(Cause::ALL) {
+            let (severity, runbook) = (cause.severity().name(), Runbook::name_for(*cause));
+            let start = format!("| `{cause}` | {severity} |");
+            let end = format!("](runbooks/{runbook}.md) |");
+            assert!(row.starts_with(&start) && row.ends_with(&end), "{cause}");
+            assert_eq!(Runbook::find(Some(runbook)).unwrap().name, runbook);
+        }
+    }
+
+    #[test]
+    fn problem_refers_to_the_runbook_of_its_cause() {
+        let refer = |cause| Runbook::refer(Problem::new(cause, "failed")).detail;
         assert_eq!(
-            message,
-            "the slot is lost (see `outboxd runbook slot-lost`)"
+            refer(Cause::PositionLost),
+            "failed (see `outboxd runbook slot-lost`)"
         );
-        assert_eq!(select_for_failure(&message), "slot-lost");
-        assert_eq!(select_for_failure("`outboxd runbook none`"), INDEX_PAGE);
+        assert_eq!(refer(Cause::Other), "failed");
+    }
+
+    #[test]
+    fn pages_are_found_by_name_only() {
         for name in ["slot-inactive", "topic-missing", "broker-away", "behind"] {
             assert!(Runbook::find(Some(name)).is_some(), "{name}");
         }
@@ -241,10 +211,6 @@ mod tests {
             for name in [alias, page] {
                 assert_eq!(Runbook::find(Some(name)).unwrap().name, page);
             }
-            assert_eq!(
-                Runbook::select(&ConnectorHealthState::Streaming, &message, true),
-                page
-            );
         }
     }
 }

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::gap_watch::{GAP_RUNBOOK, GapWatch};
+use super::Runbook;
+use super::gap_watch::GapWatch;
 use super::health::ConnectorHealthState;
 use super::metrics::TableProblem;
 use super::slot_watch::SlotObservation;
-use crate::model::{GapState, MAX_LISTED_NAMES, SlotView, WalStatus, format_size};
+use crate::model::{Cause, GapState, MAX_LISTED_NAMES, SlotView, WalStatus, format_size};
 
 /// A short status label with its severity and notes.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -27,6 +28,9 @@ pub(super) struct StatusSummary {
     state_label: &'static str,
     /// The runbooks for the problems in the notes.
     pub(super) runbooks: Vec<&'static str>,
+    /// The most urgent cause among the notes.
+    #[serde(skip)]
+    pub(super) cause: Option<Cause>,
 }
 
 /// The severity of a status label.
@@ -64,18 +68,13 @@ impl StatusSummary {
             notes
                 .push("The table's existing rows are being sent first (snapshot.mode).".to_owned());
         }
-        let mut runbooks = Vec::new();
-        if !input.gaps.gaps.is_empty() {
-            runbooks.push(GAP_RUNBOOK);
-        }
+        let mut causes = Vec::from_iter(input.gaps.worst_state().map(GapState::cause));
         for problem in input.table_problems.iter().take(MAX_LISTED_NAMES) {
             if severity == StatusSeverity::Good {
                 (label_text, severity) = (problem.label, StatusSeverity::Wait);
             }
             notes.push(problem.note.clone());
-            if !runbooks.contains(&problem.runbook) {
-                runbooks.push(problem.runbook);
-            }
+            causes.push(problem.cause);
         }
         let (name, observation) = &input.slot;
         if let Some(observation) = observation {
@@ -83,7 +82,7 @@ impl StatusSummary {
             match observation.view {
                 Some(view) if view.is_lost() => {
                     (label_text, severity) = ("slot lost", StatusSeverity::Bad);
-                    runbooks.push("slot-lost");
+                    causes.push(Cause::PositionLost);
                     // The failure reason already explains this in more detail.
                     if !is_failed {
                         notes.push(lost_slot_note(name, view));
@@ -91,7 +90,7 @@ impl StatusSummary {
                 }
                 None if *input.state == ConnectorHealthState::Paused => {
                     (label_text, severity) = ("slot missing", StatusSeverity::Bad);
-                    runbooks.push("slot-lost");
+                    causes.push(Cause::PositionLost);
                     notes.push(format!(
                         "Replication slot {name} does not exist, so the server is not retaining events for it. Run \
                          outboxd check FILE for next steps."
@@ -104,7 +103,7 @@ impl StatusSummary {
                     }
                     // A paused connector has a note even if there is no risk yet.
                     if retention_warning(name, view, &ConnectorHealthState::Streaming).is_some() {
-                        runbooks.push("disk-filling");
+                        causes.push(Cause::LogRetention);
                     }
                     notes.extend(warning);
                     if *input.state == ConnectorHealthState::Streaming && !view.standbys.is_empty()
@@ -124,7 +123,14 @@ impl StatusSummary {
                 ));
             }
         }
+        let mut runbooks = Vec::new();
+        for runbook in causes.iter().copied().map(Runbook::name_for) {
+            if !runbooks.contains(&runbook) {
+                runbooks.push(runbook);
+            }
+        }
         Self {
+            cause: causes.into_iter().min(),
             headline: label_text,
             tone: severity,
             notes,
@@ -156,15 +162,7 @@ fn select_gap_label(input: &StatusInput<'_>) -> Option<(&'static str, StatusSeve
 
 fn gap_notes(input: &StatusInput<'_>) -> Vec<String> {
     let watch = input.gaps;
-    let reference = format!("`outboxd runbook {GAP_RUNBOOK}`");
-    let mut notes: Vec<String> = watch
-        .gaps
-        .iter()
-        .map(|gap| match gap.description.contains(&reference) {
-            true => gap.description.clone(),
-            false => format!("{} (See {reference}.)", gap.description),
-        })
-        .collect();
+    let mut notes = Vec::from_iter(watch.gaps.iter().map(|gap| gap.description.clone()));
     // In the other states the check does not run, so its last result is out of date.
     let is_checking = matches!(
         input.state,

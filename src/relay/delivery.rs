@@ -45,7 +45,7 @@ use tokio::task::JoinSet;
 
 use super::error::Failure;
 use crate::config::DeliveryOptions;
-use crate::model::{ConfirmedLsn, Sequence};
+use crate::model::{ConfirmedLsn, Problem, Sequence};
 use crate::ops::ConnectorStatus;
 use crate::sink::{DeliveryReport, Reports, Sink, SinkOptions, SizeLimits};
 use crate::translate::avro::SchemaCache;
@@ -165,23 +165,23 @@ impl Delivery {
     }
 
     /// Returns the reason delivery is stalled, if known.
-    pub(super) fn stall_reason(&self) -> Option<String> {
-        let stuck_reason = || Some(self.stuck.as_ref()?.reason.clone());
-        let registry_reason = || self.schema_wait.as_ref()?.reason.clone();
-        (self.stall_reason.reason())
-            .or_else(registry_reason)
-            .or_else(stuck_reason)
+    pub(super) fn stall_reason(&self) -> Option<Problem> {
+        Problem::most_urgent([
+            self.stall_reason.reason(),
+            self.schema_wait.as_ref().and_then(|it| it.reason.clone()),
+            self.stuck.as_ref().map(|it| it.reason.clone()),
+        ])
     }
 
     /// Records that the current row's event ends this attempt. Later attempts report the reason
     /// until its transaction is confirmed.
-    pub(super) fn on_rejected(&mut self, reason: String) {
+    pub(super) fn on_rejected(&mut self, reason: Problem) {
         let commit = self.row_position().map(|position| position.begin.final_lsn);
         self.rejected = commit.map(|commit| StuckEvent::new(reason, commit));
     }
 
     /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.
-    pub(super) fn set_stall_reason(&self, reason: String) {
+    pub(super) fn set_stall_reason(&self, reason: Problem) {
         self.stall_reason.set_reason(reason);
     }
 

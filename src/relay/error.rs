@@ -1,8 +1,8 @@
 //! Relay errors and their classification (rule R9).
 
+pub(crate) mod cause;
 mod event;
 mod preflight;
-pub(crate) mod runbook;
 mod skip;
 mod window;
 

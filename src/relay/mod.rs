@@ -54,7 +54,7 @@ pub use delivery::ack;
 pub use error::{EventError, SkipError};
 pub(crate) use error::{Failure, RunFailure};
 // For the released `RelayError`.
-pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, runbook};
+pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub use event::PeekedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapAudit, GapList, Progress, close_gap, dismiss_gap, find_gap};

@@ -7,7 +7,7 @@ use super::error::{Failure, RunFailure};
 use super::stop::Stop;
 use crate::config::{OnFatal, Settings};
 use crate::model::{ErrorClass, RepeatLimiter, scale_interval};
-use crate::ops::{self, DesiredState};
+use crate::ops::{self, DesiredState, Runbook};
 use crate::sink::RetryDelay;
 
 /// The retry interval while the connector is in the failed state.
@@ -92,6 +92,7 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
     } = relay.context();
     status.set_paused();
     tracing::warn!(
+        cause = %status.pause_cause(),
         "Paused. {}. To resume, send PUT /connectors/{}/resume or restart the process.",
         relay.describe_pause(),
         config.name
@@ -146,24 +147,26 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             Err(error) => error,
         };
         relay.on_error(&error).await;
-        let message = error.with_runbook();
-        status.record_error(error.class(), &message);
+        let problem = Runbook::refer(error.to_problem());
+        let (cause, message) = (problem.cause, problem.detail.as_str());
+        status.record_problem(error.class(), &problem);
         if error.class() == ErrorClass::Poison {
             status.record_poison_event();
         }
         let delay = match error.class() {
             // Authentication succeeded earlier, so a password or certificate is being rotated.
             ErrorClass::Fatal if relay.has_started() && error.is_auth_failure() => {
-                status.set_waiting(&message);
-                tracing::warn!(error = message, "Authentication failed; retrying.");
+                status.report_waiting(problem.clone());
+                tracing::warn!(error = message, %cause, "Authentication failed; retrying.");
                 backoff.next(RetryDelay::Long)
             }
             ErrorClass::Retry | ErrorClass::Rewind => {
                 let delay = backoff.next(error.retry_delay());
-                status.set_waiting(&message);
-                if warning_limiter.is_due(&message, Instant::now()) {
+                status.report_waiting(problem.clone());
+                if warning_limiter.is_due(message, Instant::now()) {
                     tracing::warn!(
                         error = message,
+                        %cause,
                         "Interrupted; retrying in {} ms, resuming {}. Retries will continue indefinitely.",
                         delay.as_millis(),
                         R::RESUME_POINT
@@ -180,14 +183,15 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                 return Err(RunFailure::Stopped(error));
             }
             ErrorClass::Fatal | ErrorClass::Poison => {
-                status.set_failed(&message);
-                if last_failure.as_ref() != Some(&message) {
+                status.report_failed(problem.clone());
+                if last_failure.as_ref() != Some(&problem) {
                     tracing::error!(
                         error = message,
+                        %cause,
                         "Connector failed. Retrying every {} s; delivery will resume automatically once the cause is fixed.",
                         FAILED_RETRY_INTERVAL.as_secs()
                     );
-                    last_failure = Some(message);
+                    last_failure = Some(problem);
                 }
                 scale_interval(FAILED_RETRY_INTERVAL)
             }

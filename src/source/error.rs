@@ -19,6 +19,8 @@ pub(crate) enum DatabaseErrorKind {
     Login,
     /// The server is unreachable, starting or shutting down.
     Unavailable,
+    /// The server rejects requests because a throughput limit is exhausted.
+    Throttled,
     Other,
 }
 

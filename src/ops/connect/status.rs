@@ -52,17 +52,7 @@ impl StatusResponse {
             | ConnectorHealthState::Degraded(_)
             | ConnectorHealthState::Finishing(_) => ("RUNNING", "RUNNING"),
         };
-        let trace = match state {
-            ConnectorHealthState::Failed(reason)
-            | ConnectorHealthState::Waiting(reason)
-            | ConnectorHealthState::Standby(reason)
-            | ConnectorHealthState::Degraded(reason)
-            | ConnectorHealthState::Finishing(reason)
-            | ConnectorHealthState::Starting(Some(reason)) => Some(reason),
-            ConnectorHealthState::Starting(None)
-            | ConnectorHealthState::Streaming
-            | ConnectorHealthState::Paused => None,
-        };
+        let trace = state.problem().map(ToString::to_string);
         Self {
             name: connector.info().name.clone(),
             connector: instance_state(connector_state),

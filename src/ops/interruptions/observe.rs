@@ -14,12 +14,12 @@ impl ConnectorStatus {
     pub(in crate::ops) fn update_interruptions(&self, now: Instant) {
         let (state, since) = self.health().state_since();
         let wall_clock = SystemTime::now();
-        let not_ready_reason = self.health().check_ready(now).err();
+        let problem = self.health().check_ready(now).err();
         // An event may have been pending before the state changed.
         let oldest_age = self.health().oldest_age(now).unwrap_or_default();
         let oldest_enqueued_at = wall_clock.checked_sub(oldest_age).unwrap_or(wall_clock);
         let mut interruptions = self.interruptions();
-        let (kind, started_at, cause) = match (state, not_ready_reason) {
+        let (kind, started_at, problem) = match (state, problem) {
             (
                 ConnectorHealthState::Streaming
                 | ConnectorHealthState::Finishing(_)
@@ -39,27 +39,27 @@ impl ConnectorStatus {
                 return;
             }
             // An acknowledgement is overdue, or the relay has stalled.
-            (ConnectorHealthState::Streaming, Some(reason)) => {
-                (InterruptionKind::Waiting, oldest_enqueued_at, reason)
+            (ConnectorHealthState::Streaming, Some(problem)) => {
+                (InterruptionKind::Waiting, oldest_enqueued_at, problem)
             }
-            (ConnectorHealthState::Failed(_), Some(reason)) => {
-                (InterruptionKind::Failed, since, reason)
+            (ConnectorHealthState::Failed(_), Some(problem)) => {
+                (InterruptionKind::Failed, since, problem)
             }
-            (ConnectorHealthState::Paused, Some(reason)) => {
-                (InterruptionKind::Paused, since, reason)
+            (ConnectorHealthState::Paused, Some(problem)) => {
+                (InterruptionKind::Paused, since, problem)
             }
             (
                 ConnectorHealthState::Waiting(_)
                 | ConnectorHealthState::Degraded(_)
                 | ConnectorHealthState::Starting(Some(_)),
-                Some(reason),
+                Some(problem),
             ) => (
                 InterruptionKind::Waiting,
                 since.min(oldest_enqueued_at),
-                reason,
+                problem,
             ),
         };
-        interruptions.observe(Interruption::new(kind, started_at, cause), wall_clock);
+        interruptions.observe(Interruption::new(kind, started_at, problem), wall_clock);
     }
 
     /// Returns when the current state began. Retries do not restart an ongoing interruption.
@@ -75,27 +75,29 @@ impl ConnectorStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{Cause, Problem};
     use crate::ops::{ConnectorInfo, Monitor};
 
     #[test]
     fn retries_do_not_restart_the_failure() {
         let connector = Monitor::new("2").connector(ConnectorInfo::named("claims"));
+        let rejected = || Problem::new(Cause::EventRejected, "the event cannot be sent");
         let since = || {
             connector.update_interruptions(Instant::now());
             connector.current_state_since()
         };
-        connector.set_failed("the event cannot be sent");
+        connector.report_failed(rejected());
         let failed_at = since();
         // The first retry falls between two observations, and the second is observed.
         for is_observed in [false, true] {
-            connector.set_streaming(Some("the event is blocking the stream"));
+            connector.report_streaming(Some(rejected()));
             if is_observed {
                 assert_eq!(since(), failed_at);
             }
-            connector.set_failed("the event cannot be sent");
+            connector.report_failed(rejected());
             assert_eq!(since(), failed_at);
         }
-        connector.set_streaming(None);
+        connector.report_streaming(None);
         assert_eq!(since(), connector.health().state_since().1);
     }
 }

@@ -14,6 +14,7 @@ use super::names::{
 };
 use super::stranded::StrandedMetrics;
 use super::{Metrics, u64_to_f64, unix_seconds};
+use crate::model::Cause;
 
 /// The backlog of a polled table.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -38,28 +39,28 @@ pub(in crate::ops) struct TableBacklog {
 pub(in crate::ops) struct TableProblem {
     pub(in crate::ops) label: &'static str,
     pub(in crate::ops) note: String,
-    pub(in crate::ops) runbook: &'static str,
+    pub(in crate::ops) cause: Cause,
 }
 
 impl TableBacklog {
     /// Returns the table's most serious problem, if it has one.
     pub(in crate::ops) fn problem(&self, table: &str) -> Option<TableProblem> {
         let age = self.oldest_pending_seconds;
-        let (label, runbook, note) = if self.dead_rows > 0 {
+        let (label, cause, note) = if self.dead_rows > 0 {
             let note = format!(
                 "Dead rows in {table}: {}. They are not retried, and may block their keys; run outboxd dead list FILE.",
                 self.dead_rows
             );
-            ("dead rows", "dead-rows", note)
+            ("dead rows", Cause::RowsDead, note)
         } else if self.rejected_rows > 0 {
             let note = format!(
                 "Rejected rows in {table}: {}. They are retried, and may block their keys meanwhile.",
                 self.rejected_rows
             );
-            ("rows rejected", "dead-rows", note)
+            ("rows rejected", Cause::RowsRejected, note)
         } else if age >= QueueMetrics::LATE_AFTER {
             let note = format!("The oldest pending row in {table} is {age:.0} s old.");
-            ("late", "polling-behind", note)
+            ("late", Cause::RowsLate, note)
         } else if let Some(rows @ 1..) = self.stranded_rows {
             let bound = if self.stranded_rows_partial {
                 " or more"
@@ -69,15 +70,11 @@ impl TableBacklog {
             let note = format!(
                 "Stranded rows in {table}: {rows}{bound}. They are neither pending, delivered nor dead; run outboxd status FILE."
             );
-            ("stranded rows", "dead-rows", note)
+            ("stranded rows", Cause::RowsStranded, note)
         } else {
             return None;
         };
-        Some(TableProblem {
-            label,
-            note,
-            runbook,
-        })
+        Some(TableProblem { label, note, cause })
     }
 }
 

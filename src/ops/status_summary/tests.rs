@@ -1,10 +1,14 @@
 //! Tests of the labels, notes and runbooks of each state.
 
 use super::*;
-use crate::model::{GapView, Lsn};
+use crate::model::{GapView, Lsn, Problem};
 use crate::ops::{ConnectorInfo, Monitor, Runbook};
 
 const MIB: u64 = 1 << 20;
+
+fn problem(detail: &str) -> Problem {
+    Problem::new(Cause::Other, detail)
+}
 
 fn fresh_observation(view: Option<&SlotView>) -> Option<SlotObservation<'_>> {
     Some(SlotObservation {
@@ -128,10 +132,7 @@ fn watch_with(states: &[GapState]) -> GapWatch {
         id,
         state: *state,
         missing: 0,
-        description: match state {
-            GapState::Missing => format!("Gap {id}. See `outboxd runbook gap`."),
-            _ => format!("Gap {id}."),
-        },
+        description: format!("Gap {id}. See `outboxd runbook gap`."),
     });
     GapWatch {
         gaps: gaps.collect(),
@@ -143,7 +144,7 @@ fn watch_with(states: &[GapState]) -> GapWatch {
 #[test]
 fn worst_gap_replaces_healthy_headlines() {
     use GapState::{Checking, Missing, Unknown};
-    let standby = ConnectorHealthState::Standby("in use".to_owned());
+    let standby = ConnectorHealthState::Standby(problem("in use"));
     for state in [ConnectorHealthState::Streaming, standby] {
         for (gaps, expected) in [
             (&[Checking][..], ("checking a gap", StatusSeverity::Wait)),
@@ -165,9 +166,9 @@ fn gap_is_only_a_note_in_other_states() {
     let watch = watch_with(&[GapState::Missing]);
     for (state, expected) in [
         (ConnectorHealthState::Paused, "paused"),
-        (ConnectorHealthState::Failed("x".to_owned()), "failed"),
+        (ConnectorHealthState::Failed(problem("x")), "failed"),
         (
-            ConnectorHealthState::Waiting("x".to_owned()),
+            ConnectorHealthState::Waiting(problem("x")),
             "not delivering",
         ),
     ] {
@@ -208,7 +209,7 @@ fn stale_values_are_flagged() {
         is_stale: true,
         ..observation
     });
-    let unavailable = ConnectorHealthState::Waiting("connection refused".to_owned());
+    let unavailable = ConnectorHealthState::Waiting(problem("connection refused"));
     let (label, severity, notes) = summarize(&unavailable, stale_observation);
     assert_eq!((label, severity), ("not delivering", StatusSeverity::Bad));
     assert!(notes.contains("for 12 min"), "{notes}");
@@ -218,7 +219,7 @@ fn stale_values_are_flagged() {
 fn overview(prepare: impl FnOnce(&crate::ops::ConnectorStatus)) -> serde_json::Value {
     let monitor = Monitor::new("2");
     let connector = monitor.connector(ConnectorInfo::named("claims"));
-    connector.set_streaming(None);
+    connector.report_streaming(None);
     prepare(&connector);
     serde_json::to_value(monitor.overview()).unwrap()["connectors"][0].take()
 }
@@ -251,7 +252,7 @@ fn slot_problems_have_a_runbook_besides_that_of_the_state() {
         (WalStatus::Extended, "disk-filling"),
     ] {
         let overview = overview(|connector| {
-            connector.set_waiting("no route to host");
+            connector.report_waiting(problem("no route to host"));
             connector.record_slot(Some(&SlotView {
                 wal_status: Some(status),
                 retained_wal: Some(MIB),
@@ -277,7 +278,10 @@ fn snapshot_explains_a_long_start() {
 #[test]
 fn every_linked_runbook_has_a_title() {
     let overview = overview(|connector| {
-        connector.set_degraded("no broker responded");
+        connector.report_degraded(Problem::new(
+            Cause::BrokerUnavailable,
+            "no broker responded",
+        ));
         let table = connector.queue_metrics("public.outbox");
         table.set_backlog(0, 1, 0.0, true);
     });

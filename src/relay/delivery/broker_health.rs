@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
+use crate::model::{Cause, Problem};
+
 /// The most recently observed problem between the producer and the brokers.
 ///
 /// While an event is in flight, only an acknowledgement clears the problem, because brokers can
@@ -21,7 +23,7 @@ struct SharedHealth {
 
 #[derive(Debug)]
 struct BrokerState {
-    reason: Option<String>,
+    reason: Option<Problem>,
     oldest: Option<OldestEvent>,
     /// The deadline before which a successful probe does not clear the previous producer's error.
     inherited_until: Option<Instant>,
@@ -42,7 +44,7 @@ impl BrokerHealth {
 
     /// Creates the state with the given acknowledgement timeout. If the previous producer failed,
     /// its error is reported until this producer proves to be healthy.
-    pub(crate) fn new(ack_timeout: Duration, previous_error: Option<String>) -> Self {
+    pub(crate) fn new(ack_timeout: Duration, previous_error: Option<Problem>) -> Self {
         let inherited_until = previous_error
             .is_some()
             .then(|| Instant::now() + Self::INHERITED_ERROR_TTL);
@@ -58,7 +60,7 @@ impl BrokerHealth {
     }
 
     /// Returns the reason delivery is stalled, if known.
-    pub(crate) fn reason(&self) -> Option<String> {
+    pub(crate) fn reason(&self) -> Option<Problem> {
         self.state().reason.clone()
     }
 
@@ -102,7 +104,7 @@ impl BrokerHealth {
     }
 
     /// Sets the reason delivery is stalled, such as unresponsive brokers.
-    pub(crate) fn set_reason(&self, reason: String) {
+    pub(crate) fn set_reason(&self, reason: Problem) {
         self.set(&mut self.state(), Some(reason));
     }
 
@@ -117,23 +119,24 @@ impl BrokerHealth {
 
     /// Records that the brokers are responding but have not accepted `event`. If no reason is
     /// given, the previous reason is kept.
-    pub(crate) fn on_stalled(&self, event: &OldestEvent, reason: Option<String>) {
+    pub(crate) fn on_stalled(&self, event: &OldestEvent, reason: Option<Problem>) {
         let mut state = self.state();
         if state.oldest.as_ref() != Some(event) {
             return;
         }
         let reason = reason.or_else(|| state.reason.clone()).unwrap_or_else(|| {
-            format!(
+            let detail = format!(
                 "an event for topic {} was not acknowledged within {} ms \
                  (outboxd.ready.max.unacknowledged.ms), and the brokers have not reported an error",
                 event.topic,
                 self.0.ack_timeout.as_millis()
-            )
+            );
+            Problem::new(Cause::Unacknowledged, detail)
         });
         self.set(&mut state, Some(reason));
     }
 
-    fn set(&self, state: &mut BrokerState, reason: Option<String>) {
+    fn set(&self, state: &mut BrokerState, reason: Option<Problem>) {
         if state.reason != reason {
             state.reason = reason;
             self.0.changed.notify_one();
@@ -152,7 +155,11 @@ mod tests {
     const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
     fn health(previous_error: Option<&str>) -> BrokerHealth {
-        BrokerHealth::new(ACK_TIMEOUT, previous_error.map(str::to_owned))
+        BrokerHealth::new(ACK_TIMEOUT, previous_error.map(problem))
+    }
+
+    fn problem(detail: &str) -> Problem {
+        Problem::new(Cause::BrokerUnavailable, detail)
     }
 
     /// Returns the current time minus the given duration.
@@ -164,20 +171,20 @@ mod tests {
     fn only_acknowledgement_clears_reason_while_event_is_in_flight() {
         let topic: Arc<str> = "t".into();
         let health = health(None);
-        health.set_reason("away".to_owned());
+        health.set_reason(problem("away"));
         let old = instant_ago(2 * ACK_TIMEOUT);
         health.update_oldest(Some((&topic, old)), false);
         health.on_reachable();
-        assert_eq!(health.reason().as_deref(), Some("away"));
+        assert_eq!(health.reason(), Some(problem("away")));
         let event = health.overdue().unwrap();
-        health.on_stalled(&event, Some("no leader".to_owned()));
+        health.on_stalled(&event, Some(problem("no leader")));
         health.on_stalled(&event, None);
         health.on_reachable();
-        assert_eq!(health.reason().as_deref(), Some("no leader"));
+        assert_eq!(health.reason(), Some(problem("no leader")));
 
         // An event for another topic is acknowledged while this one is still pending.
         health.update_oldest(Some((&topic, old)), true);
-        assert_eq!(health.reason().as_deref(), Some("no leader"));
+        assert_eq!(health.reason(), Some(problem("no leader")));
         health.update_oldest(Some((&topic, Instant::now())), true);
         assert_eq!(health.reason(), None);
         health.on_stalled(&event, None);
@@ -191,7 +198,7 @@ mod tests {
     #[test]
     fn successful_probe_clears_reason_when_idle() {
         let health = health(None);
-        health.set_reason("away".to_owned());
+        health.set_reason(problem("away"));
         health.on_reachable();
         assert_eq!(health.reason(), None);
         assert_eq!(health.overdue(), None);
@@ -202,10 +209,10 @@ mod tests {
         let topic: Arc<str> = "t".into();
         let health = health(Some("refused"));
         health.on_reachable();
-        assert_eq!(health.reason().as_deref(), Some("refused"));
+        assert_eq!(health.reason(), Some(problem("refused")));
         health.update_oldest(Some((&topic, Instant::now())), false);
         health.on_reachable();
-        assert_eq!(health.reason().as_deref(), Some("refused"));
+        assert_eq!(health.reason(), Some(problem("refused")));
         health.update_oldest(None, true);
         assert_eq!(health.reason(), None);
     }

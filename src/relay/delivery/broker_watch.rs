@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::broker_health::BrokerHealth;
-use crate::model::{ExponentialBackoff, scale_interval};
+use crate::model::{Cause, ExponentialBackoff, Problem, scale_interval};
+use crate::relay::error::cause::of_sink_message;
 use crate::sink::{Probe, Silence};
 
 /// The interval between broker probes.
@@ -48,12 +49,14 @@ pub(crate) async fn watch_brokers(probe: Probe, health: BrokerHealth) {
             Observation::Responsive => diagnose_stall(&probe, &health).await,
             // Throttling is a problem only once it makes an event overdue.
             Observation::Throttled(reason) => match health.overdue() {
-                Some(event) => health.on_stalled(&event, Some(reason)),
+                Some(event) => {
+                    health.on_stalled(&event, Some(Problem::new(Cause::BrokerThrottling, reason)))
+                }
                 None => health.on_reachable(),
             },
             Observation::Undetermined => {}
             Observation::Unresponsive(reason) | Observation::Lost(reason) => {
-                health.set_reason(reason);
+                health.set_reason(Problem::new(of_sink_message(&reason), reason));
             }
         }
         if schedule.is_stuck(is_lost) {
@@ -152,6 +155,7 @@ async fn diagnose_stall(probe: &Probe, health: &BrokerHealth) {
     let reason = probe
         .diagnose_delay(&event.topic, event.since, PROBE_TIMEOUT)
         .await;
+    let reason = reason.map(|reason| Problem::new(of_sink_message(&reason), reason));
     health.on_stalled(&event, reason);
 }
 

@@ -1,25 +1,27 @@
 //! Reports whether events can be delivered.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::model::RateLimit;
+use crate::model::{Cause, Problem, RateLimit};
 use crate::ops::{ConnectorStatus, Runbook};
 
 /// A source of schema changes that will stop delivery once earlier events are sent (rule R6).
 pub(crate) trait SchemaWatch: Sync {
-    /// Returns a message that describes the change, if there is one.
-    fn problem(&self) -> Option<String>;
+    /// Returns the problem that the change causes, if there is one.
+    fn problem(&self) -> Option<Problem>;
 }
 
 /// The delivery health of a connector. The status is updated immediately. A problem is logged when
-/// it starts and when it ends, and at most once a minute if only its reason changes.
+/// it starts, when its cause changes and when it ends. Each cause is logged at most once a minute,
+/// which limits changes of the detail, and causes that alternate.
 pub(crate) struct DeliveryHealth<'c> {
     status: &'c ConnectorStatus,
     schema: Option<&'c dyn SchemaWatch>,
-    current: Option<String>,
+    current: Option<Problem>,
     /// Whether the current reason has yet to be logged.
     needs_logging: bool,
-    log_limit: RateLimit,
+    log_limits: BTreeMap<Cause, RateLimit>,
 }
 
 impl<'c> DeliveryHealth<'c> {
@@ -30,7 +32,7 @@ impl<'c> DeliveryHealth<'c> {
             schema,
             current: None,
             needs_logging: false,
-            log_limit: RateLimit::default(),
+            log_limits: BTreeMap::new(),
         }
     }
 
@@ -39,7 +41,7 @@ impl<'c> DeliveryHealth<'c> {
     pub(crate) fn start_stream(
         status: &'c ConnectorStatus,
         schema: Option<&'c dyn SchemaWatch>,
-        previous_reason: Option<String>,
+        previous_reason: Option<Problem>,
     ) -> Self {
         let (is_stalled, problem) = (
             previous_reason.is_some(),
@@ -47,8 +49,8 @@ impl<'c> DeliveryHealth<'c> {
         );
         let current = previous_reason.or(problem);
         match &current {
-            Some(reason) if !is_stalled => status.set_finishing(reason),
-            current => status.set_streaming(current.as_deref()),
+            Some(reason) if !is_stalled => status.report_finishing(reason.clone()),
+            current => status.report_streaming(current.clone()),
         }
         Self {
             current,
@@ -67,46 +69,84 @@ impl<'c> DeliveryHealth<'c> {
         if let Ok(outcome) = tokio::time::timeout(timeout, &mut work).await {
             return outcome;
         }
-        self.report(Some(format!(
-            "the database has not responded for {} s; {}",
-            timeout.as_secs(),
-            Runbook::TABLE_LOCKED
-        )));
+        let detail = format!(
+            "the database has not responded for {} s; another session may have locked the outbox table",
+            timeout.as_secs()
+        );
+        self.report(Some(
+            Problem::new(Cause::TableLocked, detail).backdate(timeout),
+        ));
         work.await
     }
 
     /// Reports the current reason delivery is stalled. If there is no such reason, a pending schema
     /// change is reported instead, but not logged: the code that detected it has already done so.
-    pub(crate) fn report(&mut self, stall_reason: Option<String>) {
+    pub(crate) fn report(&mut self, stall_reason: Option<Problem>) {
+        self.update(stall_reason);
+        if self.needs_logging
+            && let Some(problem) = self.take_unlogged(Instant::now())
+        {
+            let problem = Runbook::refer(problem);
+            tracing::warn!(cause = %problem.cause, "Not delivering: {problem}.");
+        }
+    }
+
+    fn update(&mut self, stall_reason: Option<Problem>) {
         let is_stalled = stall_reason.is_some();
         let current = stall_reason.or_else(|| self.schema?.problem());
-        if current != self.current {
-            match &current {
-                Some(reason) => {
-                    if self.current.is_none() {
-                        self.log_limit = RateLimit::default();
-                    }
-                    self.needs_logging = is_stalled;
-                    match is_stalled {
-                        true => self.status.set_degraded(reason),
-                        false => self.status.set_finishing(reason),
-                    }
-                }
-                None => {
-                    self.needs_logging = false;
-                    tracing::info!("Delivery has resumed.");
-                    self.status.clear_degraded();
-                }
-            }
-            self.current = current;
+        if current == self.current {
+            return;
         }
-        if self.needs_logging
-            && let Some(reason) = &self.current
-            && self.log_limit.check(Instant::now()).is_some()
-        {
-            let message = Runbook::append_reference(reason, Runbook::select_for_reason(reason));
-            tracing::warn!("Not delivering: {message}.");
-            self.needs_logging = false;
+        self.needs_logging = is_stalled;
+        match current.clone() {
+            Some(problem) if is_stalled => self.status.report_degraded(problem),
+            Some(problem) => self.status.report_finishing(problem),
+            None => {
+                self.log_limits.clear();
+                tracing::info!("Delivery has resumed.");
+                self.status.clear_degraded();
+            }
+        }
+        self.current = current;
+    }
+
+    /// Returns the current problem if it has yet to be logged, and its cause's limit allows that.
+    fn take_unlogged(&mut self, now: Instant) -> Option<Problem> {
+        let problem = self.current.as_ref().filter(|_| self.needs_logging)?;
+        self.log_limits
+            .entry(problem.cause)
+            .or_default()
+            .check(now)?;
+        self.needs_logging = false;
+        Some(problem.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::{ConnectorInfo, Monitor};
+
+    #[test]
+    fn new_cause_is_logged_at_once_and_each_cause_once_a_minute() {
+        use Cause::{DestinationUnavailable, Unacknowledged};
+        let status = Monitor::new("test").connector(ConnectorInfo::named("test"));
+        let (mut health, start) = (DeliveryHealth::new(&status, None), Instant::now());
+        for (second, report, is_logged) in [
+            (0, Some((Unacknowledged, "a")), true),
+            (1, Some((DestinationUnavailable, "b")), true),
+            (2, Some((DestinationUnavailable, "c")), false),
+            (3, Some((Unacknowledged, "a")), false),
+            (60, Some((Unacknowledged, "a")), true),
+            (200, Some((Unacknowledged, "a")), false),
+            (201, Some((Unacknowledged, "d")), true),
+            (202, None, false),
+            (203, Some((Unacknowledged, "d")), true),
+        ] {
+            let problem = report.map(|(cause, detail)| Problem::new(cause, detail));
+            health.update(problem.clone());
+            let logged = health.take_unlogged(start + Duration::from_secs(second));
+            assert_eq!(logged, problem.filter(|_| is_logged), "{second}");
         }
     }
 }

@@ -14,9 +14,9 @@ use super::exactly_once::FencedSink;
 use super::resume::ResumeHistory;
 use super::spans::Spans;
 use crate::config::DeliveryOptions;
-use crate::model::ConfirmedLsn;
+use crate::model::{ConfirmedLsn, Problem};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::Failure;
+use crate::relay::error::{Failure, cause};
 use crate::sink::{DeliveryFailure, Reports, Sink, SinkError, SinkOptions, SizeLimits};
 use crate::translate::avro::SchemaCache;
 
@@ -25,7 +25,7 @@ impl Delivery {
         options: &SinkOptions,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
-        previous_error: Option<String>,
+        previous_error: Option<Problem>,
     ) -> Result<Self, SinkError> {
         options.ready().await?;
         let reports = Arc::new(Reports::default());
@@ -45,7 +45,7 @@ impl Delivery {
         options: &SinkOptions,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
-        previous_error: Option<String>,
+        previous_error: Option<Problem>,
     ) -> Self {
         let sink = (fenced.sink, fenced.reports);
         Self {
@@ -64,7 +64,7 @@ impl Delivery {
         options: &SinkOptions,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
-        previous_error: Option<String>,
+        previous_error: Option<Problem>,
     ) -> Self {
         let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, previous_error);
         let mut broker_watch = JoinSet::new();
@@ -113,10 +113,11 @@ impl Delivery {
         self.size_limits
             .learn(&self.sink, &self.options, failure)
             .await;
-        self.reopen(failure.to_string()).await
+        let reason = Problem::new(cause::of_delivery(failure), failure.to_string());
+        self.reopen(reason).await
     }
 
-    pub(super) async fn reopen(&mut self, reason: String) -> Result<(), Failure> {
+    pub(super) async fn reopen(&mut self, reason: Problem) -> Result<(), Failure> {
         let (status, reason) = (self.status.clone(), Some(reason));
         let (options, limits) = (&self.options, &self.limits);
         let replacement = match &mut self.exactly_once {

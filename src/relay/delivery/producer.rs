@@ -9,7 +9,7 @@ use super::exactly_once::{FencedSink, Guarantee};
 use super::lifecycle::limit_batch_size;
 use super::{Delivery, ResumeHistory, StuckEvent, Suspects};
 use crate::config::DeliveryOptions;
-use crate::model::{ConfirmedLsn, quantity};
+use crate::model::{ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{SinkError, SinkOptions};
@@ -22,7 +22,7 @@ pub(crate) struct Producer {
     options: SinkOptions,
     /// The reason the last delivery was discarded. Its replacement reports this reason until the
     /// broker acknowledges a record.
-    rewind_reason: Option<String>,
+    rewind_reason: Option<Problem>,
     /// The rows that closed deliveries have completed. The next one does not send them again.
     history: Option<ResumeHistory>,
     /// The known schema IDs, which let delivery resume while the registry is unavailable.
@@ -198,7 +198,7 @@ impl Producer {
         delivery.map_or(ConfirmedLsn::NONE, Delivery::confirmed)
     }
 
-    pub(crate) fn set_rewind_reason(&mut self, reason: String) {
+    pub(crate) fn set_rewind_reason(&mut self, reason: Problem) {
         self.rewind_reason = Some(reason);
     }
 
@@ -207,7 +207,7 @@ impl Producer {
         let delivery = self.delivery.take()?;
         let mut outcome = DeliveryOutcome::new(&delivery);
         if outcome.in_flight > 0 {
-            self.rewind_reason.get_or_insert_with(|| error.to_string());
+            self.rewind_reason.get_or_insert_with(|| error.to_problem());
         }
         if error.has_poison_record_in_flight() {
             self.suspects = delivery.suspects();
@@ -251,7 +251,7 @@ impl Producer {
             }
             Ok(()) => return self.close().await,
         };
-        self.set_rewind_reason(failure.to_string());
+        self.set_rewind_reason(failure.to_problem());
         self.discard(failure).await
     }
 

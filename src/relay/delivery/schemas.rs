@@ -5,7 +5,7 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::Delivery;
-use crate::model::{RegisteredSchema, SchemaRequest};
+use crate::model::{Problem, RegisteredSchema, SchemaRequest};
 use crate::registry::{Access, RegistryClient, RegistryError};
 
 /// The wait of an event for its schema ID. The event is not in the ack window yet, but its
@@ -13,7 +13,7 @@ use crate::registry::{Access, RegistryClient, RegistryError};
 pub(super) struct SchemaWait {
     pub(super) since: Instant,
     /// The most recent failure.
-    pub(super) reason: Option<String>,
+    pub(super) reason: Option<Problem>,
 }
 
 impl Delivery {
@@ -27,7 +27,7 @@ impl Delivery {
     }
 
     /// Makes a failed request the reason that delivery is stalled, until the wait ends.
-    pub(in crate::relay) fn on_registry_failure(&mut self, reason: String) {
+    pub(in crate::relay) fn on_registry_failure(&mut self, reason: Problem) {
         if let Some(wait) = &mut self.schema_wait {
             wait.reason = Some(reason);
         }

@@ -7,8 +7,9 @@ use tokio::time::{interval, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::broker_watch::{INTERVAL, PROBE_TIMEOUT};
-use crate::model::{ErrorChain, scale_interval};
+use crate::model::{Cause, ErrorChain, Problem, scale_interval};
 use crate::ops::ConnectorStatus;
+use crate::relay::error::cause::of_sink;
 use crate::sink::{Reports, Sink, SinkError, SinkOptions};
 
 /// The interval at which the client is polled during a probe.
@@ -20,7 +21,8 @@ const PROBES_PER_CLIENT: usize = 8;
 /// Probes the brokers until they have responded once, or until the returned guard is dropped. The
 /// probe runs in its own task, so that it never delays a takeover.
 pub(crate) fn start(options: &SinkOptions, status: &ConnectorStatus) -> DropGuard {
-    status.set_standby_problem(Some("the brokers have not responded yet".to_owned()));
+    let detail = "the brokers have not responded yet";
+    status.set_standby_problem(Some(Problem::new(Cause::BrokerUnavailable, detail)));
     let (options, status) = (options.clone(), status.clone());
     let cancellation = CancellationToken::new();
     let guard = cancellation.clone().drop_guard();
@@ -50,12 +52,16 @@ async fn probe_until_reachable(
                     let Err(reason) = probe(sink).await else {
                         return status.set_standby_problem(None);
                     };
-                    status.set_standby_problem(Some(reason));
+                    status
+                        .set_standby_problem(Some(Problem::new(Cause::BrokerUnavailable, reason)));
                     sleep(scale_interval(INTERVAL)).await;
                 }
             }
             Err(error) => {
-                status.set_standby_problem(Some(ErrorChain(&error).to_string()));
+                status.set_standby_problem(Some(Problem::new(
+                    of_sink(&error),
+                    ErrorChain(&error).to_string(),
+                )));
                 sleep(scale_interval(INTERVAL)).await;
             }
         }

@@ -1,6 +1,6 @@
 //! The rejected event that keeps a connector from being ready across retries.
 
-use crate::model::Lsn;
+use crate::model::{Lsn, Problem};
 
 /// An event that was rejected and holds up its transaction.
 ///
@@ -8,7 +8,7 @@ use crate::model::Lsn;
 /// events first. Only the confirmation of the transaction proves that delivery has resumed.
 #[derive(Debug)]
 pub(super) struct StuckEvent {
-    pub(super) reason: String,
+    pub(super) reason: Problem,
     /// The position of the transaction's commit.
     commit: Lsn,
     /// Whether the transaction has been received completely since the rejection.
@@ -16,7 +16,7 @@ pub(super) struct StuckEvent {
 }
 
 impl StuckEvent {
-    pub(super) fn new(reason: String, commit: Lsn) -> Self {
+    pub(super) fn new(reason: Problem, commit: Lsn) -> Self {
         Self {
             reason,
             commit,
@@ -39,10 +39,12 @@ impl StuckEvent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Cause;
 
     #[test]
     fn event_is_stuck_until_its_transaction_is_confirmed() {
-        let mut event = StuckEvent::new("rejected".to_owned(), Lsn::new(100));
+        let reason = Problem::new(Cause::EventRejected, "rejected");
+        let mut event = StuckEvent::new(reason, Lsn::new(100));
         event.on_commit(Lsn::new(90));
         assert!(!event.is_resolved(Lsn::new(90)) && !event.is_resolved(Lsn::new(100)));
         assert!(event.is_resolved(Lsn::new(101)));

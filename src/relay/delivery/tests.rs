@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::model::{Begin, Lsn, OutgoingRecord, Timestamp, Xid};
+use crate::model::{Begin, Cause, Lsn, OutgoingRecord, Problem, Timestamp, Xid};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::sink::KafkaOptions;
 
@@ -86,7 +86,8 @@ async fn late_report_from_closed_producer_is_ignored() {
 async fn late_report_from_replaced_producer_is_ignored() {
     let mut rejected = with_one_event(open_delivery().await, 100);
     let late_reports = Arc::clone(&rejected.reports);
-    rejected.reopen("refused".to_owned()).await.unwrap();
+    let reason = Problem::new(Cause::EventRejected, "refused");
+    rejected.reopen(reason).await.unwrap();
     assert_only_own_reports_count(&late_reports, with_one_event(rejected, 200)).await;
 }
 

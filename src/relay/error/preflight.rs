@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::model::{ErrorClass, Finding, Severity};
+use crate::model::{Cause, ErrorClass, Finding, Problem, Severity};
 
 /// The findings that prevent streaming (rule R8): all errors or, if there are no errors, all
 /// findings with `Wait` severity.
@@ -10,6 +10,8 @@ use crate::model::{ErrorClass, Finding, Severity};
 pub struct PreflightError {
     severity: Severity,
     findings: Vec<Finding>,
+    /// The cause to report if no finding implies one.
+    default_cause: Cause,
 }
 
 impl PreflightError {
@@ -23,12 +25,34 @@ impl PreflightError {
                 .filter(|finding| finding.severity == severity)
                 .cloned()
                 .collect(),
+            default_cause: Cause::RequirementUnmet,
         })
     }
 
     /// Returns the name of the relevant runbook, if any.
     pub fn runbook(&self) -> Option<&'static str> {
         self.findings.iter().find_map(|finding| finding.runbook)
+    }
+
+    pub(crate) fn with_default_cause(self, default_cause: Cause) -> Self {
+        Self {
+            default_cause,
+            ..self
+        }
+    }
+
+    pub(crate) fn cause(&self) -> Cause {
+        // Only errors in a table's schema are deferred to the stream.
+        let is_about_table = self.findings.iter().all(|finding| finding.at_its_place);
+        match self.runbook().and_then(Cause::for_runbook) {
+            Some(cause) => cause,
+            None if is_about_table => Cause::TableUnusable,
+            None => self.default_cause,
+        }
+    }
+
+    pub(crate) fn to_problem(&self) -> Problem {
+        Problem::new(self.cause(), self.to_string())
     }
 
     /// Returns the class that determines how the error is handled (rule R9).
@@ -58,6 +82,23 @@ impl std::error::Error for PreflightError {}
 mod tests {
     use super::*;
     use crate::model::advice;
+
+    #[test]
+    fn cause_follows_from_the_findings() {
+        let finding = || Finding::error("Bad.", advice("do it"));
+        let cause = |finding| PreflightError::from_findings(&[finding]).unwrap().cause();
+        assert_eq!(cause(finding()), Cause::RequirementUnmet);
+        assert_eq!(cause(finding().defer_to_stream()), Cause::TableUnusable);
+        for (runbook, expected) in [
+            ("slot-lost", Cause::PositionLost),
+            ("two-relays", Cause::SourceInUse),
+            ("publish-again", Cause::TableNotCaptured),
+            ("disk-filling", Cause::LogRetention),
+            ("gap", Cause::GapOpen),
+        ] {
+            assert_eq!(cause(finding().with_runbook(runbook)), expected);
+        }
+    }
 
     #[test]
     fn only_most_severe_findings_are_reported() {

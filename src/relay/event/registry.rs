@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 
-use crate::model::{ErrorClass, RegisteredSchema, SchemaRejection, SchemaRequest};
+use crate::model::{Cause, ErrorClass, Problem, RegisteredSchema, SchemaRejection, SchemaRequest};
 use crate::ops::{ConnectorStatus, Runbook};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::schemas::request_schema;
@@ -57,10 +57,9 @@ async fn retry(
             return Ok(Err(rejection));
         }
         status.metrics().schema_registry_errors.increment(1);
-        let reason = error.to_string();
+        let reason = Problem::new(Cause::RegistryUnavailable, error.to_string());
         if last_reason.replace(reason.clone()).as_ref() != Some(&reason) {
-            let message = Runbook::append_reference(&reason, Runbook::select_for_reason(&reason));
-            status.record_error(ErrorClass::Retry, &message);
+            status.record_problem(ErrorClass::Retry, &Runbook::refer(reason.clone()));
         }
         delivery.on_registry_failure(reason);
         let retry_at = Instant::now() + backoff.next(RetryDelay::Short).min(MAX_RETRY_DELAY);

@@ -157,7 +157,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         if let Err(error @ Failure::Event(_)) = &result
             && !is_from_table
         {
-            self.delivery.on_rejected(error.to_string());
+            self.delivery.on_rejected(error.to_problem());
         }
         result
     }

@@ -12,7 +12,7 @@ use super::outcome::Outcome;
 use super::schedule::{MAX_ATTEMPTS, Schedule};
 use crate::config::PostgresSettings;
 use crate::convert::STACK_BYTES;
-use crate::model::{ErrorChain, ErrorClass, GapAuditOptions};
+use crate::model::{Cause, ErrorChain, ErrorClass, GapAuditOptions, Problem};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
@@ -216,8 +216,9 @@ impl Resolver {
             Outcome::Open(gap) => {
                 let message = describe(&gap);
                 if schedule.is_news(&message) {
-                    tracing::error!("{message}");
-                    self.status.record_error(ErrorClass::Fatal, &message);
+                    let problem = Problem::new(Cause::GapOpen, message);
+                    tracing::error!(cause = %problem.cause, "{problem}");
+                    self.status.record_problem(ErrorClass::Fatal, &problem);
                 }
             }
         }

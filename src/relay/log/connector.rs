@@ -17,7 +17,7 @@ use super::resumption::Resumption;
 use super::skip_state::SkipState;
 use super::slot_guard::SlotGuard;
 use crate::config::{PostgresSettings, RelayMode};
-use crate::model::{ErrorChain, ErrorClass, Lsn, quantity};
+use crate::model::{ErrorClass, Lsn, quantity};
 use crate::ops;
 use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::Producer;
@@ -163,8 +163,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
             self.record_stop_cause(error);
         }
         if error.class() == ErrorClass::Rewind {
-            self.producer
-                .set_rewind_reason(ErrorChain(error).to_string());
+            self.producer.set_rewind_reason(error.to_problem());
         }
         if matches!(error, Failure::Silent { .. }) {
             self.consecutive_timeouts += 1;

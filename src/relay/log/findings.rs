@@ -19,7 +19,7 @@ mod slot_use;
 mod table;
 mod warning_log;
 
-pub(super) use isolation::{exclusions, isolate};
+pub(super) use isolation::{Isolated, exclusions};
 pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
 pub(super) use schema_guard::SchemaGuard;
@@ -28,6 +28,8 @@ pub use slot::existing_rows_warning;
 pub(crate) use slot_history::check_slot_history;
 pub use slot_use::SlotUse;
 pub(super) use warning_log::WarningLog;
+
+use isolation::{Scope, ScopedFindings, isolate};
 
 use crate::config::PostgresSettings;
 use crate::model::Finding;
@@ -44,10 +46,26 @@ pub(crate) fn check_database(
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
+    let mut findings = check_server_and_role(facts, config);
+    findings.extend(check_stream(&facts.stream, config, slot_use));
+    findings
+}
+
+/// Like [`check_database`], but one outbox's error does not stop the others.
+pub(super) fn check_database_isolated(
+    facts: &Facts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
+    let mut findings = check_server_and_role(facts, config);
+    findings.extend(check_stream_isolated(&facts.stream, config, slot_use).findings);
+    findings
+}
+
+fn check_server_and_role(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
     let mut findings = server::findings(&facts.server, facts.stream.slot.as_ref());
     findings.extend(first_start::findings(facts, &config.source));
     findings.extend(role::findings(facts, &config.source));
-    findings.extend(check_stream(&facts.stream, config, slot_use));
     findings
 }
 
@@ -57,12 +75,35 @@ pub(crate) fn check_stream(
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    let mut findings = check_slot(stream, config, slot_use);
+    check_stream_scoped(stream, config, slot_use).into_findings()
+}
+
+/// Like [`check_stream`], but one outbox's error does not stop the others.
+pub(super) fn check_stream_isolated(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Isolated {
+    isolate(
+        check_stream_scoped(stream, config, slot_use),
+        stream,
+        config,
+    )
+}
+
+fn check_stream_scoped(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> ScopedFindings {
+    let mut findings = ScopedFindings::default();
+    findings.add(Scope::Connector, check_slot(stream, config, slot_use));
     // Listed in the order in which they should be fixed.
-    findings.extend(table::findings(stream, config));
-    findings.extend(other_tables::findings(stream, config));
-    let publication_findings = publication::findings(stream, config).into_iter();
-    findings.extend(publication_findings.map(|finding| finding.with_runbook("publish-again")));
+    findings.0.extend(table::findings(stream, config).0);
+    findings.0.extend(other_tables::findings(stream, config).0);
+    for (scope, finding) in publication::findings(stream, config).0 {
+        findings.add(scope, [finding.with_runbook("publish-again")]);
+    }
     findings
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::config::PostgresSettings;
-use crate::model::{Lsn, MAX_LISTED_NAMES, UnsentReason, quantity};
+use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
@@ -128,9 +128,9 @@ pub(crate) async fn persist_slot(
             }
             _ => return Err(error.into()),
         };
-        status.set_waiting(&message);
+        status.report_waiting(Problem::new(Cause::StartBlocked, &message));
         if message != last_message {
-            tracing::warn!("{message}");
+            tracing::warn!(cause = %Cause::StartBlocked, "{message}");
             last_message = message;
         }
         tokio::select! {
@@ -163,8 +163,8 @@ async fn await_reporting_blockers<T>(
             "Creation of publication {} and replication slot {} is blocked by {blocker}",
             source.publication, source.slot
         );
-        status.set_waiting(&message);
-        tracing::warn!("{message}");
+        status.report_waiting(Problem::new(Cause::StartBlocked, &message));
+        tracing::warn!(cause = %Cause::StartBlocked, "{message}");
     };
     let result = with_blocker_reports(source, server, backend, report, work).await;
     status.set_starting();

@@ -3,7 +3,6 @@
 mod catalog;
 mod facts_cache;
 
-use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
@@ -21,7 +20,7 @@ use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
 use crate::config::PostgresSettings;
-use crate::model::{ErrorChain, ErrorClass, Finding, scale_check_interval};
+use crate::model::{Cause, ErrorChain, ErrorClass, Finding, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::source::postgres::{
@@ -51,7 +50,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct ServerMonitor {
     disconnect: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
     preflight_error: watch::Receiver<Option<StreamObservation<PreflightError>>>,
-    stall_reason: watch::Receiver<Option<String>>,
+    stall_reason: watch::Receiver<Option<Problem>>,
     requests: mpsc::Sender<CatalogRequest>,
     stream: watch::Sender<CurrentStream>,
     _task: JoinSet<()>,
@@ -87,7 +86,7 @@ impl ServerMonitor {
             connected_at: Instant::now(),
             stream: 0,
             warning_log: WarningLog::default(),
-            table_problems: HashSet::new(),
+            table_problems: Vec::new(),
             facts_cache: None,
             schema_guard,
             gaps,
@@ -115,7 +114,7 @@ impl ServerMonitor {
     }
 
     /// Returns the reason the server is sending nothing on a healthy stream, if any.
-    pub(crate) fn stall_reason(&self) -> Option<String> {
+    pub(crate) fn stall_reason(&self) -> Option<Problem> {
         self.stall_reason.borrow().clone()
     }
 
@@ -153,7 +152,7 @@ struct MonitorTask {
     stream: u64,
     warning_log: WarningLog,
     /// The problems of single outboxes that are on the status page.
-    table_problems: HashSet<String>,
+    table_problems: Vec<Problem>,
     /// The cache for the stream with this number.
     facts_cache: Option<(u64, FactsCache)>,
     schema_guard: SchemaGuard,
@@ -162,7 +161,7 @@ struct MonitorTask {
     current_stream: watch::Receiver<CurrentStream>,
     disconnect: watch::Sender<Option<StreamObservation<DisconnectReason>>>,
     preflight_error: watch::Sender<Option<StreamObservation<PreflightError>>>,
-    stall_reason: watch::Sender<Option<String>>,
+    stall_reason: watch::Sender<Option<Problem>>,
 }
 
 impl MonitorTask {
@@ -347,15 +346,17 @@ impl MonitorTask {
         let config = &self.config;
         self.gaps
             .set_facts(&facts, findings::exclusions(&facts, config));
-        let mut all_findings = findings::check_stream(&facts, config, SlotUse::InThisProcess);
-        let problems = findings::isolate(&mut all_findings, &facts, config);
+        let findings::Isolated {
+            findings: all_findings,
+            problems,
+        } = findings::check_stream_isolated(&facts, config, SlotUse::InThisProcess);
         for problem in problems
             .iter()
             .filter(|it| !self.table_problems.contains(*it))
         {
-            self.status.record_error(ErrorClass::Fatal, problem);
+            self.status.record_problem(ErrorClass::Fatal, problem);
         }
-        self.table_problems = problems.into_iter().collect();
+        self.table_problems = problems;
         self.warning_log.log_warnings(&all_findings);
         let error = self
             .schema_guard
@@ -384,8 +385,8 @@ impl MonitorTask {
         };
         let standbys = database.standbys(&self.config.source.slot).await?;
         let stalled_slots = self.lagging_standbys.update(&standbys, Instant::now());
-        let stall_reason =
-            findings::check_standbys(&standbys, &stalled_slots).map(|finding| finding.to_string());
+        let stall_reason = findings::check_standbys(&standbys, &stalled_slots)
+            .map(|finding| Problem::new(Cause::ReplicaLagging, finding.to_string()));
         self.stall_reason.send_replace(stall_reason);
         let synchronous_finding = findings::check_synchronous_standby_names(&standbys.synchronous);
         if let Some(error) = PreflightError::from_findings(synchronous_finding.as_slice()) {

@@ -14,7 +14,9 @@ use super::skip_state::SkipState;
 use super::stream_wait::{StreamWait, wait_for_reports};
 use super::upstream::Upstream;
 use crate::config::PoisonPolicy;
-use crate::model::{Lsn, RateLimit, Relation, RelationId, TableSelection, UnsentReason};
+use crate::model::{
+    Cause, Lsn, Problem, RateLimit, Relation, RelationId, TableSelection, UnsentReason,
+};
 use crate::ops;
 use crate::relay::delivery::ack::ProtocolViolation;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
@@ -186,13 +188,13 @@ impl Pipeline<'_> {
         if idle_time >= self.response_timeout {
             return Err(Failure::Silent { seconds });
         }
-        let problem = if self.upstream.is_response_overdue() {
-            Some("PostgreSQL is not responding".to_owned())
-        } else {
-            self.delivery.stall_reason()
-        };
-        self.health
-            .report(problem.or_else(|| self.monitor.stall_reason()));
+        let is_silent = self.upstream.is_response_overdue();
+        let silence = || Problem::new(Cause::DatabaseUnavailable, "PostgreSQL is not responding");
+        self.health.report(Problem::most_urgent([
+            is_silent.then(silence),
+            self.delivery.stall_reason(),
+            self.monitor.stall_reason(),
+        ]));
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use super::first_start::{PendingSnapshot, run_first_start};
 use super::gaps::{Gaps, Occasion};
 use super::slot_guard::{SlotGuard, record_owner};
 use crate::config::PostgresSettings;
-use crate::model::{Finding, Lsn};
+use crate::model::{Cause, Finding, Lsn, Problem};
 use crate::ops;
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
@@ -68,8 +68,8 @@ pub(crate) async fn prepare(
     let options = &config.source;
     let database = Database::connect(options).await?;
     let report_wait = |reason: &str| {
-        status.set_waiting(reason);
-        tracing::warn!("{reason}");
+        status.report_waiting(Problem::new(Cause::StartBlocked, reason));
+        tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
     };
     let (mut has_waited_for_slot, mut is_takeover) = (false, false);
     let (facts, all_findings, owner) = loop {
@@ -83,10 +83,9 @@ pub(crate) async fn prepare(
         // This comes first, because the fixes of other findings would alter the owner's publication.
         let owner = database.slot_owner(options).await?;
         let difference = slot_guard.admit(&owner, config, slot_use == SlotUse::InThisProcess)?;
-        let mut all_findings = findings::check_database(&facts, config, slot_use);
+        let mut all_findings = findings::check_database_isolated(&facts, config, slot_use);
         all_findings
             .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
-        findings::isolate(&mut all_findings, stream, config);
         gaps.set_facts(stream, findings::exclusions(stream, config));
         gaps.check(&database, Occasion::Check).await?;
         // Without a stored position, only the slot's age can show that it was recreated.
@@ -165,8 +164,8 @@ async fn stand_by(
             "replication slot {slot} is still held by this instance's previous connection (server process \
              {pid}); waiting for the server to detect that the connection is dead (wal_sender_timeout)"
         );
-        status.set_waiting(&reason);
-        tracing::warn!("Not delivering: {reason}.");
+        status.report_waiting(Problem::new(Cause::SourceInUse, &reason));
+        tracing::warn!(cause = %Cause::SourceInUse, "Not delivering: {reason}.");
         None
     } else {
         let client = holder.client.as_deref().unwrap_or("the database host");
@@ -175,8 +174,8 @@ async fn stand_by(
              waiting until the slot is free"
         );
         let broker_check = standby_check::start(&config.sink, status);
-        status.set_standby(&reason);
-        tracing::info!("Standing by: {reason}.");
+        status.report_standby(Problem::new(Cause::Standby, &reason));
+        tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
         Some(broker_check)
     };
     slot_release.await?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use super::retry_scan::{RetryScan, ScanStep};
-use crate::model::{ExponentialBackoff, scale_limit};
+use crate::model::{Cause, ExponentialBackoff, Problem, scale_limit};
 use crate::source::poll::{HeldRows, OnRefusal, RowId};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
@@ -259,13 +259,14 @@ impl BlockedRows {
     }
 
     /// Returns why rows of the table that are not blocked can be delayed.
-    pub(super) fn problem(&self, table: impl std::fmt::Display) -> Option<String> {
+    pub(super) fn problem(&self, table: impl std::fmt::Display) -> Option<Problem> {
         self.scan.as_ref().map(|_| {
-            format!(
+            let detail = format!(
                 "too many rows of {table} were rejected to track each one; new rows are delivered, but a row \
                  that commits late or becomes due among them waits for the next round of retries; fix the \
                  cause in the log, or discard the rows with outboxd dead discard"
-            )
+            );
+Problem::new(Cause::RowsRejected, detail)
         })
     }
 }

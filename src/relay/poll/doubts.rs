@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::model::{Cause, Problem};
 use crate::relay::error::Failure;
 use crate::source::poll::findings::default_mark_in_effect;
 use crate::source::poll::{DoubtfulRow, PollSession, TableMapping};
@@ -34,9 +35,12 @@ impl StoppedRow {
         self.is_reported
     }
 
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self) -> Option<Problem> {
         let (row, _) = self.row.as_ref().filter(|_| self.is_reported)?;
-        Some(row.finding.to_string())
+        Some(Problem::new(
+            Cause::RowStateUnclear,
+            row.finding.to_string(),
+        ))
     }
 }
 
@@ -71,9 +75,14 @@ impl DefaultMark {
         Ok(())
     }
 
-    pub(super) fn problem(self, table: &TableMapping) -> Option<String> {
+    pub(super) fn problem(self, table: &TableMapping) -> Option<Problem> {
         let is_in_effect = self == Self::InEffect && table.has_default_mark();
-        is_in_effect.then(|| default_mark_in_effect(table).to_string())
+        is_in_effect.then(|| {
+            Problem::new(
+                Cause::RowStateUnclear,
+                default_mark_in_effect(table).to_string(),
+            )
+        })
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::model::{RelationId, scale_interval};
+use crate::model::{Cause, Problem, RelationId, scale_interval};
 use crate::source::poll::{RowHandle, RowId};
 
 /// The pause between a trial that was withdrawn and the next.
@@ -17,7 +17,7 @@ pub(super) struct HeldTopics(BTreeMap<String, HeldTopic>);
 
 #[derive(Debug)]
 struct HeldTopic {
-    reason: String,
+    reason: Problem,
     /// The values of the route column that are known to lead to the topic.
     routes: BTreeSet<String>,
     trial: Trial,
@@ -41,9 +41,12 @@ impl HeldTopics {
     }
 
     /// Holds the topic's rows. A topic that is already held keeps its reason unless one is given.
-    pub(super) fn hold(&mut self, topic: &str, reason: Option<String>, now: Instant) {
+    pub(super) fn hold(&mut self, topic: &str, reason: Option<Problem>, now: Instant) {
         let held = self.0.entry(topic.to_owned()).or_insert(HeldTopic {
-            reason: format!("{topic} does not accept events; check that it exists and is not full"),
+            reason: Problem::new(
+                Cause::DestinationUnavailable,
+                format!("{topic} does not accept events; check that it exists and is not full"),
+            ),
             routes: BTreeSet::new(),
             trial: Trial::Wanted,
         });
@@ -54,7 +57,7 @@ impl HeldTopics {
     }
 
     /// Returns why the first topic is held.
-    pub(super) fn reason(&self) -> Option<String> {
+    pub(super) fn reason(&self) -> Option<Problem> {
         self.0.values().next().map(|held| held.reason.clone())
     }
 
@@ -131,7 +134,8 @@ mod tests {
         let (table, now) = (RelationId(1), Instant::now());
         let [first, second] = [1, 2].map(|key| RowId::from_bytes(&[key]));
         let mut topics = HeldTopics::default();
-        topics.hold("full", Some("it is full".to_owned()), now);
+        let reason = Some(Problem::new(Cause::DestinationUnavailable, "it is full"));
+        topics.hold("full", reason.clone(), now);
         assert!(topics.admit("other", "b", table, &first));
         assert!(!topics.admit("full", "a", table, &first));
         assert_eq!(topics.routes(), ["a"]);
@@ -142,7 +146,7 @@ mod tests {
         assert!(!topics.admit("full", "a", table, &second));
         topics.on_caught_up();
         assert!(!topics.on_delivered(table, &[RowHandle::new(second, 0)]));
-        assert_eq!(topics.reason().as_deref(), Some("it is full"));
+        assert_eq!(topics.reason(), reason);
         assert!(topics.on_delivered(table, &[RowHandle::new(first, 0)]) && topics.is_empty());
     }
 }

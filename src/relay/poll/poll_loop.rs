@@ -16,7 +16,7 @@ use super::tables::CatalogWatch;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
 use crate::config::{PoisonPolicy, Polling};
-use crate::model::{ErrorClass, scale_interval};
+use crate::model::{ErrorClass, Problem, scale_interval};
 use crate::ops;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
@@ -178,12 +178,14 @@ impl PollLoop<'_, '_> {
                 .set_acknowledgements(&self.delivery.acknowledgements());
             self.last_reordering_check = Instant::now();
         }
-        let problem = || {
-            let problem = self.held_topics.reason().or_else(|| self.catalog.problem());
-            problem.or_else(|| self.tables.iter().find_map(PolledTable::problem))
-        };
+        let reports = [
+            self.delivery.stall_reason(),
+            self.held_topics.reason(),
+            self.catalog.problem(),
+        ];
+        let tables = self.tables.iter().map(PolledTable::problem);
         self.health
-            .report(self.delivery.stall_reason().or_else(problem));
+            .report(Problem::most_urgent(reports.into_iter().chain(tables)));
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use super::retry_scan::SLICE_ROWS;
 use super::stranded::{SearchBudget, StrandedWatch};
 use crate::config::{Instances, PollConfig, Polling};
 use crate::convert;
-use crate::model::{KeySource, RelationId, Timestamp, quantity, scale_interval};
+use crate::model::{Cause, KeySource, Problem, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::poll::{
@@ -48,7 +48,7 @@ pub(super) struct PolledTable {
     has_reached_end: bool,
     last_release: Instant,
     /// The description of another instance that holds rows but has stopped working.
-    frozen_instance: Option<String>,
+    frozen_instance: Option<Problem>,
     stopped_row: StoppedRow,
     default_mark: DefaultMark,
     retention: Retention,
@@ -169,12 +169,14 @@ impl PolledTable {
     }
 
     /// Returns why rows are delayed, if an operator must act.
-    pub(super) fn problem(&self) -> Option<String> {
-        let doubt = self.stopped_row.problem();
-        let doubt = doubt.or_else(|| self.default_mark.problem(&self.mapping));
-        let doubt = doubt.filter(|_| !self.share.is_empty());
-        let problem = self.frozen_instance.clone().or(doubt);
-        problem.or_else(|| self.blocked.problem(self.mapping.name()))
+    pub(super) fn problem(&self) -> Option<Problem> {
+        let is_ours = |_: &Problem| !self.share.is_empty();
+        Problem::most_urgent([
+            self.frozen_instance.clone(),
+            self.stopped_row.problem().filter(is_ours),
+            self.default_mark.problem(&self.mapping).filter(is_ours),
+            self.blocked.problem(self.mapping.name()),
+        ])
     }
 
     /// Makes rows that earlier reads excluded eligible again.
@@ -333,7 +335,8 @@ impl PolledTable {
         &mut self,
         session: &dyn PollSession,
     ) -> Result<(), Failure> {
-        self.frozen_instance = session.find_frozen_instance(&self.mapping).await?;
+        let detail = session.find_frozen_instance(&self.mapping).await?;
+        self.frozen_instance = detail.map(|detail| Problem::new(Cause::InstanceFrozen, detail));
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use super::table_guard::TableGuard;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
 use crate::config::PollConfig;
-use crate::model::{Finding, Severity, scale_interval};
+use crate::model::{Cause, Finding, Problem, Severity, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{Failure, PreflightError};
 use crate::source::poll::{Inspection, PollSession};
@@ -32,13 +32,13 @@ pub(super) struct PolledTables {
 pub(super) struct CatalogWatch {
     version: Option<String>,
     /// Why some tables are not polled.
-    problem: Option<String>,
+    problem: Option<Problem>,
     inspected_at: Instant,
     checked_at: Instant,
 }
 
 impl CatalogWatch {
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self) -> Option<Problem> {
         self.problem.clone()
     }
 
@@ -154,9 +154,17 @@ impl PolledTables {
 ///
 /// # Errors
 /// Fails instead if no table is left, or the connector has yet to start.
-fn find_problem(inspection: &Inspection, has_started: bool) -> Result<Option<String>, Failure> {
-    match PreflightError::from_findings(&inspection.findings) {
-        Some(error) if !has_started || inspection.tables.is_empty() => Err(error.into()),
-        error => Ok(error.map(|error| error.to_string())),
+fn find_problem(inspection: &Inspection, has_started: bool) -> Result<Option<Problem>, Failure> {
+    let Some(error) = PreflightError::from_findings(&inspection.findings) else {
+        return Ok(None);
+    };
+    if !has_started {
+        return Err(error.into());
+    }
+    // The tables were usable earlier, so one of them has changed.
+    let error = error.with_default_cause(Cause::TableUnusable);
+    match inspection.tables.is_empty() {
+        true => Err(error.into()),
+        false => Ok(Some(error.to_problem())),
     }
 }

@@ -82,10 +82,11 @@ async fn stay_failed(
     stop: &Stop,
     desired_state: DesiredState,
 ) {
-    let message = error.with_runbook();
-    status.set_failed(&message);
+    let problem = ops::Runbook::refer(error.to_problem());
+    status.report_failed(problem.clone());
     tracing::error!(
-        error = message,
+        error = problem.detail,
+        cause = %problem.cause,
         "Connector failed permanently; other connectors will keep running. Once the cause is fixed, restart \
          the process, or restart this connector with POST /connectors/{}/restart.",
         status.name()

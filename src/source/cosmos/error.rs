@@ -100,6 +100,7 @@ impl CosmosError {
         match self {
             Self::Login { .. } => DatabaseErrorKind::Login,
             Self::Unreachable { .. } | Self::Unavailable { .. } => DatabaseErrorKind::Unavailable,
+            Self::Busy { .. } => DatabaseErrorKind::Throttled,
             _ => DatabaseErrorKind::Other,
         }
     }

@@ -38,6 +38,9 @@ async fn replace_frozen_instance(instances: &str) {
         second.log().contains(&kill).then_some(())
     })
     .await;
+    let body = second.wait_for_ready_status(503).await;
+    let verdict = r#""runbook":"instance-frozen","cause":"instance_frozen""#;
+    assert!(body.contains(verdict), "{body}");
     let status = setups[1].run_command("status", &[]);
     assert!(status.stdout.contains(&kill), "{status}");
     let administrator = options(&administrator_connection_string(&mock), DATABASE);

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use super::{RowScan, ScannedRow};
-use crate::model::{ErrorClass, Lsn, TableName};
+use crate::model::{ErrorClass, Lsn, Problem, TableName};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, WaitStrategy};
-use crate::relay::error::{EventError, EventLocation, Failure};
+use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::EventSender;
 use crate::sink::{RetryDelay, SinkError};
 use crate::translate::Position;
@@ -183,7 +183,8 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         match error {
             Failure::Sink(SinkError::Refused(failure)) if failure.class() != ErrorClass::Fatal => {
                 if failure.class() != ErrorClass::Poison {
-                    self.back_off(failure.to_string(), failure.pause()).await?;
+                    let problem = Problem::new(cause::of_delivery(&failure), failure.to_string());
+                    self.back_off(problem, failure.pause()).await?;
                 }
                 let delivery = &mut *self.sender.delivery;
                 delivery.replace_producer(&failure).await?;
@@ -193,8 +194,9 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             }
             Failure::Event(error) if !error.is_caused_by_event() => {
                 // Otherwise each retry would report the producer's reason, which names no event.
-                self.sender.delivery.set_stall_reason(error.to_string());
-                self.back_off(error.to_string(), RetryDelay::Long).await?;
+                let problem = Problem::new(cause::of_event(&error), error.to_string());
+                self.sender.delivery.set_stall_reason(problem.clone());
+                self.back_off(problem, RetryDelay::Long).await?;
                 self.sender.delivery.isolate_next(self.in_flight.len());
             }
             error => return Err(error),
@@ -206,7 +208,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     }
 
     /// Reports a transient problem and backs off.
-    async fn back_off(&mut self, reason: String, delay: RetryDelay) -> Result<(), Failure> {
+    async fn back_off(&mut self, reason: Problem, delay: RetryDelay) -> Result<(), Failure> {
         let BrokerWait {
             health,
             stop,

@@ -3,14 +3,45 @@
 //! Stopping does not help an outbox whose events bypass the stream; a gap records those. An event that
 //! is in the stream but cannot be delivered stops the stream when it is reached (rule R12).
 
-use std::collections::HashSet;
-
 use super::new_outboxes::NewOutboxes;
 use super::{other_tables, publication, published, table};
 use crate::config::PostgresSettings;
-use crate::model::{Finding, Severity};
+use crate::model::{Cause, Finding, Problem, Severity};
 use crate::relay::log::gaps::Exclusion;
 use crate::source::postgres::{OutboxFacts, StreamFacts};
+
+/// What an error affects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Connector,
+    /// One outbox, whose events do not reach the stream.
+    ExcludedOutbox,
+    /// One outbox, whose events cannot be delivered.
+    BlockedOutbox,
+    /// The captured tables that lack outbox columns.
+    UnreadableTables,
+}
+
+/// Findings, each with its scope.
+#[derive(Default)]
+pub(super) struct ScopedFindings(pub(super) Vec<(Scope, Finding)>);
+
+impl ScopedFindings {
+    pub(super) fn add(&mut self, scope: Scope, findings: impl IntoIterator<Item = Finding>) {
+        self.0.extend(findings.into_iter().map(|it| (scope, it)));
+    }
+
+    pub(super) fn into_findings(self) -> Vec<Finding> {
+        self.0.into_iter().map(|(_, finding)| finding).collect()
+    }
+}
+
+/// Findings in which the errors of single outboxes have become warnings.
+pub(in crate::relay::log) struct Isolated {
+    pub(in crate::relay::log) findings: Vec<Finding>,
+    /// The former errors for which no gap opens.
+    pub(in crate::relay::log) problems: Vec<Problem>,
+}
 
 fn is_error(finding: &Finding) -> bool {
     finding.severity == Severity::Error
@@ -45,44 +76,46 @@ pub(in crate::relay::log) fn exclusions(
 }
 
 /// Turns the errors of single outboxes into warnings, provided that the slot exists and another
-/// outbox has no error. Returns those for which no gap opens.
-pub(in crate::relay::log) fn isolate(
-    findings: &mut [Finding],
+/// outbox has no error.
+pub(super) fn isolate(
+    mut findings: ScopedFindings,
     stream: &StreamFacts,
     config: &PostgresSettings,
-) -> Vec<String> {
-    if stream.slot.is_none() || !findings.iter().any(is_error) {
-        return Vec::new();
-    }
-    let new_outboxes = NewOutboxes::find(stream, config);
-    let (mut excluding, mut blocking, mut usable) = (HashSet::new(), HashSet::new(), Vec::new());
-    for outbox in &stream.tables {
-        let mut errors = table::check_outbox(outbox, stream, config);
-        errors.extend(published::findings(outbox, stream, config));
-        errors.retain(is_error);
-        let exclusion = check_streamed(outbox, stream, config);
-        if errors.is_empty() && (exclusion.is_empty() || new_outboxes.contains(outbox)) {
-            usable.push(outbox);
-        }
-        blocking.extend(errors.into_iter().map(|error| error.what));
-        excluding.extend(exclusion.into_iter().map(|error| error.what));
-    }
-    if usable.is_empty() {
-        return Vec::new();
-    }
-    let incomplete = other_tables::incomplete_outboxes_finding(stream, &usable, config);
-    blocking.extend(incomplete.map(|error| error.what));
+) -> Isolated {
+    let has_error = findings.0.iter().any(|(_, finding)| is_error(finding));
+    let usable = match has_error && stream.slot.is_some() {
+        true => usable_outboxes(stream, config),
+        false => Vec::new(),
+    };
     let mut problems = Vec::new();
-    for finding in findings.iter_mut().filter(|finding| is_error(finding)) {
-        if excluding.contains(&finding.what) {
-            finding.severity = Severity::Warning;
-        } else if blocking.contains(&finding.what) {
-            finding.severity = Severity::Warning;
-            finding
-                .what
-                .push_str(" Delivery continues until the stream contains a row of that table.");
-            problems.push(finding.to_string());
+    let errors = findings.0.iter_mut().filter(|(_, it)| is_error(it));
+    for (scope, finding) in errors.filter(|_| !usable.is_empty()) {
+        match scope {
+            Scope::Connector => {}
+            Scope::UnreadableTables if !other_tables::are_incomplete_outboxes(stream, &usable) => {}
+            Scope::ExcludedOutbox => finding.severity = Severity::Warning,
+            Scope::BlockedOutbox | Scope::UnreadableTables => {
+                finding.severity = Severity::Warning;
+                finding
+                    .what
+                    .push_str(" Delivery continues until the stream contains a row of that table.");
+                problems.push(Problem::new(Cause::TableUnusable, finding.to_string()));
+            }
         }
     }
-    problems
+    Isolated {
+        findings: findings.into_findings(),
+        problems,
+    }
+}
+
+fn usable_outboxes<'s>(stream: &'s StreamFacts, config: &PostgresSettings) -> Vec<&'s OutboxFacts> {
+    let new_outboxes = NewOutboxes::find(stream, config);
+    let is_usable = |outbox: &&OutboxFacts| {
+        let mut findings = table::check_outbox(outbox, stream, config);
+        findings.extend(published::findings(outbox, stream, config));
+        !findings.iter().any(is_error)
+            && (new_outboxes.contains(outbox) || check_streamed(outbox, stream, config).is_empty())
+    };
+    stream.tables.iter().filter(is_usable).collect()
 }

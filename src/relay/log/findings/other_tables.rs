@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use super::isolation::{Scope, ScopedFindings};
 use super::table::describe_event_columns;
 use crate::config::PostgresSettings;
 use crate::model::{Finding, MAX_LISTED_NAMES, TableName, WorkTable, advice, list_names};
 use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
-pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<Finding> {
-    let mut findings: Vec<Finding> = describe_ignored_tables(stream)
-        .into_iter()
-        .map(Finding::ok)
-        .collect();
+pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> ScopedFindings {
+    let mut findings = ScopedFindings::default();
+    let notes = describe_ignored_tables(stream).into_iter();
+    findings.add(Scope::Connector, notes.map(Finding::ok));
     for (kind, others) in group_by_kind(stream) {
         match kind {
             TableKind::Outbox | TableKind::Foreign | TableKind::PassedOver(_) => {}
@@ -20,29 +20,30 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<F
                 let (outboxes, others): (Vec<_>, Vec<_>) = others
                     .into_iter()
                     .partition(|table| resembles_outbox(table, config));
-                findings.extend(unmatched_predicate_finding(&outboxes, config));
-                findings.extend(unrouted_tables_finding(&others, config));
+                findings.add(
+                    Scope::Connector,
+                    unmatched_predicate_finding(&outboxes, config),
+                );
+                findings.add(Scope::Connector, unrouted_tables_finding(&others, config));
             }
-            TableKind::Unreadable => findings.push(unreadable_tables_finding(&others, config)),
+            TableKind::Unreadable => findings.add(
+                Scope::UnreadableTables,
+                [unreadable_tables_finding(&others, config)],
+            ),
         }
     }
     findings
 }
 
-/// Returns the finding for the tables that lack outbox columns, if each has the name of one of these
-/// outboxes in another schema, as while a tenant is being migrated.
-pub(super) fn incomplete_outboxes_finding(
-    stream: &StreamFacts,
-    outboxes: &[&OutboxFacts],
-    config: &PostgresSettings,
-) -> Option<Finding> {
-    let others = group_by_kind(stream).remove(&TableKind::Unreadable)?;
-    let has_sibling = |other: &&OtherTable| {
+/// Returns whether each table that lacks outbox columns has the name of one of these outboxes in
+/// another schema, as while a tenant is being migrated.
+pub(super) fn are_incomplete_outboxes(stream: &StreamFacts, outboxes: &[&OutboxFacts]) -> bool {
+    let is_unreadable = |other: &&OtherTable| other.kind == TableKind::Unreadable;
+    let has_sibling = |other: &OtherTable| {
         let mut names = outboxes.iter().map(|outbox| &outbox.table.name.name);
         names.any(|name| *name == other.name.name)
     };
-    let is_incomplete = others.iter().all(has_sibling);
-    is_incomplete.then(|| unreadable_tables_finding(&others, config))
+    stream.others.iter().filter(is_unreadable).all(has_sibling)
 }
 
 /// Describes the ignored tables, with one line per reason.
@@ -214,7 +215,7 @@ mod tests {
             columns: vec!["id".to_owned(), "total".to_owned()],
         };
         stream.others = tables.iter().map(other).collect();
-        findings(&stream, &samples::config())
+        findings(&stream, &samples::config()).into_findings()
     }
 
     #[test]

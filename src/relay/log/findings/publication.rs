@@ -1,6 +1,7 @@
 //! Findings about the publication.
 
 use super::alteration::{is_created_on_startup, publish_inserts};
+use super::isolation::{Scope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
 use super::published;
 use crate::config::PostgresSettings;
@@ -18,46 +19,54 @@ fn missed_events_advice(config: &PostgresSettings) -> String {
 }
 
 /// Checks that the publication publishes the inserts of every outbox (rule R8).
-pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<Finding> {
+pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> ScopedFindings {
     let source = &config.source;
+    let mut findings = ScopedFindings::default();
     let check_published = |outbox| published::findings(outbox, stream, config);
     let Some(publication) = &stream.publication else {
         // The table check reports the case where there is no outbox table.
-        if stream.tables.is_empty() && !source.has_messages_only() {
-            return Vec::new();
+        if !stream.tables.is_empty() || source.has_messages_only() {
+            findings.add(
+                Scope::Connector,
+                [missing_publication_finding(stream, config)],
+            );
+            findings.add(
+                Scope::BlockedOutbox,
+                stream.tables.iter().flat_map(check_published),
+            );
         }
-        let mut findings = vec![missing_publication_finding(stream, config)];
-        findings.extend(stream.tables.iter().flat_map(check_published));
         return findings;
     };
     let name = &source.publication;
-    let mut findings = Vec::new();
     if !publication.inserts {
-        findings.push(Finding::error(
+        let finding = Finding::error(
             format!("Publication {name} does not publish inserts, so no events will be sent."),
             sql_with_recovery_hint(
                 publish_inserts(source, publication),
                 stream,
                 &missed_events_advice(config),
             ),
-        ));
+        );
+        findings.add(Scope::Connector, [finding]);
     }
     let new_outboxes = NewOutboxes::find(stream, config);
     for outbox in &stream.tables {
         match new_outboxes.contains(outbox) {
-            true => findings.push(new_table_finding(outbox, source)),
-            false => findings.extend(check_membership(outbox, stream, config)),
+            true => findings.add(Scope::Connector, [new_table_finding(outbox, source)]),
+            false => findings.add(
+                Scope::ExcludedOutbox,
+                check_membership(outbox, stream, config),
+            ),
         }
-        findings.extend(check_published(outbox));
+        findings.add(Scope::BlockedOutbox, check_published(outbox));
     }
     // If the publication's comment records the slot, the publication predates the slot.
     if publication.older_than_slot == Some(false) && !publication.marks(&source.slot) {
-        findings.push(newer_than_slot_finding(source));
+        findings.add(Scope::Connector, [newer_than_slot_finding(source)]);
     }
-    if findings.is_empty() {
-        findings.push(Finding::ok(format!(
-            "Publication {name} publishes inserts for every outbox table."
-        )));
+    if findings.0.is_empty() {
+        let message = format!("Publication {name} publishes inserts for every outbox table.");
+        findings.add(Scope::Connector, [Finding::ok(message)]);
     }
     findings
 }
@@ -186,7 +195,7 @@ mod tests {
         let mut facts = samples::facts();
         let mut config = samples::config();
         change(&mut facts.stream, &mut config.source);
-        findings(&facts.stream, &config)
+        findings(&facts.stream, &config).into_findings()
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::model::{Finding, Lsn};
+use crate::model::{Finding, Lsn, Problem};
 use crate::relay::delivery::SchemaWatch;
 use crate::relay::error::PreflightError;
 use crate::source::postgres::SlotFacts;
@@ -19,8 +19,7 @@ pub(crate) struct SchemaGuard {
 
 #[derive(Debug)]
 struct SchemaProblem {
-    /// The description of all problems.
-    message: String,
+    error: PreflightError,
     /// A WAL position known to be after the change. It is recorded on the second check, because the
     /// first check may have read the WAL end before the change was made.
     wal_end: Option<Lsn>,
@@ -48,17 +47,14 @@ impl SchemaGuard {
             *current = None;
             return error;
         };
-        let message = error.to_string();
-        match current
-            .as_mut()
-            .filter(|current| current.message == message)
-        {
+        match current.as_mut().filter(|current| current.error == *error) {
             None => {
                 tracing::warn!(
-                    "{message}. Events written before the schema change will be delivered first."
+                    cause = %error.cause(),
+                    "{error}. Events written before the schema change will be delivered first."
                 );
                 *current = Some(SchemaProblem {
-                    message,
+                    error: error.clone(),
                     wal_end: None,
                 });
                 None
@@ -76,12 +72,11 @@ impl SchemaGuard {
 }
 
 impl SchemaWatch for SchemaGuard {
-    fn problem(&self) -> Option<String> {
+    fn problem(&self) -> Option<Problem> {
         let current = self.lock();
-        let message = &current.as_ref()?.message;
-        Some(format!(
-            "delivering only events written before the schema change: {message}"
-        ))
+        let error = &current.as_ref()?.error;
+        let detail = format!("delivering only events written before the schema change: {error}");
+        Some(Problem::new(error.cause(), detail))
     }
 }
 
@@ -117,7 +112,7 @@ mod tests {
             None,
             "the change may be after the WAL end"
         );
-        assert!(guard.problem().unwrap().contains("No column"));
+        assert!(guard.problem().unwrap().detail.contains("No column"));
         assert_eq!(evaluate(10, 20), None);
         assert_eq!(evaluate(19, 30), None, "events are still pending");
         assert_eq!(evaluate(20, 30), PreflightError::from_findings(&findings));

@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
+use super::isolation::{Scope, ScopedFindings};
 use crate::config::PostgresSettings;
 use crate::model::{Finding, Relation, TableName, advice, sql};
 use crate::relay::event::translation;
@@ -14,32 +15,40 @@ use crate::source::postgres::{
 use crate::translate::EventTranslator;
 
 /// Checks that the outbox tables exist and match the router and converter options.
-pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Vec<Finding> {
+pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> ScopedFindings {
+    let mut findings = ScopedFindings::default();
     if stream.tables.is_empty() {
         let is_unsupported = |other: &OtherTable| {
             matches!(other.kind, TableKind::SentAsItIs | TableKind::Unreadable)
         };
         // One of these tables is the intended outbox, and another finding reports its problem.
         if stream.others.iter().any(is_unsupported) {
-            return Vec::new();
+            return findings;
         }
-        return vec![match config.source.has_messages_only() {
+        let finding = match config.source.has_messages_only() {
             true => Finding::ok(
                 "Events are logical decoding messages (pg_logical_emit_message); no table is an outbox.",
             ),
             false => no_outbox_finding(stream, config),
-        }];
+        };
+        findings.add(Scope::Connector, [finding]);
+        return findings;
     }
     let entry = |entry| unmatched_entry_finding(entry, stream, config);
-    let mut findings: Vec<Finding> = stream.unmatched.iter().map(entry).collect();
+    findings.add(Scope::Connector, stream.unmatched.iter().map(entry));
     for outbox in &stream.tables {
-        let initial_len = findings.len();
-        findings.extend(check_outbox(outbox, stream, config));
-        if findings.len() == initial_len {
-            findings.push(Finding::ok(format!(
+        let initial_len = findings.0.len();
+        findings.add(
+            Scope::ExcludedOutbox,
+            check_wal_logging(outbox, stream, config),
+        );
+        findings.add(Scope::BlockedOutbox, check_structure(outbox, config));
+        if findings.0.len() == initial_len {
+            let message = format!(
                 "Table {} has every column that the router and the converters need.",
                 outbox.table.name
-            )));
+            );
+            findings.add(Scope::Connector, [Finding::ok(message)]);
         }
     }
     findings
@@ -52,7 +61,12 @@ pub(super) fn check_outbox(
     config: &PostgresSettings,
 ) -> Vec<Finding> {
     let mut findings = check_wal_logging(outbox, stream, config);
-    findings.extend(check_child_tables(outbox, config));
+    findings.extend(check_structure(outbox, config));
+    findings
+}
+
+fn check_structure(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(check_child_tables(outbox, config));
     findings.extend(check_columns(outbox, config));
     findings.extend(check_primary_key(outbox, config));
     findings
@@ -355,7 +369,7 @@ mod tests {
     fn findings_with(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {
         let mut facts = samples::facts();
         change(&mut facts.stream);
-        findings(&facts.stream, &samples::config())
+        findings(&facts.stream, &samples::config()).into_findings()
     }
 
     #[track_caller]

@@ -271,11 +271,15 @@ impl Gap {
     /// Returns the command that sends the missing events. Unless the gap is stored, the command
     /// contains all of it.
     pub(crate) fn command(&self, config: &Settings, is_stored: bool) -> String {
+        self.audit_command(config, is_stored, " --send")
+    }
+
+    fn audit_command(&self, config: &Settings, is_stored: bool, flags: &str) -> String {
         let argument = match is_stored {
             true => self.id.to_string(),
             false => super::store::encode(self),
         };
-        recovery_command::command(config, "audit", &format!("--gap {argument} --send"))
+        recovery_command::command(config, "audit", &format!("--gap {argument}{flags}"))
     }
 
     pub(crate) fn view(&self, config: &PostgresSettings, is_stored: bool) -> GapView {
@@ -291,16 +295,15 @@ impl Gap {
             };
         }
         if let Some(result) = self.result.as_ref().filter(|_| self.is_tentative) {
-            let command = self.command(config, is_stored);
             let (purpose, command) = match self.is_rerouted(config) {
                 // With the current settings, delivered events would be sent again.
                 true => (
                     "The routing has changed since. To verify them, with the earlier settings in the file",
-                    command.trim_end_matches(" --send"),
+                    self.audit_command(config, is_stored, ""),
                 ),
                 false => (
                     "To verify them and send any that are missing",
-                    command.as_str(),
+                    self.command(config, is_stored),
                 ),
             };
             return GapView {

@@ -8,9 +8,9 @@ use tracing::Level;
 
 use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
-use crate::model::{ErrorClass, Lsn, TopicName, quantity, scale_interval};
+use crate::model::{ErrorClass, Lsn, Problem, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, WaitStrategy};
-use crate::relay::error::{EventError, EventLocation, Failure};
+use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
@@ -176,8 +176,8 @@ impl PollLoop<'_, '_> {
     ) -> Result<(), Failure> {
         let (key, reason) = (key.map(str::to_owned), error.why.to_string());
         let max_attempts = self.polling.queue.max_attempts;
-        self.status
-            .record_error(ErrorClass::Poison, &error.to_string());
+        let problem = Problem::new(cause::of_event(error), error.to_string());
+        self.status.record_problem(ErrorClass::Poison, &problem);
         // A failure that is not caused by the row does not count as an attempt.
         let attempts = match error.is_caused_by_event() {
             true => {

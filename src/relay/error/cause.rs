@@ -1,0 +1,143 @@
+//! Maps errors to the causes under which they are reported.
+
+use std::error::Error;
+
+use crate::model::{Cause, ErrorChain, Problem};
+use crate::ops::Runbook;
+use crate::relay::error::{EventError, EventRejection, Failure, RunFailure};
+use crate::sink::{DeliveryFailure, SinkError};
+use crate::source::DatabaseErrorKind;
+use crate::source::postgres::SourceError;
+
+impl Failure {
+    pub(in crate::relay) fn cause(&self) -> Cause {
+        match self {
+            Self::Database(error) => of_database(error.kind(), error.specific()),
+            Self::Unfit(error) => error.cause(),
+            Self::Snapshot { why, .. } => Self::cause(why),
+            Self::Sink(error) => of_sink(error),
+            Self::Unsendable(failure) => of_delivery(failure),
+            Self::Event(error) => of_event(error),
+            Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
+                Cause::EventRejected
+            }
+            Self::Table(_) => Cause::TableUnusable,
+            Self::ContextHeaders(_) | Self::Heartbeat(_) => Cause::InvalidConfiguration,
+            Self::Silent { .. } | Self::ServerGoing | Self::StreamEnded => {
+                Cause::DatabaseUnavailable
+            }
+            Self::Reports(_) => Cause::ProducerFailed,
+            Self::NotYet(_)
+            | Self::Unusable(_)
+            | Self::Stream(_)
+            | Self::Skip(_)
+            | Self::Runtime(_)
+            | Self::Overdue => Cause::Other,
+        }
+    }
+
+    /// Describes the error with its sources.
+    pub(in crate::relay) fn to_problem(&self) -> Problem {
+        Problem::new(self.cause(), ErrorChain(self).to_string())
+    }
+}
+
+impl RunFailure {
+    /// Describes the error with its sources.
+    pub(crate) fn to_problem(&self) -> Problem {
+        let (Self::Preflight(error) | Self::Stopped(error)) = self;
+        Problem::new(error.cause(), ErrorChain(self).to_string())
+    }
+
+    /// Formats the error with its sources and a reference to its runbook.
+    pub(crate) fn with_runbook(&self) -> String {
+        Runbook::refer(self.to_problem()).detail
+    }
+}
+
+pub(crate) fn of_database(kind: DatabaseErrorKind, error: &(dyn Error + 'static)) -> Cause {
+    match (kind, error.downcast_ref()) {
+        (DatabaseErrorKind::Login, _) => Cause::AuthenticationFailed,
+        (DatabaseErrorKind::Unavailable, _) => Cause::DatabaseUnavailable,
+        (DatabaseErrorKind::Throttled, _) => Cause::DatabaseThrottling,
+        (_, Some(SourceError::PublicationIsYoung { .. } | SourceError::RowFilter { .. })) => {
+            Cause::TableNotCaptured
+        }
+        _ => Cause::Other,
+    }
+}
+
+pub(crate) fn of_sink(error: &SinkError) -> Cause {
+    match error {
+        SinkError::Refused(failure) => of_delivery(failure),
+        SinkError::Token(_) => Cause::AuthenticationFailed,
+        SinkError::Settings(_) => Cause::InvalidConfiguration,
+        SinkError::Full | SinkError::Unanswered(_) => Cause::Unacknowledged,
+        SinkError::Thread(_) | SinkError::Output(_) => Cause::Other,
+    }
+}
+
+pub(crate) fn of_event(error: &EventError) -> Cause {
+    match &error.why {
+        EventRejection::Schema(_) => Cause::SchemaRejected,
+        EventRejection::Record(failure)
+        | EventRejection::DeadLetter {
+            letter: failure, ..
+        } => of_delivery(failure),
+        EventRejection::Event(_)
+        | EventRejection::Selector(_)
+        | EventRejection::MissingPayload(_) => Cause::EventRejected,
+    }
+}
+
+pub(crate) fn of_delivery(failure: &DeliveryFailure) -> Cause {
+    match failure.is_event_specific() {
+        true => Cause::EventRejected,
+        false => of_sink_message(&failure.to_string()),
+    }
+}
+
+#[allow(deprecated, reason = "the sinks do not name their causes yet")]
+pub(in crate::relay) fn of_sink_message(message: &str) -> Cause {
+    Cause::for_runbook(Runbook::select_for_reason(message)).unwrap_or(Cause::Other)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::ConnectionRefused;
+
+    use super::*;
+    use crate::source::cosmos::CosmosError;
+    use crate::source::sqlserver::SqlServerError;
+
+    #[test]
+    fn every_unreachable_database_has_the_same_cause() {
+        let (server, doing) = ("db:1".to_owned(), "connecting");
+        for error in [
+            Failure::from(SourceError::Io {
+                server: server.clone(),
+                doing,
+                source: ConnectionRefused.into(),
+            }),
+            Failure::from(SourceError::Server {
+                doing,
+                message: "the database system is starting up".to_owned(),
+                code: "57P03".to_owned(),
+                routine: String::new(),
+                hint: String::new(),
+            }),
+            Failure::Silent { seconds: 60 },
+            Failure::from(SqlServerError::Io {
+                server: server.clone(),
+                doing,
+                source: ConnectionRefused.into(),
+            }),
+            Failure::from(CosmosError::Unreachable {
+                endpoint: server,
+                why: "timed out".to_owned(),
+            }),
+        ] {
+            assert_eq!(error.cause(), Cause::DatabaseUnavailable, "{error}");
+        }
+    }
+}
