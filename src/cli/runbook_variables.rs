@@ -6,7 +6,6 @@ use super::report;
 use crate::config::Connector;
 use crate::driver;
 use crate::ops::RunbookVariables;
-use crate::sink::SinkOptions;
 
 /// Returns the values of the runbook variables for a connector.
 pub(super) fn runbook_variables(config: &Connector) -> RunbookVariables {
@@ -31,8 +30,8 @@ pub(super) fn runbook_variables(config: &Connector) -> RunbookVariables {
     if let Some(address) = report::local_address(config.http.as_ref()) {
         add("OUTBOXD", format!("http://{address}"));
     }
-    if let SinkOptions::Kafka(kafka) = &config.sink {
-        add("BROKERS", kafka.bootstrap_servers.clone());
+    if let Some(brokers) = config.sink.endpoint().brokers {
+        add("BROKERS", brokers);
     }
     for (name, value) in driver::select(config).runbook_variables() {
         add(name, value);

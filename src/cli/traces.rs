@@ -4,7 +4,6 @@ use crate::config::{Connector, Environment, Settings};
 use crate::model::Finding;
 use crate::ops::{ExportSettings, SpanExporter, SpanSource};
 use crate::router::TraceOptions;
-use crate::sink::SinkOptions;
 
 /// Starts the exporter if the environment asks for one and a connector has trace contexts.
 pub(super) fn start_exporter(
@@ -53,23 +52,11 @@ fn describe_unused_exporter() -> String {
 /// Describes the spans of a connector, or returns `None` if it has no trace contexts.
 pub(super) fn span_source(config: &Settings) -> Option<SpanSource> {
     let trace = config.router.message().trace.as_ref()?;
-    let (system, server) = match &config.sink {
-        SinkOptions::Kafka(kafka) => ("kafka", first_server(&kafka.bootstrap_servers)),
-        SinkOptions::ServiceBus(bus) => ("servicebus", Some((bus.host.clone(), bus.port))),
-        SinkOptions::Stdout => ("stdout", None),
-        SinkOptions::Null => ("null", None),
-    };
+    let endpoint = config.sink.endpoint();
     Some(SpanSource {
         connector: config.name.clone(),
-        system,
-        server,
+        system: endpoint.system,
+        server: endpoint.server,
         span_name: trace.span_name.clone(),
     })
-}
-
-/// Returns the host and port of the first entry in a list of `[PROTOCOL://]HOST:PORT`.
-fn first_server(servers: &str) -> Option<(String, u16)> {
-    let server = servers.split(',').next()?.rsplit("://").next()?;
-    let (host, port) = server.trim().rsplit_once(':')?;
-    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }

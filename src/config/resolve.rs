@@ -22,7 +22,8 @@ pub(super) mod read;
 mod router;
 mod schemas;
 mod selection;
-mod servicebus;
+mod sink_type;
+mod sinks;
 mod source;
 mod sqlserver;
 mod tokens;
@@ -42,13 +43,14 @@ use super::transforms::Transforms;
 use super::{
     Connector, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, Settings, check,
 };
-use crate::model::{HostPort, Naming, TopicName};
+use crate::model::{HostPort, Naming};
 use crate::router::TopicMap;
 use crate::sink::SinkOptions;
 use naming::naming;
 
 use read::ResolvedSource;
 use selection::{ChangeContext, outboxes};
+use sink_type::ResolvedSink;
 
 const POSITION_HEADERS: &str = "outboxd.position.headers";
 const CONTEXT_HEADERS: &str = "extended.headers.enabled";
@@ -89,10 +91,9 @@ pub(super) fn resolve(
     let mut router = router::options(reader, transforms.router_alias());
     let message = message::options(reader, transforms.router_alias());
     let trace = tracing::options(reader, transforms);
-    let sink = sink(reader);
+    let sink = sinks::resolve(reader);
     router = router.zip(message).map(|(mut router, mut message)| {
-        let has_fixed_topic = sink.as_ref().is_some_and(|it| it.fixed_topic.is_some());
-        if message.naming == Naming::ServiceBus && has_fixed_topic {
+        if sink.as_ref().is_some_and(|it| it.ignores_routed_names) {
             message.naming = Naming::Replaced;
         }
         message.trace = trace;
@@ -104,7 +105,7 @@ pub(super) fn resolve(
     }
     let is_server = raw.dialect() == Dialect::Server;
     if let (true, Some(router), Some(alias)) = (is_server, &mut router, transforms.router_alias()) {
-        let routes_by_partition_id = eventhubs::routes_by_partition_id(reader);
+        let routes_by_partition_id = (sinks::selected(reader).routes_by_partition_id)(reader);
         router::apply_server_sink_limits(reader, alias, router, routes_by_partition_id);
     }
     let expansion = router::expansion(reader, transforms.router_alias());
@@ -126,9 +127,10 @@ pub(super) fn resolve(
     check::check(raw, transforms, report);
 
     let ResolvedSink {
-        sink,
+        driver,
         fixed_topic,
         null_values,
+        ..
     } = sink?;
     let mut chain = transforms.chain()?;
     let mut source = source?;
@@ -173,7 +175,7 @@ pub(super) fn resolve(
         position_headers: position_headers? && reader.is_applicable(POSITION_HEADERS),
         heartbeat: heartbeat?,
         topic_prefix,
-        sink,
+        sink: SinkOptions::from_driver(&*driver, None)?,
         delivery: delivery?,
         on_fatal: on_fatal?,
         poison: poison?,
@@ -185,77 +187,6 @@ pub(super) fn resolve(
     let mut config = source.into_config(common);
     exactly_once::apply(reader, &mut config);
     Some(config)
-}
-
-/// The sink and its constraints on records.
-struct ResolvedSink {
-    sink: SinkOptions,
-    /// The single topic for all records, if the sink has one.
-    fixed_topic: Option<TopicName>,
-    /// Whether records with a null value are sent.
-    null_values: bool,
-}
-
-impl ResolvedSink {
-    fn new(sink: SinkOptions) -> Self {
-        Self {
-            sink,
-            fixed_topic: None,
-            null_values: true,
-        }
-    }
-}
-
-fn sink(reader: &mut ConfigReader<'_>) -> Option<ResolvedSink> {
-    #[derive(Clone, Copy)]
-    enum SinkKind {
-        Kafka,
-        EventHubs,
-        ServiceBus,
-        Stdout,
-        Null,
-    }
-    let kinds = [
-        ("kafka", Ok(SinkKind::Kafka)),
-        ("eventhubs", Ok(SinkKind::EventHubs)),
-        ("servicebus", Ok(SinkKind::ServiceBus)),
-        ("stdout", Ok(SinkKind::Stdout)),
-        ("null", Ok(SinkKind::Null)),
-    ];
-    let kind = reader.choice("outboxd.sink.type", &kinds)?;
-    if !matches!(kind, SinkKind::EventHubs) {
-        eventhubs::warn_unused_keys(reader);
-    }
-    if !matches!(kind, SinkKind::ServiceBus) {
-        servicebus::warn_unused_keys(reader);
-    }
-    match kind {
-        SinkKind::Kafka => Some(ResolvedSink::new(SinkOptions::Kafka(kafka::options(
-            reader, None,
-        )?))),
-        SinkKind::EventHubs => {
-            let event_hubs = eventhubs::options(reader);
-            // Resolve the client settings even on error, so that their problems are reported too.
-            let (base, hub) = event_hubs
-                .map(|event_hubs| (event_hubs.kafka, event_hubs.hub))
-                .unzip();
-            let kafka = kafka::options(reader, base);
-            Some(ResolvedSink {
-                fixed_topic: Some(hub?),
-                null_values: false,
-                ..ResolvedSink::new(SinkOptions::Kafka(kafka?))
-            })
-        }
-        SinkKind::ServiceBus => {
-            let (options, fixed_topic) = servicebus::options(reader)?;
-            Some(ResolvedSink {
-                fixed_topic,
-                ..ResolvedSink::new(SinkOptions::ServiceBus(options))
-            })
-        }
-        SinkKind::Stdout => Some(ResolvedSink::new(SinkOptions::Stdout)),
-        SinkKind::Null => Some(ResolvedSink::new(SinkOptions::Null)),
-    }
 }
 
 /// Resolves `outboxd.topic.map`. The outer `None` means that a problem was reported.

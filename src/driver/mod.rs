@@ -20,7 +20,7 @@ mod status;
 mod takeover;
 mod wal;
 
-pub(crate) use check::{check_connector, check_with_broker};
+pub(crate) use check::check_connector;
 pub(crate) use interface::{CommandError, Output, SkipTarget, SourceDriver};
 pub(crate) use polled::DeadRows;
 pub(crate) use setup::{SetupRequest, set_up};

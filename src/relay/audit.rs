@@ -36,7 +36,7 @@ use super::replay::{Replay, Selection};
 use crate::config::{Connector, Settings};
 use crate::model::TableName;
 use crate::relay::event::ids::{IdHash, IdSet};
-use crate::sink::{BrokerError, BrokerErrorKind, SinkOptions, TopicReader};
+use crate::sink::{BrokerError, BrokerErrorKind, RecordStore, TopicReader};
 use crate::source::table::{RowCondition, StoredRow};
 use proof::Digest;
 use rows::{AuditedRow, Order, Output, for_each_row};
@@ -168,7 +168,7 @@ impl Audit {
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, Failure> {
         if !assumptions.tolerates_unreadable {
-            kafka_options(config)?;
+            record_store(config)?;
         }
         for table in &rows.tables {
             id_column(&mut rows.translator, table)?;
@@ -219,7 +219,11 @@ impl Audit {
         let superseded;
         let mut judge = Judge {
             assumptions,
-            sink: &config.sink,
+            fixed_partition: config
+                .sink
+                .records()
+                .ok()
+                .and_then(RecordStore::fixed_partition),
             topics: search.reader.as_ref().map(|_| &search.topics),
             superseded: &no_rows,
             trusts_time_column: !search.survey.has_future_rows && !search.has_early_records,
@@ -390,20 +394,16 @@ async fn narrow_selection(rows: &mut Replay, ids: Vec<IdHash>) -> Result<(), Fai
     Ok(())
 }
 
-fn kafka_options(config: &Settings) -> Result<&crate::sink::KafkaOptions, Failure> {
-    let reason = match &config.sink {
-        SinkOptions::Kafka(kafka) => return Ok(kafka),
-        SinkOptions::ServiceBus(_) => "a message can no longer be read once it has been received",
-        SinkOptions::Stdout | SinkOptions::Null => "it does not store records",
-    };
-    let message = format!("{} cannot be audited, because {reason}", config.sink);
-    Err(Failure::Unusable(message))
+fn record_store(config: &Settings) -> Result<&dyn RecordStore, Failure> {
+    config.sink.records().map_err(|reason| {
+        let message = format!("{} cannot be audited, because {reason}", config.sink);
+        Failure::Unusable(message)
+    })
 }
 
 async fn open_topics(config: &Settings, limits: Option<Limits>) -> Result<TopicReader, Failure> {
     let timeout = READ_TIMEOUT + config.open_transaction_time();
-    let reader =
-        TopicReader::open_with(kafka_options(config)?, timeout, limits.map(|it| it.topics));
+    let reader = record_store(config)?.open_reader(timeout, limits.map(|it| it.topics));
     reader.await.map_err(read_error)
 }
 

@@ -39,7 +39,7 @@ use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::translation;
 use crate::relay::log::gaps::Gaps;
-use crate::sink::{KafkaOptions, SinkOptions, Span, TopicReader, TopicState};
+use crate::sink::{Span, TopicReader, TopicState};
 use crate::source::postgres::Database;
 
 /// The maximum interval between cleanup runs.
@@ -47,7 +47,6 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 struct CleanupTask {
     config: PostgresSettings,
-    kafka: KafkaOptions,
     delay: Duration,
     progress: CleanupProgress,
     status: ConnectorStatus,
@@ -62,10 +61,9 @@ pub(super) fn start(
     gaps: &Gaps,
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    if let (Some(delay), SinkOptions::Kafka(kafka)) = (config.cleanup_after, &config.sink) {
+    if let (Some(delay), Ok(_)) = (config.cleanup_after, config.sink.records()) {
         let task = CleanupTask {
             config: config.clone(),
-            kafka: kafka.clone(),
             delay,
             progress: progress.clone(),
             status: status.clone(),
@@ -117,8 +115,10 @@ impl CleanupTask {
         let surveyed = tables.iter().flat_map(|table| table.survey.topics.keys());
         let surveyed: BTreeSet<String> = surveyed.cloned().collect();
         let learned = self.select_learned_topics(delivered_topics, &surveyed, &tables, until);
-        if !surveyed.is_empty() || !learned.is_empty() {
-            let reader = TopicReader::open(&self.kafka, READ_TIMEOUT).await;
+        if (!surveyed.is_empty() || !learned.is_empty())
+            && let Ok(store) = self.config.sink.records()
+        {
+            let reader = store.open_reader(READ_TIMEOUT, None).await;
             let reader = reader.map_err(read_error)?;
             let mut deleter = Deleter::new(&database, &mut translator, &mut tables, until);
             self.clean_topics(&reader, &mut deleter, &surveyed).await?;

@@ -1,23 +1,20 @@
 //! Findings reported by `outboxd check`.
 //!
-//! This module covers sinks and configurations. Findings about a source are defined with that
-//! source or its relay loop.
+//! This module covers what concerns a whole connector. Findings about a sink or a source are defined
+//! with it, or with the source's relay loop.
 
-mod broker;
 mod exactly_once;
 mod large_objects;
 mod namesakes;
-mod read_permissions;
 mod registry;
-mod service_bus;
+mod sink;
 
-pub use broker::{check_broker, topics};
 pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
 pub(crate) use large_objects::check_large_objects;
 pub(crate) use namesakes::check_namesakes;
-pub(crate) use read_permissions::check_read_permissions;
-pub(crate) use registry::check_registries;
-pub use service_bus::check_service_bus;
+use registry::check_registries;
+pub(crate) use sink::check_with_sink;
+pub use sink::topics;
 
 pub use super::error::PreflightError;
 pub use super::log::findings::{
@@ -25,6 +22,8 @@ pub use super::log::findings::{
 };
 pub use crate::compat::relay::{check_database, check_slot, check_slot_history, check_stream};
 pub use crate::model::{Finding, Fix, Severity};
+pub use crate::sink::kafka::findings::broker::check_broker;
+pub use crate::sink::servicebus::findings::check_service_bus;
 pub use crate::source::postgres::findings::{
     check_version, diagnose_login, diagnose_replication_login,
 };

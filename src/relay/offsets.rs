@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
-use crate::sink::{self, ReadLimits, SinkOptions};
+use crate::sink::ReadLimits;
 
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -104,11 +104,13 @@ async fn read_topic(
     limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
 ) -> Result<StoredOffsets, String> {
-    let SinkOptions::Kafka(kafka) = &config.sink else {
+    let Ok(store) = config.sink.records() else {
         return Err("reading offsets from a topic requires a Kafka sink".to_owned());
     };
     let timeout = READ_TIMEOUT + config.open_transaction_time();
-    match sink::last_values_except(kafka, topic, timeout, limits, is_ignored).await {
+    let reader = store.open_reader(timeout, limits).await;
+    let reader = reader.map_err(|error| error.to_string())?;
+    match reader.last_values(topic, is_ignored).await {
         Ok(Some(values)) => Ok(values),
         Ok(None) => Err(format!(
             "topic {topic} does not exist; use --worker to specify the worker file that sets offset.storage.topic"

@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 
 use crate::config::{Settings, is_secret_override};
 use crate::model::shell_word;
-use crate::sink::SinkOptions;
 
 /// The `--env-file` and `--set` flags of this process, each preceded by a space.
 static PROCESS_FLAGS: OnceLock<String> = OnceLock::new();
@@ -28,10 +27,10 @@ pub(crate) fn command(config: &Settings, name: &str, arguments: &str) -> String 
 /// Returns the command that finds and sends undelivered events written by transaction `since` or
 /// later. If `since` is `None`, the audit command covers all events and only lists them.
 pub(crate) fn missing_events_command(config: &Settings, since: Option<u32>) -> String {
-    // A Kafka topic can be compared with the table. For other sinks, everything is resent.
-    let (name, range_args) = match (&config.sink, since) {
-        (SinkOptions::Kafka(_), Some(xid)) => ("audit", format!("--since-xid {xid} --send")),
-        (SinkOptions::Kafka(_), None) => ("audit", "--all".to_owned()),
+    // Records that can be read back are compared with the table. Otherwise, everything is resent.
+    let (name, range_args) = match (config.sink.records(), since) {
+        (Ok(_), Some(xid)) => ("audit", format!("--since-xid {xid} --send")),
+        (Ok(_), None) => ("audit", "--all".to_owned()),
         (_, Some(xid)) => ("replay", format!("--since-xid {xid} --apply")),
         (_, None) => ("replay", "--since TIME --apply".to_owned()),
     };
@@ -40,8 +39,8 @@ pub(crate) fn missing_events_command(config: &Settings, since: Option<u32>) -> S
 
 /// Returns the command that finds and sends undelivered events written between these times.
 pub(crate) fn time_range_command(config: &Settings, since: &str, until: &str) -> String {
-    let (name, send_flag) = match config.sink {
-        SinkOptions::Kafka(_) => ("audit", "--send"),
+    let (name, send_flag) = match config.sink.records() {
+        Ok(_) => ("audit", "--send"),
         _ => ("replay", "--apply"),
     };
     let arguments = format!("--since '{since}' --until '{until}' {send_flag}");

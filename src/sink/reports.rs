@@ -187,7 +187,7 @@ impl Reports {
     /// Waits until a report is available, a terminal failure's cause is known, or the relay
     /// is woken. This method is cancel safe: no wake-up is lost.
     ///
-    /// A client that requires polling must be polled concurrently ([`super::Sink::poll`]).
+    /// A client that requires polling must be polled concurrently ([`super::SinkProducer::poll`]).
     pub async fn notified(&self) {
         let root_cause_deadline = {
             let state = self.state();

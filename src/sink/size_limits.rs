@@ -3,9 +3,11 @@
 //! A rejection by the broker ends the producer. Knowing the limit, the next one rejects other
 //! oversized records itself.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::{DeliveryFailure, Sink, SinkOptions, kafka};
+use tokio::time::Instant;
+
+use super::{DeliveryFailure, Sink, SinkOptions};
 use crate::model::OutgoingRecord;
 
 /// The time for which a limit is trusted. It is short because an operator can raise the limit.
@@ -24,21 +26,10 @@ struct SizeLimit {
 
 impl SizeLimits {
     /// Learns the limit that caused the sink's failure, if it applies to a record's plain size.
-    pub(crate) async fn learn(
-        &mut self,
-        sink: &Sink,
-        options: &SinkOptions,
-        failure: &DeliveryFailure,
-    ) {
-        let Some(topic) = failure.size_limited_topic() else {
-            return;
-        };
-        let bytes = match (sink, options) {
-            (Sink::ServiceBus(sink), _) => sink.max_message_bytes(topic),
-            (_, SinkOptions::Kafka(options)) => kafka::fetch_plain_size_limit(options, topic).await,
-            _ => None,
-        };
-        self.insert(bytes, failure, Instant::now());
+    pub(crate) async fn learn(&mut self, sink: &Sink, _: &SinkOptions, failure: &DeliveryFailure) {
+        if let Some((topic, producer)) = failure.size_limited_topic().zip(sink.producer()) {
+            self.insert(producer.size_limit(topic).await, failure, Instant::now());
+        }
     }
 
     fn insert(&mut self, bytes: Option<usize>, failure: &DeliveryFailure, now: Instant) {

@@ -3,24 +3,54 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use super::{DeliveryReport, Reports, SinkError};
+use super::{Capabilities, DeliveryReport, Endpoint, Reports, SinkDriver, SinkError, SinkProducer};
 use crate::model::{OutgoingRecord, Sequence};
 
-/// A sink that prints each record as one line and acknowledges it once it is written.
+pub(crate) const CAPABILITIES: Capabilities = Capabilities::basic("standard output");
+
+/// Human-readable lines on standard output, for experimentation.
+#[derive(Debug)]
+pub(crate) struct Stdout;
+
+impl SinkDriver for Stdout {
+    fn capabilities(&self) -> &'static Capabilities {
+        &CAPABILITIES
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            description: CAPABILITIES.name.to_owned(),
+            system: "stdout",
+            ..Endpoint::default()
+        }
+    }
+
+    fn signature(&self) -> String {
+        "stdout".to_owned()
+    }
+
+    fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
+        Ok(Box::new(StdoutSink::new(reports)))
+    }
+}
+
+/// A producer that prints each record as one line and acknowledges it once it is written.
 pub struct StdoutSink {
     reports: Arc<Reports>,
     line: Vec<u8>,
 }
 
 impl StdoutSink {
-    pub(super) fn new(reports: Arc<Reports>) -> Self {
+    pub(crate) fn new(reports: Arc<Reports>) -> Self {
         Self {
             reports,
             line: Vec::new(),
         }
     }
+}
 
-    pub(super) fn enqueue(
+impl SinkProducer for StdoutSink {
+    fn enqueue(
         &mut self,
         sequence: Sequence,
         record: &OutgoingRecord<'_>,

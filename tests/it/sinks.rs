@@ -3,6 +3,7 @@
 mod amqp_broker;
 mod broker_outage;
 mod broker_rejections;
+mod contract;
 pub(crate) mod event_hubs;
 pub(crate) mod kafka_tls;
 mod local;

@@ -6,16 +6,13 @@ use crate::cli::block_on;
 use crate::config::Connector;
 use crate::ops::{EventFinder, EventQuery, FoundEvent};
 use crate::relay::{Absence, Failure, Selection, Whereabouts};
-use crate::sink::SinkOptions;
 
 /// Number of events returned by a query for the latest events.
 const LATEST_EVENT_COUNT: usize = 20;
 
-/// Creates the event lookup callback. Returns `None` unless the sink is Kafka.
+/// Creates the event lookup callback. Returns `None` unless records can be read back.
 pub(in crate::cli) fn event_finder(config: &Connector) -> Option<Arc<EventFinder>> {
-    if !matches!(config.sink, SinkOptions::Kafka(_)) {
-        return None;
-    }
+    config.sink.records().ok()?;
     let config = config.clone();
     Some(Arc::new(move |query, topics| {
         // Use a separate runtime so that the lookup does not block the relay's thread.

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::config::Settings;
 use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
-use crate::sink::{self, SinkOptions};
+use crate::sink;
 
 /// Timeout for fetching partition counts from the brokers.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,9 +31,9 @@ impl RecordFormatter {
     /// Creates the formatter. Partitions are unknown if no broker responds.
     pub(in crate::cli) async fn new(config: &Settings) -> Self {
         let mut partition_counts = BTreeMap::new();
-        if let SinkOptions::Kafka(kafka) = &config.sink {
-            match sink::inspect_kafka(kafka, METADATA_TIMEOUT).await {
-                Ok(metadata) => partition_counts = metadata.topics,
+        if let Ok(store) = config.sink.records() {
+            match store.partition_counts(METADATA_TIMEOUT).await {
+                Ok(counts) => partition_counts = counts,
                 Err(error) => {
                     tracing::warn!("Could not fetch partition counts from the brokers: {error}.");
                 }

@@ -14,7 +14,6 @@ use crate::cli::{
 use crate::config::Connector;
 use crate::model::{Naming, TopicName, quantity};
 use crate::relay::{self, EventError, Failure, PeekedRecord};
-use crate::sink::SinkOptions;
 
 /// `outboxd replay`
 #[derive(Debug, Args)]
@@ -48,14 +47,10 @@ pub(in crate::cli) struct ReplayArgs {
 }
 
 fn parse_topic(text: &str) -> Result<TopicName, String> {
-    // The sink is not known yet. `execute` applies Kafka's stricter rules.
+    // The sink is not known yet. `execute` applies its rules.
     let topic = Naming::ServiceBus.topic(text);
     let topic = topic.or_else(|_| TopicName::new(text));
     topic.map_err(|error| error.to_string())
-}
-
-fn is_service_bus(config: &Connector) -> bool {
-    matches!(config.sink, SinkOptions::ServiceBus(_))
 }
 
 impl ReplayArgs {
@@ -64,12 +59,13 @@ impl ReplayArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        if let Some(topic) = self.to_topic.as_ref().filter(|_| !is_service_bus(&config))
-            && let Err(error) = TopicName::new(topic.as_str())
+        let sink = config.sink.capabilities();
+        if let Some(topic) = &self.to_topic
+            && let Err(error) = sink.naming.topic(topic.as_str())
         {
             return print_error(&format_args!("--to-topic: {error}"), Exit::Usage);
         }
-        if self.new_message_ids && !is_service_bus(&config) {
+        if self.new_message_ids && !sink.deduplicates_by_message_id {
             let message = "--new-message-ids applies only to Service Bus; omit it";
             return print_error(&message, Exit::Usage);
         }
@@ -84,13 +80,15 @@ impl ReplayArgs {
             let message = "no matching outbox rows; deleted rows cannot be sent again";
             return Ok(print_error(&message, Exit::Failed));
         }
+        let sink = config.sink.capabilities();
         if self.new_message_ids {
             replay.use_new_message_ids();
-        } else if is_service_bus(config) {
-            print_line(
-                &"The events keep their message ids. If duplicate detection is enabled, Service Bus acknowledges \
+        } else if sink.deduplicates_by_message_id {
+            print_line(&format_args!(
+                "The events keep their message ids. If duplicate detection is enabled, {} acknowledges \
                   and drops those that it has received within its window; add --new-message-ids to avoid that.",
-            );
+                sink.name
+            ));
         }
         if self.apply {
             return Box::pin(send(config, replay, "sent again")).await;

@@ -34,8 +34,9 @@ impl Report<'_> {
             ),
         };
         print_line(&"");
-        let findings =
-            driver::check_with_broker(config, async { (plan.server_findings, Vec::new()) });
+        let findings = crate::relay::findings::check_with_sink(config, None, async {
+            (plan.server_findings, Vec::new())
+        });
         self.print_problems(&Box::pin(findings).await, Some(step))
     }
 

@@ -7,6 +7,7 @@ use super::{IgnoredEntry, RawConfig};
 use crate::config::entry::{Entries, Entry};
 use crate::config::environment::Environment;
 use crate::config::forms::ConnectorInput;
+use crate::config::options::names::{SINK_TYPE, uses_worker_brokers};
 use crate::config::options::{self, PropertyStatus, Section, Status};
 use crate::config::origin::{Layer, Origin};
 use crate::config::report::ConfigReport;
@@ -116,7 +117,7 @@ fn is_client_option_replaced<'a>(
         return false;
     };
     connector.any(|(key, entry)| match key.as_str() {
-        "outboxd.sink.type" => entry.text().trim() != "kafka",
+        SINK_TYPE => !uses_worker_brokers(entry.text()),
         key => options::client_name(key, entry.origin().layer()) == Some(name),
     })
 }

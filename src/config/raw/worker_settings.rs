@@ -4,7 +4,7 @@
 
 use super::RawConfig;
 use crate::config::dialect::Dialect;
-use crate::config::options::names::MODE;
+use crate::config::options::names::{MODE, SINK_TYPE, uses_worker_brokers};
 use crate::config::report::ConfigReport;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
@@ -44,8 +44,8 @@ pub(super) fn warn_if_missing(raw: &RawConfig, report: &mut ConfigReport) {
         let key = key.strip_prefix("producer.override.").unwrap_or(key);
         key.strip_prefix("producer.").unwrap_or(key) == BOOTSTRAP_SERVERS
     });
-    let sink = raw.get("outboxd.sink.type");
-    if !has_brokers && sink.is_none_or(|sink| sink.text().trim() == "kafka") {
+    let sink = raw.get(SINK_TYPE);
+    if !has_brokers && sink.is_none_or(|sink| uses_worker_brokers(sink.text())) {
         let message =
             format!("no brokers are specified {worker}: events will be sent to localhost:9092");
         let remedy =

@@ -21,9 +21,9 @@ use reader::ConverterReader;
 /// Resolves the Avro converters, if there are any.
 pub(super) fn converters(reader: &mut ConfigReader<'_>) -> Option<AvroConverters> {
     let (key, value) = (converter(reader, "key"), converter(reader, "value"));
-    if matches!(key, Some(Some(_))) && super::servicebus::is_selected(reader) {
-        let message =
-            "Service Bus will use the key's Avro bytes as the session ID or partition key";
+    let sink = super::sinks::capabilities(reader);
+    if let (Some(Some(_)), Some(key_use)) = (&key, sink.text_key_use) {
+        let message = format!("{} will use the key's Avro bytes as {key_use}", sink.name);
         reader.warning("key.converter", message, "use StringConverter for keys");
     }
     Some(AvroConverters {

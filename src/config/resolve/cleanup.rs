@@ -22,7 +22,7 @@ pub(super) fn retention(reader: &mut ConfigReader<'_>) -> Option<Option<Duration
         reader.problem(KEY, message, "set outboxd.poll.keep.days instead");
         return None;
     }
-    if !is_one_of(reader, "outboxd.sink.type", &["kafka", "eventhubs"]) {
+    if !super::sinks::capabilities(reader).stores_records {
         let message = "rows are deleted only after their records are found in the topic, but this sink does \
                        not support reading records back";
         reader.problem(

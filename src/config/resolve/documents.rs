@@ -190,7 +190,7 @@ pub(super) fn apply_router_defaults(
             router.placements.push(header(event_type, "eventType"));
         }
         // With other sinks, the record key carries this value.
-        if reader.text("outboxd.sink.type") == Some("servicebus") {
+        if super::sinks::capabilities(reader).has_correlation_id {
             let correlation = header(PARTITION_KEY, "correlation-id");
             router.placements.push(correlation);
         }

@@ -7,7 +7,7 @@ use super::connection_string::NamespaceConnectionString;
 use crate::model::TopicName;
 use crate::sink::{FixedPartition, KafkaOptions};
 
-const PREFIX: &str = "debezium.sink.eventhubs.";
+pub(super) const PREFIX: &str = "debezium.sink.eventhubs.";
 const CONNECTION: &str = "debezium.sink.eventhubs.connectionstring";
 const HUB: &str = "debezium.sink.eventhubs.hubname";
 const PARTITION: &str = "debezium.sink.eventhubs.partitionid";
@@ -143,19 +143,5 @@ pub(super) fn routes_by_partition_id(reader: &mut ConfigReader<'_>) -> bool {
         ("key", Ok(false)),
         ("partitionid", Ok(true)),
     ];
-    reader.text("outboxd.sink.type") == Some("eventhubs")
-        && reader.choice(ROUTING, &modes) == Some(true)
-}
-
-/// Warns about Event Hubs keys when a different sink is configured.
-pub(super) fn warn_unused_keys(reader: &mut ConfigReader<'_>) {
-    let keys = reader.raw().iter().map(|(key, _)| key);
-    let keys: Vec<String> = keys
-        .filter(|key| key.starts_with(PREFIX))
-        .cloned()
-        .collect();
-    for key in keys {
-        let message = "this option has no effect because debezium.sink.type is not eventhubs";
-        reader.warning(&key, message, "remove it");
-    }
+    reader.choice(ROUTING, &modes) == Some(true)
 }

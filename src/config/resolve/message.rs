@@ -45,7 +45,7 @@ pub(super) fn options(
         let fix = "specify a column, or a field of a JSON column in the form column->field";
         parse_optional(reader, option, fix, |text| Selector::parse(option, text))
     });
-    let id = super::servicebus::message_id(reader);
+    let id = (super::sinks::selected(reader).message_id)(reader);
     Some(MessageOptions {
         adjustments: super::schemas::adjustments(reader)?,
         topic: topic?,

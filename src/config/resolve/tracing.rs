@@ -50,7 +50,7 @@ pub(super) fn options(
         context,
         state,
         span_name: find(reader, SPAN_NAME).map(|(_, name)| name),
-        has_diagnostic_id: super::servicebus::is_selected(reader),
+        has_diagnostic_id: super::sinks::capabilities(reader).has_diagnostic_id,
     })
 }
 

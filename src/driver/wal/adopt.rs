@@ -12,7 +12,6 @@ use crate::model::{Lsn, Severity, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook, check_exactly_once};
 use crate::relay::recovery_command::command;
 use crate::relay::{Adoption, Handover, Rollback};
-use crate::sink::SinkOptions;
 
 pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, CommandError> {
     let handover = Box::pin(Handover::inspect(config)).await?;
@@ -82,9 +81,7 @@ fn format_summary(
     };
     let delivery = match guarantee.outlook {
         Outlook::ExactlyOnce => "exactly once".to_owned(),
-        Outlook::NotRequested if !matches!(config.sink, SinkOptions::Kafka(_)) => {
-            GUARANTEE_ENDS.to_owned()
-        }
+        Outlook::NotRequested if config.sink.transactions().is_err() => GUARANTEE_ENDS.to_owned(),
         Outlook::NotRequested => format!(
             "{GUARANTEE_ENDS} To keep it, pass the worker's file with --worker or set exactly.once.support=required, and run outboxd check."
         ),

@@ -9,7 +9,7 @@ use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, Output};
 use crate::model::OutgoingRecord;
 use crate::relay::event::ids::IdSet;
-use crate::sink::{self, FixedPartition, SinkOptions, TopicState};
+use crate::sink::{self, FixedPartition, TopicState};
 use crate::translate::avro::readable_text;
 
 /// The result for a row that has no record and is not pending.
@@ -98,7 +98,7 @@ pub(in crate::relay) struct Assumptions {
 /// Everything that a verdict depends on.
 pub(super) struct Judge<'j> {
     pub(super) assumptions: &'j Assumptions,
-    pub(super) sink: &'j SinkOptions,
+    pub(super) fixed_partition: Option<&'j FixedPartition>,
     /// `None` if the topics cannot be read.
     pub(super) topics: Option<&'j BTreeMap<String, TopicState>>,
     /// Rows that compaction may have replaced.
@@ -138,7 +138,8 @@ impl Judge<'_> {
             Some(Doubt::OtherContent)
         } else if let (Output::Record(record), Some(topic)) = (&row.output, topic) {
             let earliest = self.earliest_time(row);
-            may_have_expired(record, earliest, topic, self.sink).then_some(Doubt::Expired)
+            may_have_expired(record, earliest, topic, self.fixed_partition)
+                .then_some(Doubt::Expired)
         } else {
             None
         };
@@ -166,9 +167,9 @@ fn may_have_expired(
     record: &OutgoingRecord<'_>,
     earliest_time: Option<i64>,
     topic: &TopicState,
-    sink: &SinkOptions,
+    fixed: Option<&FixedPartition>,
 ) -> bool {
-    let partition = partition(record, topic, sink);
+    let partition = partition(record, topic, fixed);
     let partitions = topic.partitions.iter();
     let mut candidates = partitions.filter(|(id, _)| partition.is_none_or(|own| own == **id));
     candidates
@@ -176,15 +177,15 @@ fn may_have_expired(
 }
 
 /// Returns the record's partition, provided that the topic's partition count has not changed.
-fn partition(record: &OutgoingRecord<'_>, topic: &TopicState, sink: &SinkOptions) -> Option<i32> {
-    let placement = match sink {
-        SinkOptions::Kafka(kafka) => kafka.placement.as_ref(),
-        _ => None,
-    };
+fn partition(
+    record: &OutgoingRecord<'_>,
+    topic: &TopicState,
+    fixed: Option<&FixedPartition>,
+) -> Option<i32> {
     if record.partition.is_some() {
         return record.partition;
     }
-    let key = match placement {
+    let key = match fixed {
         Some(FixedPartition::Partition(partition)) => return Some(*partition),
         Some(FixedPartition::Key(key)) => key.as_bytes(),
         // The partition of an Avro key depends on its schema ID.
@@ -225,7 +226,7 @@ mod tests {
                 value: None,
                 headers: &[],
             };
-            let result = may_have_expired(&record, time, &topic, &SinkOptions::Null);
+            let result = may_have_expired(&record, time, &topic, None);
             assert_eq!(result, expected, "{partition:?} {time:?}");
         }
     }

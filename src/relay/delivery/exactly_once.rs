@@ -28,9 +28,10 @@ pub(crate) use writer::{Writer, namesake_warning};
 use super::Delivery;
 use crate::model::{ErrorClass, OutgoingRecord, Sequence};
 use crate::relay::error::Failure;
+use crate::sink::kafka::transactions::KafkaTransactions;
 use crate::sink::{
-    DeliveryFailure, DeliveryReport, KafkaTransactions, Reports, Sink, SinkError, SinkOptions,
-    StoredValue,
+    DeliveryFailure, DeliveryReport, Reports, Sink, SinkError, SinkOptions, StoredValue,
+    TransactionControl,
 };
 use transactions::{Client, POSITION, Transactions};
 
@@ -233,7 +234,7 @@ impl ExactlyOnce {
 
     /// Aborts the open transaction, if possible. Blocks.
     pub(super) fn abort(self) {
-        self.kafka.abort();
+        self.kafka.abort_blocking();
     }
 }
 

@@ -70,7 +70,7 @@ fn build_rules<'c>(
         null_headers: config.null_headers,
         null_values: config.null_values,
         position_headers: config.position_headers,
-        is_same_header: config.sink.header_equivalence(),
+        is_same_header: config.sink.capabilities().is_same_header,
         context_headers,
     }
 }

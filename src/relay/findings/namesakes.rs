@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::config::RelayMode;
 use crate::model::{Finding, advice};
 use crate::relay::delivery::exactly_once::{Guarantee, Writer, namesake_warning};
-use crate::sink::{ConsumedRecord, SinkOptions, TimeWindow, read_topic};
+use crate::sink::{ConsumedRecord, Span, TimeWindow};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of offsets that are read at the end of each partition.
@@ -46,9 +46,7 @@ pub(crate) async fn check_namesakes(mode: RelayMode<'_>) -> Option<Finding> {
         writer,
         ..
     } = Guarantee::requested(mode)?;
-    let SinkOptions::Kafka(kafka) = &mode.common().sink else {
-        return None;
-    };
+    let store = mode.common().sink.records().ok()?;
     let search = Search {
         key_prefix: format!("[{},", serde_json::json!(mode.common().name)),
         key: topic.key,
@@ -60,16 +58,12 @@ pub(crate) async fn check_namesakes(mode: RelayMode<'_>) -> Option<Finding> {
         last: Some(MAX_OFFSETS),
         ..TimeWindow::default()
     };
-    match read_topic(
-        kafka,
-        &topic.name,
-        window,
-        BROKER_TIMEOUT,
-        search,
-        Search::visit,
-    )
-    .await
-    {
+    let read = async {
+        let reader = store.open_reader(BROKER_TIMEOUT, None).await?;
+        let spans = vec![(topic.name.clone(), Span::Time(window))];
+        reader.read(spans, search, Search::visit).await
+    };
+    match read.await {
         Ok((search, _)) => (search.foreign_until > search.own_since)
             .then(|| namesake_warning(&topic.name, &options.id)),
         Err(error) => Some(Finding::warning(

@@ -8,7 +8,7 @@ use crate::sink::KafkaOptions;
 
 impl KafkaOptions {
     /// See [`grant_command`].
-    pub(crate) fn grant_command(
+    pub(super) fn grant_command(
         &self,
         operations: &[&str],
         kind: &str,

@@ -16,7 +16,7 @@ use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
 
 use super::access::{KafkaAuth, KafkaClientSettings};
-use crate::sink::KafkaOptions;
+use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
 
 /// The interval between checks for errors reported by the client thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,33 +35,6 @@ pub struct ClusterInfo {
     pub creates_topics: Option<bool>,
     /// Non-fatal errors that occurred while connecting, such as an unavailable bootstrap server.
     pub troubles: Vec<String>,
-}
-
-/// An error querying the brokers.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{reasons}")]
-pub struct BrokerError {
-    /// The stage at which the request failed.
-    pub kind: BrokerErrorKind,
-    /// The client's error messages, deduplicated.
-    pub reasons: String,
-}
-
-/// The category of a [`BrokerError`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BrokerErrorKind {
-    /// The client rejected the settings.
-    Settings,
-    /// A host name could not be resolved.
-    Name,
-    /// The TLS handshake failed.
-    Tls,
-    /// SASL authentication failed.
-    Sasl,
-    /// No broker responded.
-    Unreachable,
-    /// A broker rejected the request.
-    Refused,
 }
 
 /// Queries the cluster without modifying it. May take slightly longer than the given timeout.

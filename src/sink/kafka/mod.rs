@@ -7,9 +7,12 @@ mod blocking;
 mod context;
 mod creation;
 mod diagnosis;
+mod driver;
 mod errors;
+pub(crate) mod findings;
 mod inspect;
 mod murmur2;
+mod options;
 mod partitions;
 mod pending;
 mod probe;
@@ -20,11 +23,12 @@ mod settings;
 mod tests;
 mod throttle;
 mod topics;
-mod transactions;
+pub(crate) mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
@@ -34,23 +38,20 @@ use access::KafkaClientSettings;
 use auto_create::AutoCreator;
 use context::DeliveryContext;
 pub use creation::{TopicCreation, TopicGroup, TopicSettings};
-pub use inspect::{BrokerError, BrokerErrorKind, ClusterInfo, inspect};
+pub(crate) use driver::CAPABILITIES;
+pub use inspect::{ClusterInfo, inspect};
 pub use murmur2::partition_of;
+pub use options::{FixedPartition, KafkaOptions};
 use partitions::OrderedPartitioner;
 pub use probe::KafkaProbe;
 pub use ranges::{SettingValidity, validate_setting};
-#[cfg(test)]
-pub(crate) use read::PartitionState;
-pub(crate) use read::{
-    Compaction, Offsets, ReadLimits, Span, TopicReader, TopicState, last_values_except,
-};
-pub use read::{ConsumedRecord, TimeWindow, TopicExtent, last_values, read_topic};
-pub(crate) use transactions::{
-    KafkaTransactions, PositionTopic, StoredValue, TransactionSetupError, probe_transactions,
-};
+pub(crate) use settings::TRANSACTION_PROPERTIES;
 
-use super::failure::DeliveryFailure;
-use super::{DeliveryReport, FixedPartition, KafkaOptions, Reports, SinkError, TransactionOptions};
+use super::producer::drop_in_background;
+use super::{
+    DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe, SinkProducer,
+    TransactionOptions,
+};
 use crate::model::{OutgoingRecord, Sequence};
 use pending::{KafkaRecord, PendingRecords};
 use topics::TopicCache;
@@ -67,12 +68,12 @@ pub struct KafkaSink {
     topics: Option<Box<TopicCache>>,
     /// Present unless `allow.auto.create.topics` is off.
     auto_creator: Option<AutoCreator>,
-    fixed_partition: Option<FixedPartition>,
+    options: KafkaOptions,
     pending: PendingRecords,
 }
 
 impl KafkaSink {
-    pub(super) fn open(options: &KafkaOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
+    pub(crate) fn open(options: &KafkaOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
         Self::open_with(options, None, reports)
     }
 
@@ -104,12 +105,19 @@ impl KafkaSink {
             client_settings,
             topics,
             auto_creator,
-            fixed_partition: options.placement.clone(),
+            options: options.clone(),
             pending: PendingRecords::new(max_message_bytes),
         })
     }
 
-    pub(super) fn enqueue(
+    pub(crate) fn blocking_probe(&self) -> KafkaProbe {
+        KafkaProbe::new(&self.producer, &self.reports, &self.client_settings)
+    }
+}
+
+#[async_trait]
+impl SinkProducer for KafkaSink {
+    fn enqueue(
         &mut self,
         sequence: Sequence,
         record: &OutgoingRecord<'_>,
@@ -124,7 +132,7 @@ impl KafkaSink {
             };
             count = partition_count;
         }
-        let partition = record.partition.or_else(|| match &self.fixed_partition {
+        let partition = record.partition.or_else(|| match &self.options.placement {
             None => None,
             Some(FixedPartition::Partition(partition)) => Some(*partition),
             Some(FixedPartition::Key(key)) => {
@@ -157,8 +165,7 @@ impl KafkaSink {
         }
     }
 
-    /// Polls the client for delivery reports, errors and statistics.
-    pub(super) fn poll(&mut self) {
+    fn poll(&mut self) {
         // Each poll handles one event, which contains the reports of an entire batch.
         loop {
             let previous_count = self.reports.pending_count();
@@ -188,8 +195,7 @@ impl KafkaSink {
         }
     }
 
-    /// Returns the failure that terminated this producer, once it is known.
-    pub(super) fn terminal_failure(&self) -> Option<DeliveryFailure> {
+    fn terminal_failure(&self) -> Option<DeliveryFailure> {
         if self.client_settings.has_new_credentials() {
             self.reports
                 .fail_producer(DeliveryFailure::from_producer_error(
@@ -206,14 +212,30 @@ impl KafkaSink {
         self.reports.terminal_failure()
     }
 
-    pub(super) fn is_topic_unavailable(&self, topic: &str) -> bool {
+    fn is_topic_unavailable(&self, topic: &str) -> bool {
         self.reports.has_cluster_id()
             && self.reports.connection_error().is_none()
             && self.producer.context().partitions.is_unresolved(topic)
     }
 
-    pub(super) fn probe(&self) -> KafkaProbe {
-        KafkaProbe::new(&self.producer, &self.reports, &self.client_settings)
+    async fn size_limit(&self, topic: &str) -> Option<usize> {
+        // Compression can make a larger record fit.
+        let is_compressed = self.options.properties.iter().any(|(name, value)| {
+            matches!(name.as_str(), "compression.type" | "compression.codec")
+                && value.trim() != "none"
+        });
+        match is_compressed {
+            true => None,
+            false => fetch_size_limit(&self.options, topic).await,
+        }
+    }
+
+    fn probe(&self) -> Option<Arc<dyn SinkProbe>> {
+        Some(Arc::new(self.blocking_probe()))
+    }
+
+    async fn close(self: Box<Self>) {
+        drop_in_background(self).await;
     }
 }
 
@@ -252,28 +274,6 @@ impl Drop for KafkaSink {
 
 /// The timeout for reading a topic's settings.
 const DESCRIBE_CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Limits the batch size of future producers after a batch was rejected as too large. Returns the
-/// topic and its size limit if the batch size was reduced.
-pub(super) async fn reduce_batch_size(
-    options: &mut KafkaOptions,
-    failure: &DeliveryFailure,
-) -> Option<(String, usize)> {
-    let topic = failure.size_limited_topic()?;
-    let limit = fetch_size_limit(options, topic).await?;
-    settings::limit_batch_size(options, limit).then(|| (topic.to_owned(), limit))
-}
-
-/// Returns the topic's size limit, unless compression can make a larger record fit.
-pub(super) async fn fetch_plain_size_limit(options: &KafkaOptions, topic: &str) -> Option<usize> {
-    let is_compressed = options.properties.iter().any(|(name, value)| {
-        matches!(name.as_str(), "compression.type" | "compression.codec") && value.trim() != "none"
-    });
-    match is_compressed {
-        true => None,
-        false => fetch_size_limit(options, topic).await,
-    }
-}
 
 async fn fetch_size_limit(options: &KafkaOptions, topic: &str) -> Option<usize> {
     let client_settings = KafkaClientSettings::load(options);

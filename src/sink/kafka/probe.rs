@@ -4,13 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::Producer;
+use tokio::task::spawn_blocking;
 
 use super::access::KafkaClientSettings;
 use super::{DeliveryFailure, KafkaProducer, diagnosis, inspect};
-use crate::sink::{Reports, Silence};
+use crate::sink::{Reports, Silence, SinkProbe};
 
 /// The number of topics and partitions above which the probe avoids requesting all metadata. At
 /// this size, the response is about 50 KB.
@@ -102,14 +104,6 @@ impl KafkaProbe {
         }
     }
 
-    /// Explains why the last check failed.
-    pub(crate) fn explain_silence(&self) -> Silence {
-        let producer = self.producer.upgrade();
-        producer.map_or(Silence::Unexplained, |producer| {
-            producer.context().explain_silence()
-        })
-    }
-
     /// Diagnoses why a record enqueued for `topic` at `since` is unacknowledged although the
     /// brokers are reachable. Takes at most a small multiple of `timeout`.
     pub async fn diagnose_delay(
@@ -177,6 +171,46 @@ impl KafkaProbe {
                 "the brokers are reachable only from a new client",
             ));
         self.reports.request_fatal_error_check();
+    }
+}
+
+/// The client's requests are blocking, so they run on another thread.
+#[async_trait]
+impl SinkProbe for KafkaProbe {
+    async fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+        let probe = self.clone();
+        let outcome = spawn_blocking(move || probe.check_reachable(timeout)).await;
+        outcome.unwrap_or_else(|_| Err("the broker probe failed".to_owned()))
+    }
+
+    fn explain_silence(&self) -> Silence {
+        let producer = self.producer.upgrade();
+        producer.map_or(Silence::Unexplained, |producer| {
+            producer.context().explain_silence()
+        })
+    }
+
+    async fn diagnose_delay(
+        &self,
+        topic: &str,
+        since: Instant,
+        timeout: Duration,
+    ) -> Option<String> {
+        Self::diagnose_delay(self, topic, since, timeout).await
+    }
+
+    fn is_costly(&self) -> bool {
+        Self::is_costly(self)
+    }
+
+    async fn is_reachable_with_new_client(&self, timeout: Duration) -> bool {
+        let probe = self.clone();
+        let outcome = spawn_blocking(move || probe.is_reachable_with_new_client(timeout)).await;
+        outcome.unwrap_or(false)
+    }
+
+    fn abandon_producer(&self) {
+        Self::abandon_producer(self);
     }
 }
 

@@ -5,6 +5,16 @@ use rdkafka::config::RDKafkaLogLevel;
 
 use crate::sink::{KafkaOptions, TransactionOptions};
 
+const TRANSACTIONAL_ID: &str = "transactional.id";
+const TRANSACTION_TIMEOUT: &str = "transaction.timeout.ms";
+/// Properties that no client takes from [`KafkaOptions::properties`]. A transactional producer gets
+/// its own from [`TransactionOptions`], and a second client with its ID would fence it.
+pub(crate) const TRANSACTION_PROPERTIES: [&str; 3] = [
+    TRANSACTIONAL_ID,
+    TRANSACTION_TIMEOUT,
+    TransactionOptions::FALLBACK,
+];
+
 /// Defaults that users can override.
 const DEFAULTS: [(&str, &str); 5] = [
     // The Java client's max.request.size, so that any record Kafka Connect accepted still fits.
@@ -81,8 +91,8 @@ pub(super) fn max_message_bytes(config: &ClientConfig) -> usize {
 /// Makes a producer transactional.
 pub(super) fn enable_transactions(config: &mut ClientConfig, options: &TransactionOptions) {
     let timeout = options.timeout.as_millis();
-    config.set(TransactionOptions::ID, &options.id);
-    config.set(TransactionOptions::TIMEOUT, timeout.to_string());
+    config.set(TRANSACTIONAL_ID, &options.id);
+    config.set(TRANSACTION_TIMEOUT, timeout.to_string());
     // The client rejects a request timeout that exceeds the transaction's.
     let socket_timeout = config.get("socket.timeout.ms");
     let socket_timeout = socket_timeout.and_then(|millis| millis.trim().parse::<u128>().ok());
@@ -98,7 +108,7 @@ pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
         .properties
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
-        .filter(|(name, _)| !TransactionOptions::PROPERTIES.contains(name));
+        .filter(|(name, _)| !TRANSACTION_PROPERTIES.contains(name));
     for (name, value) in DEFAULTS
         .into_iter()
         .chain(overrides)

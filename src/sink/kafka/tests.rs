@@ -281,7 +281,7 @@ fn librdkafka_version_is_at_least_2_12() {
 #[tokio::test(flavor = "multi_thread")]
 async fn probe_detects_outage_and_recovery_while_idle() {
     let fixture = Fixture::new(|_| {});
-    let probe = fixture.sink.probe();
+    let probe = fixture.sink.blocking_probe();
     let check = |timeout| {
         let probe = probe.clone();
         tokio::task::spawn_blocking(move || probe.check_reachable(timeout))
@@ -299,7 +299,7 @@ async fn probe_detects_outage_and_recovery_while_idle() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_cluster_probe_requests_one_known_topic() {
     let mut fixture = Fixture::new(|cluster| cluster.create_topic("many", 2000, 1).unwrap());
-    let probe = fixture.sink.probe();
+    let probe = fixture.sink.blocking_probe();
     let check = || {
         let probe = probe.clone();
         tokio::task::spawn_blocking(move || probe.check_reachable(TEST_TIMEOUT))
@@ -323,7 +323,7 @@ async fn delivery_satisfies_exactly_one_probe() {
     fixture.enqueue(1).unwrap();
     fixture.reported(1).await;
     fixture.cluster.broker_down(1).unwrap();
-    let probe = fixture.sink.probe();
+    let probe = fixture.sink.blocking_probe();
     let check = || {
         let probe = probe.clone();
         tokio::task::spawn_blocking(move || probe.check_reachable(Duration::from_secs(2)))
@@ -335,7 +335,7 @@ async fn delivery_satisfies_exactly_one_probe() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delivery_during_a_failing_probe_satisfies_only_that_probe() {
     let fixture = Fixture::new(|_| {});
-    let probe = fixture.sink.probe();
+    let probe = fixture.sink.blocking_probe();
     let timed_out = || KafkaError::MetadataFetch(RDKafkaErrorCode::OperationTimedOut);
     let with_delivery = probe.check_with(TEST_TIMEOUT, |_| {
         fixture.reports.put(DeliveryReport::delivered(Sequence(0)));
@@ -349,7 +349,7 @@ async fn delivery_during_a_failing_probe_satisfies_only_that_probe() {
 #[tokio::test(flavor = "multi_thread")]
 async fn probe_fails_after_producer_is_dropped() {
     let fixture = Fixture::new(|_| {});
-    let probe = fixture.sink.probe();
+    let probe = fixture.sink.blocking_probe();
     drop(fixture.sink);
     assert!(probe.check_reachable(TEST_TIMEOUT).is_err());
 }
@@ -364,7 +364,7 @@ async fn producer_id_failure_is_diagnosed() {
         );
     });
     let since = std::time::Instant::now();
-    let probe = fixture.sink.probe();
+    let probe = fixture.sink.blocking_probe();
     let diagnosis = async {
         loop {
             match probe.diagnose_delay("t", since, TEST_TIMEOUT).await {

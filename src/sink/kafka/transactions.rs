@@ -13,16 +13,20 @@ mod write_probe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use foldhash::HashSet;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{Producer, PurgeConfig};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-pub(crate) use position_topic::{PositionTopic, StoredValue};
-pub(crate) use setup::{TransactionSetupError, probe_transactions};
+pub(super) use setup::probe_transactions;
 
 use super::access::KafkaClientSettings;
 use super::{KafkaProducer, KafkaSink, settings};
-use crate::sink::{DeliveryFailure, KafkaOptions, Reports, Sink, SinkError, TransactionOptions};
+use crate::sink::{
+    DeliveryFailure, KafkaOptions, PositionTopic, Reports, SinkError, StoredValue,
+    TransactionControl, TransactionOptions, TransactionSetupError,
+};
 use pause::CommitPause;
 
 /// The timeout of one blocking call. The client continues a call that has timed out when it is
@@ -32,12 +36,12 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(200);
 /// when the next producer fences it, or when it times out.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The control over a sink's transactions. Once it has [fenced](Self::fence) earlier producers, a
-/// transaction is open except during a commit. An empty one does not exist on the brokers.
+/// The control over a Kafka producer's transactions. An empty one does not exist on the brokers.
 pub(crate) struct KafkaTransactions {
     producer: Arc<KafkaProducer>,
     reports: Arc<Reports>,
     client_settings: KafkaClientSettings,
+    kafka: KafkaOptions,
     options: TransactionOptions,
     /// The channel for the result of the commit in progress. Dropping it cancels the commit's thread.
     commit: Option<oneshot::Receiver<Result<(), KafkaError>>>,
@@ -56,29 +60,66 @@ impl KafkaTransactions {
         kafka: &KafkaOptions,
         options: &TransactionOptions,
         reports: Arc<Reports>,
-    ) -> Result<(Sink, Self), SinkError> {
+    ) -> Result<(KafkaSink, Self), SinkError> {
         let sink = KafkaSink::open_with(kafka, Some(options), Arc::clone(&reports))?;
         let transactions = Self {
             producer: Arc::clone(&sink.producer),
             reports,
             client_settings: sink.client_settings.clone(),
+            kafka: kafka.clone(),
             options: options.clone(),
             commit: None,
             pause: CommitPause::default(),
             resumed_at: None,
             has_fenced: false,
         };
-        Ok((Sink::Kafka(sink), transactions))
+        Ok((sink, transactions))
     }
 
-    /// Returns the size above which the client rejects a record.
-    pub(crate) fn max_record_bytes(&self) -> usize {
+    pub(crate) fn abort_blocking(self) {
+        if !self.has_fenced || self.commit.is_some() {
+            return;
+        }
+        let producer = &self.producer;
+        producer.purge(PurgeConfig::default().queue().inflight());
+        // The client aborts only after the reports of the purged records have been collected.
+        let deadline = Instant::now() + ABORT_TIMEOUT;
+        while producer.in_flight_count() > 0 && Instant::now() < deadline {
+            producer.poll(Duration::from_millis(1));
+        }
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if let Err(error) = producer.abort_transaction(remaining) {
+            tracing::debug!("Could not abort the Kafka transaction: {error}.");
+        }
+    }
+}
+
+#[async_trait]
+impl TransactionControl for KafkaTransactions {
+    async fn fence(&mut self) -> Result<HashSet<String>, TransactionSetupError> {
+        self.initialise().await
+    }
+
+    async fn load_position(
+        &self,
+        topic: &PositionTopic,
+    ) -> Result<StoredValue, TransactionSetupError> {
+        self.read_or_create(topic).await
+    }
+
+    async fn rewrite_position(
+        &self,
+        topic: &PositionTopic,
+        stored: &StoredValue,
+    ) -> Result<(), TransactionSetupError> {
+        self.commit_position(topic, stored).await
+    }
+
+    fn max_record_bytes(&self) -> usize {
         settings::max_message_bytes(&self.client_settings.config)
     }
 
-    /// Starts to commit the open transaction, whose records must all have been delivered. The relay
-    /// is woken when the result is known, and the next transaction can begin.
-    pub(crate) fn start_commit(&mut self) {
+    fn start_commit(&mut self) {
         let (sender, result) = oneshot::channel();
         let (producer, reports) = (Arc::clone(&self.producer), Arc::clone(&self.reports));
         let pause = self.pause.choose();
@@ -101,9 +142,7 @@ impl KafkaTransactions {
         self.commit = Some(result);
     }
 
-    /// Returns `true` once, when the commit has succeeded. Any other result fails the producer, and
-    /// only the stored position can then tell whether the transaction was committed.
-    pub(crate) fn poll_commit(&mut self) -> bool {
+    fn poll_commit(&mut self) -> bool {
         let Some(commit) = &mut self.commit else {
             return false;
         };
@@ -120,21 +159,18 @@ impl KafkaTransactions {
         outcome.is_ok()
     }
 
-    /// Records that records were waiting when the last commit ended, and have been enqueued.
-    pub(crate) fn on_resumed(&mut self) {
+    fn on_resumed(&mut self) {
         self.resumed_at = Some(Instant::now());
     }
 
-    /// Records that delivery reports have arrived.
-    pub(crate) fn on_reports(&mut self) {
+    fn on_reports(&mut self) {
         if let Some(resumed_at) = self.resumed_at.take() {
             self.pause.record(resumed_at.elapsed());
         }
     }
 
-    /// Reports why the client has given up the open transaction. Its records only report that they
-    /// were purged.
-    pub(crate) fn diagnose(&self) {
+    /// The records of a failed transaction only report that they were purged.
+    fn diagnose(&self) {
         // The client has no query for its state, but returns the cause from any call.
         if self.commit.is_none()
             && let Err(error) = self.producer.begin_transaction()
@@ -145,25 +181,9 @@ impl KafkaTransactions {
         }
     }
 
-    /// Tries to abort the open transaction, which would hide later records from consumers. Blocks.
-    ///
-    /// This ends the producer. A late abort request could otherwise discard acknowledged records of
-    /// its next transaction, but the next producer's epoch invalidates it.
-    pub(crate) fn abort(self) {
-        if !self.has_fenced || self.commit.is_some() {
-            return;
-        }
-        let producer = &self.producer;
-        producer.purge(PurgeConfig::default().queue().inflight());
-        // The client aborts only after the reports of the purged records have been collected.
-        let deadline = Instant::now() + ABORT_TIMEOUT;
-        while producer.in_flight_count() > 0 && Instant::now() < deadline {
-            producer.poll(Duration::from_millis(1));
-        }
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        if let Err(error) = producer.abort_transaction(remaining) {
-            tracing::debug!("Could not abort the Kafka transaction: {error}.");
-        }
+    async fn abort(self: Box<Self>) {
+        // The next producer aborts the transaction if this fails.
+        let _ = tokio::task::spawn_blocking(move || self.abort_blocking()).await;
     }
 }
 

@@ -1,13 +1,11 @@
 //! Read-only inspection of Service Bus queues and topics.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::ServiceBusErrorKind;
-use super::health::ServiceHealth;
 use super::namespace::NamespaceClient;
 use super::options::ServiceBusOptions;
 use super::settings::EntitySettings;
+use crate::sink::queued::ErrorKind;
 
 /// The result of attaching a sender link to a queue or topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,15 +34,15 @@ pub async fn inspect(
         timeout,
         ..options.clone()
     };
-    let namespace = NamespaceClient::new(options.clone(), Arc::new(ServiceHealth::default()));
+    let namespace = NamespaceClient::new(options.clone());
     let mut states = Vec::new();
-    let connection = namespace.check_health().await;
+    let connection = namespace.check_health(None).await;
     let connect_error = connection
         .err()
-        .filter(|error| error.kind == ServiceBusErrorKind::Unreachable);
+        .filter(|error| error.kind == ErrorKind::Unreachable);
     if connect_error.is_none() {
         for entity in entities {
-            let state = match namespace.attach(entity).await {
+            let state = match namespace.attach_link(entity).await {
                 Ok(link) => EntityState::Open {
                     most_bytes: link.max_message_bytes(),
                     settings: EntitySettings::read(&options, entity).await,
@@ -54,7 +52,7 @@ pub async fn inspect(
             states.push((entity.clone(), state));
         }
     }
-    namespace.close().await;
+    namespace.disconnect().await;
     match connect_error {
         Some(error) => Err(error.message),
         None => Ok(states),

@@ -6,7 +6,7 @@ use serde_amqp::{serialized_size, to_vec};
 
 use super::properties;
 use crate::model::OutgoingRecord;
-use crate::sink::failure::DeliveryFailure;
+use crate::sink::{DeliveryFailure, queued};
 
 /// The format code of a transfer whose data sections are messages (in Microsoft's clients,
 /// `AmqpConstants.AmqpBatchedMessageFormat`).
@@ -18,7 +18,7 @@ const PARTITION_KEY: &str = "x-opt-partition-key";
 pub(super) struct AmqpMessage {
     pub(super) message: Message<Data>,
     /// The encoded size in bytes.
-    pub(super) size: usize,
+    size: usize,
 }
 
 impl AmqpMessage {
@@ -48,7 +48,7 @@ impl AmqpMessage {
     }
 
     /// Returns the key that is used as the session ID and partition key.
-    pub(super) fn key(&self) -> Option<&str> {
+    fn key(&self) -> Option<&str> {
         self.message.properties.as_ref()?.group_id.as_deref()
     }
 
@@ -64,12 +64,20 @@ impl AmqpMessage {
     }
 }
 
+impl queued::Message for AmqpMessage {
+    fn ordering_key(&self) -> Option<&[u8]> {
+        self.key().map(str::as_bytes)
+    }
+
+    fn size(&self) -> usize {
+        self.size
+    }
+}
+
 /// Combines messages into a batch, which the service accepts or rejects atomically. The batch uses
 /// the message ID, session ID and partition key of the first message.
-pub(super) fn build_batch<'p>(
-    messages: impl Iterator<Item = &'p AmqpMessage> + Clone,
-) -> Message<Batch<Data>> {
-    let first = messages.clone().next().map(|item| &item.message);
+pub(super) fn build_batch(messages: &[&AmqpMessage]) -> Message<Batch<Data>> {
+    let first = messages.first().map(|item| &item.message);
     let first_properties = first.and_then(|message| message.properties.as_ref());
     let properties = first_properties.map(|properties| Properties {
         message_id: properties.message_id.clone(),
@@ -82,7 +90,7 @@ pub(super) fn build_batch<'p>(
         message_annotations: first.and_then(|message| message.message_annotations.clone()),
         properties,
         application_properties: None,
-        body: messages.map(AmqpMessage::encode).collect(),
+        body: messages.iter().map(|item| item.encode()).collect(),
         footer: None,
     }
 }

@@ -21,14 +21,13 @@ use tokio_openssl::SslStream;
 use uuid::Uuid;
 
 use super::auth::EntityToken;
-use super::error::{ServiceBusError, ServiceBusErrorKind};
-use super::health::ServiceHealth;
+use super::error::{from_attach_error, from_cbs_error};
 use super::options::{ServiceBusCredential, ServiceBusOptions};
+use crate::sink::queued::{ErrorKind, TransportError};
 
 /// A connection to a namespace that is opened on demand and reopened after failures.
 pub(super) struct NamespaceClient {
     options: ServiceBusOptions,
-    health: Arc<ServiceHealth>,
     amqp_connection: Mutex<Option<AmqpConnection>>,
     is_closed: AtomicBool,
     /// The current credential, which can be reloaded at runtime.
@@ -44,10 +43,10 @@ struct AmqpConnection {
 
 impl AmqpConnection {
     /// Returns a session that has room for another link, and the counter for that link.
-    async fn session(&mut self) -> Result<(&mut SessionHandle<()>, Arc<()>), ServiceBusError> {
+    async fn session(&mut self) -> Result<(&mut SessionHandle<()>, Arc<()>), TransportError> {
         let closed = |reason: &dyn std::fmt::Display| {
             let message = format!("cannot begin an AMQP session: {reason}");
-            ServiceBusError::new(ServiceBusErrorKind::Closed, message)
+            TransportError::new(ErrorKind::Closed, message)
         };
         let has_room = |links: &Arc<()>| Arc::strong_count(links) <= MAX_SESSION_LINKS;
         if !self.sessions.iter().any(|(_, links)| has_room(links)) {
@@ -63,11 +62,10 @@ impl AmqpConnection {
 
 /// A sender link to one queue or topic.
 pub(super) struct Link {
+    pub(super) entity: String,
     pub(super) sender: Sender,
     /// The time at which the link's token must be renewed.
     pub(super) renew_at: SystemTime,
-    /// The maximum size of a batch.
-    pub(super) max_batch_bytes: usize,
     /// Whether the link is detached or in an unknown state.
     pub(super) is_broken: bool,
     _session_links: Arc<()>,
@@ -76,8 +74,6 @@ pub(super) struct Link {
 /// The service ends a session that has more than 255 links. The margin is for the links of token
 /// requests and for those that are being detached.
 const MAX_SESSION_LINKS: usize = 200;
-/// The batch size limit that applies if the link's maximum message size is unspecified or larger.
-const MAX_BATCH_BYTES: u64 = 1024 * 1024;
 /// The AMQP idle timeout, after which a silent connection is considered dead.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for closing the connection.
@@ -94,11 +90,10 @@ impl Link {
 }
 
 impl NamespaceClient {
-    pub(super) fn new(options: ServiceBusOptions, health: Arc<ServiceHealth>) -> Self {
+    pub(super) fn new(options: ServiceBusOptions) -> Self {
         Self {
             credential: std::sync::Mutex::new(options.credential.clone()),
             options,
-            health,
             amqp_connection: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
@@ -110,7 +105,7 @@ impl NamespaceClient {
     }
 
     /// Authenticates for `entity` and attaches a sender link to it.
-    pub(super) async fn attach(&self, entity: &str) -> Result<Link, ServiceBusError> {
+    pub(super) async fn attach_link(&self, entity: &str) -> Result<Link, TransportError> {
         self.run_request(async |amqp_connection| {
             let renew_at = self.authenticate(amqp_connection, entity).await?;
             let (session, session_links) = amqp_connection.session().await?;
@@ -120,12 +115,10 @@ impl NamespaceClient {
                 .sender_settle_mode(SenderSettleMode::Unsettled)
                 .attach(session)
                 .await
-                .map_err(|error| ServiceBusError::from_attach_error(&error, entity))?;
-            let max_size = sender.max_message_size().unwrap_or(MAX_BATCH_BYTES);
+                .map_err(|error| from_attach_error(&error, entity))?;
             Ok(Link {
+                entity: entity.to_owned(),
                 renew_at,
-                max_batch_bytes: usize::try_from(max_size.min(MAX_BATCH_BYTES))
-                    .unwrap_or(usize::MAX),
                 sender,
                 is_broken: false,
                 _session_links: session_links,
@@ -135,26 +128,22 @@ impl NamespaceClient {
     }
 
     /// Renews the token of an attached link. Returns the time of the next renewal.
-    pub(super) async fn renew(&self, entity: &str) -> Result<SystemTime, ServiceBusError> {
+    pub(super) async fn renew(&self, entity: &str) -> Result<SystemTime, TransportError> {
         self.run_request(async |amqp_connection| self.authenticate(amqp_connection, entity).await)
             .await
     }
 
     /// Checks that the service responds and accepts the credential.
-    pub(super) async fn check_health(&self) -> Result<(), ServiceBusError> {
-        let entity = self
-            .health
-            .any_healthy_entity()
-            .or(self.options.entity.clone());
-        let Some(entity) = entity else {
+    pub(super) async fn check_health(&self, entity: Option<&str>) -> Result<(), TransportError> {
+        let Some(entity) = entity.or(self.options.entity.as_deref()) else {
             // Permissions can only be checked against a specific queue or topic.
             return self.run_request(async |_| Ok(())).await;
         };
-        self.renew(&entity).await.map(drop)
+        self.renew(entity).await.map(drop)
     }
 
     /// Closes the connection and prevents reconnection.
-    pub(super) async fn close(&self) {
+    pub(super) async fn disconnect(&self) {
         self.is_closed.store(true, Ordering::Release);
         let close_future = async {
             if let Some(amqp_connection) = self.amqp_connection.lock().await.as_mut() {
@@ -169,12 +158,12 @@ impl NamespaceClient {
     /// late response would be mistaken for the response to the next request.
     async fn run_request<T>(
         &self,
-        request: impl AsyncFnOnce(&mut AmqpConnection) -> Result<T, ServiceBusError>,
-    ) -> Result<T, ServiceBusError> {
+        request: impl AsyncFnOnce(&mut AmqpConnection) -> Result<T, TransportError>,
+    ) -> Result<T, TransportError> {
         let mut slot = self.amqp_connection.lock().await;
         if self.is_closed.load(Ordering::Acquire) {
-            return Err(ServiceBusError::new(
-                ServiceBusErrorKind::Closed,
+            return Err(TransportError::new(
+                ErrorKind::Closed,
                 "the connection was closed",
             ));
         }
@@ -199,30 +188,18 @@ impl NamespaceClient {
                     "{} did not respond within {request_timeout:?}",
                     self.address()
                 );
-                Err(ServiceBusError::new(
-                    ServiceBusErrorKind::Unreachable,
-                    message,
-                ))
+                Err(TransportError::new(ErrorKind::Unreachable, message))
             });
-        match &outcome {
-            Ok(_) => self.health.record_response(),
-            Err(error)
-                if matches!(
-                    error.kind,
-                    ServiceBusErrorKind::Closed | ServiceBusErrorKind::Unreachable
-                ) =>
-            {
-                *slot = None
-            }
-            Err(_) => self.health.record_response(),
+        if outcome.as_ref().is_err_and(|it| !it.kind.is_response()) {
+            *slot = None;
         }
         outcome
     }
 
-    async fn connect(&self) -> Result<AmqpConnection, ServiceBusError> {
+    async fn connect(&self) -> Result<AmqpConnection, TransportError> {
         let connect_error = |context: &str, error: &dyn std::fmt::Display| {
             let context = format!("{context} {} failed: {error}", self.address());
-            ServiceBusError::new(ServiceBusErrorKind::Unreachable, context)
+            TransportError::new(ErrorKind::Unreachable, context)
         };
         let options = &self.options;
         let socket = TcpStream::connect((options.host.as_str(), options.port))
@@ -281,7 +258,7 @@ impl NamespaceClient {
         &self,
         amqp_connection: &mut AmqpConnection,
         entity: &str,
-    ) -> Result<SystemTime, ServiceBusError> {
+    ) -> Result<SystemTime, TransportError> {
         let credential = self.credential().clone();
         let address = format!("sb://{}/{entity}", self.options.host);
         let token = EntityToken::acquire(&credential, &address)
@@ -290,13 +267,13 @@ impl NamespaceClient {
                 let message = format!(
                     "cannot obtain a token for Service Bus (outboxd.servicebus.login): {error}"
                 );
-                ServiceBusError::new(ServiceBusErrorKind::Configuration, message)
+                TransportError::new(ErrorKind::Configuration, message)
             })?;
         let result = amqp_connection
             .cbs
             .put_token(address.as_str(), token.as_token())
             .await;
-        match result.map_err(|error| ServiceBusError::from_cbs_error(&error, entity)) {
+        match result.map_err(|error| from_cbs_error(&error, entity)) {
             Ok(()) => Ok(token.renew_at()),
             Err(error) => {
                 if let ServiceBusCredential::Tokens(tokens) = &credential {

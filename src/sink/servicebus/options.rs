@@ -5,10 +5,8 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use crate::model::Renewal;
+use crate::sink::queued::MAX_BACKOFF;
 use crate::token::Tokens;
-
-/// The maximum backoff between send attempts.
-pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The options for connecting to an Azure Service Bus namespace.
 #[derive(Debug, Clone)]
@@ -49,13 +47,5 @@ impl ServiceBusOptions {
     /// Returns the maximum delay before a message whose acknowledgement was lost is resent.
     pub fn max_retry_delay(&self) -> Duration {
         self.timeout + MAX_BACKOFF
-    }
-
-    /// Returns the source of access tokens, if any.
-    pub(in crate::sink) fn tokens(&self) -> Option<&Tokens> {
-        match &self.credential {
-            ServiceBusCredential::Key { .. } => None,
-            ServiceBusCredential::Tokens(tokens) => Some(tokens),
-        }
     }
 }

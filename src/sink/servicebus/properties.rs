@@ -6,8 +6,10 @@ use fe2o3_amqp::types::messaging::{ApplicationProperties, Properties};
 use fe2o3_amqp::types::primitives::{Binary, SimpleValue, Symbol};
 use serde_json::Value;
 
+use super::namespace::NamespaceClient;
 use crate::model::{MESSAGE_ID_HEADER, OutgoingRecord};
 use crate::sink::failure::DeliveryFailure;
+use crate::sink::queued::Transport;
 
 /// The maximum length of a message ID, session ID or partition key, in characters.
 const MAX_ID_CHARS: usize = 128;
@@ -136,11 +138,7 @@ impl PropertiesBuilder<'_> {
     fn reject(&self, reason: String) -> Result<(), DeliveryFailure> {
         match self.is_dead_letter {
             true => Ok(()),
-            false => Err(DeliveryFailure::from_rejected_message(
-                self.entity,
-                reason,
-                false,
-            )),
+            false => Err(NamespaceClient::rejection(self.entity, reason, false)),
         }
     }
 
@@ -150,11 +148,7 @@ impl PropertiesBuilder<'_> {
             let reason = format!(
                 "the message headers total {total} bytes, but the limit is {MAX_TOTAL_BYTES}"
             );
-            return Err(DeliveryFailure::from_rejected_message(
-                self.entity,
-                reason,
-                true,
-            ));
+            return Err(NamespaceClient::rejection(self.entity, reason, true));
         }
         let content_type = &mut self.system.content_type;
         content_type.get_or_insert_with(|| JSON_CONTENT_TYPE.into());
@@ -173,7 +167,7 @@ enum HeaderTarget {
 }
 
 /// Returns whether two headers set the same property, so that one would overwrite the other.
-pub(in crate::sink) fn is_same_property(first: &str, second: &str) -> bool {
+pub(super) fn is_same_property(first: &str, second: &str) -> bool {
     let target = classify_header(first);
     first == second || target != HeaderTarget::Other && target == classify_header(second)
 }

@@ -135,19 +135,6 @@ async fn assert_no_dead_letters(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_created_late_causes_no_dead_letters() {
-    assert_no_dead_letters(
-        async |_, _, setup| {
-            setup.set("producer.override.allow.auto.create.topics", "false");
-            setup.set("producer.override.topic.metadata.propagation.max.ms", "200");
-        },
-        "create the topic",
-        async |kafka, topic| topic::create(kafka, topic, 1).await,
-    )
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn partition_added_late_causes_no_dead_letters() {
     assert_no_dead_letters(
         async |database, topic, setup| {

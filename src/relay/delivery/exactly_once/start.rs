@@ -10,9 +10,10 @@ use super::{ExactlyOnce, Journal, Writer, is_own_position, namesake_warning, ref
 use crate::config::RelayMode;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
+use crate::sink::kafka::transactions::KafkaTransactions;
 use crate::sink::{
-    KafkaOptions, KafkaTransactions, PositionTopic, Reports, Sink, SinkError, SinkOptions,
-    StoredValue, TransactionOptions, TransactionSetupError,
+    KafkaOptions, PositionTopic, Reports, Sink, SinkError, SinkOptions, StoredValue,
+    TransactionControl, TransactionOptions, TransactionSetupError, TransactionalSink,
 };
 
 /// A connector's request for exactly-once delivery, with the state that outlives its producers.
@@ -125,10 +126,13 @@ impl Guarantee {
     ) -> Result<Result<FencedSink, TransactionSetupError>, SinkError> {
         let reports = Arc::new(Reports::default());
         let (sink, mut client) = KafkaTransactions::open(kafka, &self.options, reports.clone())?;
-        let (mut topics, stored) = match self.prepare(kafka, &mut client).await {
+        let sink = Sink::Kafka(sink);
+        let (mut topics, stored) = match self.prepare(&mut client).await {
             Ok(prepared) => prepared,
             Err(error) => {
-                let _ = tokio::task::spawn_blocking(move || (client.abort(), sink.close())).await;
+                let _ =
+                    tokio::task::spawn_blocking(move || (client.abort_blocking(), sink.close()))
+                        .await;
                 return Ok(Err(error));
             }
         };
@@ -155,12 +159,11 @@ impl Guarantee {
 
     async fn prepare(
         &self,
-        kafka: &KafkaOptions,
         client: &mut KafkaTransactions,
     ) -> Result<(HashSet<String>, StoredValue), TransactionSetupError> {
         let topics = client.fence().await?;
         failpoint::maybe_crash(CrashPoint::AfterFence);
-        let stored = client.load_position(kafka, &self.topic).await?;
+        let stored = client.load_position(&self.topic).await?;
         if !self.has_started && !has_own_position(&stored) {
             client.rewrite_position(&self.topic, &stored).await?;
         }
@@ -177,7 +180,7 @@ impl Guarantee {
         if !self.options.may_fall_back {
             return Err(refusal(format!("{cause}; {option} is none")));
         }
-        let (has_position, doubt) = match self.topic.read(kafka).await {
+        let (has_position, doubt) = match kafka.read_position(&self.topic).await {
             _ if self.has_started => (true, String::new()),
             Ok(stored) => (stored.as_ref().is_some_and(has_own_position), String::new()),
             Err(error) if is_transient(&error) => return Err(transient(&error)),

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::PartitionState;
+use crate::sink::PartitionState;
 
 /// A topic name and a partition number.
 pub(super) type Partition = (String, i32);

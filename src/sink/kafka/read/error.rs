@@ -3,8 +3,8 @@
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
+use crate::sink::BrokerError;
 use crate::sink::kafka::acls;
-use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// An error that prevents reading topics to the end.
 #[derive(Debug, thiserror::Error)]
@@ -22,8 +22,6 @@ pub(in crate::sink::kafka) enum ReadError {
     Truncated,
     #[error("the Kafka client is not authorised to read topic {}", .0.join(", "))]
     Denied(Vec<String>),
-    #[error("topic {0} is larger than the limit for this read")]
-    TooLarge(String),
     #[error("the read was cancelled")]
     Cancelled,
 }
@@ -32,20 +30,13 @@ impl ReadError {
     /// Converts the error, and adds the remedy if a permission is missing.
     pub(super) fn explain(&self, config: &ClientConfig) -> BrokerError {
         match self {
-            Self::Denied(topics) => refusal(format_args!(
+            Self::Denied(topics) => BrokerError::refusal(format_args!(
                 "{self}; it needs the Read and Describe permissions, and DescribeConfigs to recognise \
                  compaction; grant them with: {}",
                 grant_command(config, topics)
             )),
-            _ => refusal(self),
+            _ => BrokerError::refusal(self),
         }
-    }
-}
-
-pub(super) fn refusal(error: impl std::fmt::Display) -> BrokerError {
-    BrokerError {
-        kind: BrokerErrorKind::Refused,
-        reasons: error.to_string(),
     }
 }
 

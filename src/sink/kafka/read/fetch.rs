@@ -14,10 +14,10 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::ConsumedRecord;
 use super::cursor::Cursor;
 use super::error::ReadError;
 use super::lookup::{KafkaConsumer, Operation};
+use crate::sink::ConsumedRecord;
 
 /// The timeout of a single poll, which limits the delay of a cancellation.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);

@@ -7,11 +7,10 @@ use super::cursor::Cursor;
 use super::error::ReadError;
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
-use crate::sink::kafka::StoredValue;
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::wait_for_token;
-use crate::sink::{BrokerError, partition_of};
+use crate::sink::{BrokerError, StoredValue, partition_of};
 
 /// The number of offsets in the first range that is searched. Each further range is this many times
 /// as long as the one before.

@@ -13,8 +13,8 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::cursor::{Cursor, Partition};
 use super::error::ReadError;
-use super::{ReadLimits, Span, TimeWindow};
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
+use crate::sink::{ReadLimits, Span, TimeWindow};
 
 /// The timeout of a request's first attempt. It doubles up to [`MAX_ATTEMPT_TIMEOUT`], so that a
 /// cancellation is noticed soon but a slow broker can still answer.

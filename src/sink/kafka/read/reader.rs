@@ -2,31 +2,30 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource};
 use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
 
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
-use super::{ConsumedRecord, ReadLimits, Span, TopicState};
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
-use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
+use crate::sink::{
+    BrokerError, BrokerErrorKind, KafkaOptions, ReadLimits, RecordSource, Span, TopicState, Visitor,
+};
 
-/// A reader of any number of topics. Clones share its clients, and their reads take turns.
-#[derive(Clone)]
-pub(crate) struct TopicReader(Arc<Clients>);
+/// A reader of any number of topics. Concurrent reads take turns.
+pub(crate) struct KafkaReader(Arc<Clients>);
 
 struct Clients {
     settings: KafkaClientSettings,
     timeout: Duration,
     limits: Option<ReadLimits>,
-    bytes_read: AtomicU64,
     /// `None` before the first read and after a failed one: a consumer reports some errors only
     /// once, so it is not used again.
     consumers: Mutex<Option<Consumers>>,
@@ -47,18 +46,9 @@ pub(crate) enum Compaction {
     Withheld,
 }
 
-impl TopicReader {
+impl KafkaReader {
     /// Connects to the brokers. `timeout` limits each later wait for them, not a whole read.
     pub(crate) async fn open(
-        options: &KafkaOptions,
-        timeout: Duration,
-    ) -> Result<Self, BrokerError> {
-        Self::open_with(options, timeout, None).await
-    }
-
-    /// Like [`Self::open`]. With limits, a read is complete only if the reader is not
-    /// [exhausted](Self::is_exhausted) afterwards.
-    pub(crate) async fn open_with(
         options: &KafkaOptions,
         timeout: Duration,
         limits: Option<ReadLimits>,
@@ -81,72 +71,9 @@ impl TopicReader {
                 settings,
                 timeout,
                 limits,
-                bytes_read: AtomicU64::new(0),
             })))
         })
         .await?
-    }
-
-    /// Passes `state` and each committed record in the spans to `visit` until it returns `Break`.
-    /// The records of a partition are visited in order. Each topic may be listed only once.
-    ///
-    /// Returns the state of each topic that exists. A topic that the client may not describe or
-    /// read is an error. Dropping the future stops the read.
-    pub(crate) async fn read<S: Send + 'static>(
-        &self,
-        spans: Vec<(String, Span)>,
-        mut state: S,
-        visit: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
-    ) -> Result<(S, BTreeMap<String, TopicState>), BrokerError> {
-        let mut topics = BTreeMap::<String, TopicState>::new();
-        if spans.is_empty() {
-            return Ok((state, topics));
-        }
-        let reader = self.clone();
-        let read = self.run(move |operation| {
-            let mut cursors = operation.plan(&spans.into_iter().collect())?;
-            fetch(operation, &mut cursors, &mut |record| {
-                if reader.0.limits.is_some() {
-                    reader
-                        .0
-                        .bytes_read
-                        .fetch_add(record.size() as u64, Ordering::Relaxed);
-                }
-                match reader.is_exhausted() {
-                    true => ControlFlow::Break(()),
-                    false => visit(&mut state, record),
-                }
-            })?;
-            Ok((state, cursors))
-        });
-        let (state, cursors) = read.await?.map_err(|error| self.explain(&error))?;
-        for cursor in cursors {
-            let (topic, number) = cursor.partition;
-            let partitions = &mut topics.entry(topic).or_default().partitions;
-            partitions.insert(number, cursor.state);
-        }
-        let names: Vec<String> = topics.keys().cloned().collect();
-        let compaction = self.compaction(&names).await;
-        for (name, topic) in &mut topics {
-            topic.is_compacted = match compaction.get(name) {
-                Some(Compaction::Disabled) => Some(false),
-                Some(Compaction::Enabled { .. }) => Some(true),
-                Some(Compaction::Withheld) | None => None,
-            };
-        }
-        Ok((state, topics))
-    }
-
-    /// Returns the size of the records that have counted towards the limit.
-    pub(crate) fn bytes_read(&self) -> u64 {
-        self.0.bytes_read.load(Ordering::Relaxed)
-    }
-
-    /// Returns whether a read has ended early because of the limit.
-    pub(crate) fn is_exhausted(&self) -> bool {
-        self.0
-            .limits
-            .is_some_and(|limits| self.bytes_read() > limits.max_bytes)
     }
 
     /// Returns whether the client has the permission to read a topic that exists.
@@ -215,6 +142,37 @@ impl TopicReader {
             Ok(result)
         })
         .await
+    }
+}
+
+#[async_trait]
+impl RecordSource for KafkaReader {
+    async fn read(
+        &self,
+        spans: Vec<(String, Span)>,
+        mut visit: Visitor,
+    ) -> Result<BTreeMap<String, TopicState>, BrokerError> {
+        let read = self.run(move |operation| {
+            let mut cursors = operation.plan(&spans.into_iter().collect())?;
+            fetch(operation, &mut cursors, &mut *visit)?;
+            Ok(cursors)
+        });
+        let mut topics = BTreeMap::<String, TopicState>::new();
+        for cursor in read.await?.map_err(|error| self.explain(&error))? {
+            let (topic, number) = cursor.partition;
+            let partitions = &mut topics.entry(topic).or_default().partitions;
+            partitions.insert(number, cursor.state);
+        }
+        let names: Vec<String> = topics.keys().cloned().collect();
+        let compaction = self.compaction(&names).await;
+        for (name, topic) in &mut topics {
+            topic.is_compacted = match compaction.get(name) {
+                Some(Compaction::Disabled) => Some(false),
+                Some(Compaction::Enabled { .. }) => Some(true),
+                Some(Compaction::Withheld) | None => None,
+            };
+        }
+        Ok(topics)
     }
 }
 

@@ -1,6 +1,9 @@
 //! Tests of reading several topics together, on librdkafka's mock cluster.
 
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -8,8 +11,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use super::error::ReadError;
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
-use super::*;
 use crate::sink::kafka::access::KafkaClientSettings;
+use crate::sink::{ConsumedRecord, KafkaOptions, Span, TimeWindow};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -6,14 +6,14 @@ use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{BaseRecord, Producer};
 
-use super::setup::{SETUP_TIMEOUT, TransactionSetupError};
+use super::setup::SETUP_TIMEOUT;
 use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
-use crate::sink::KafkaOptions;
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::errors::transaction_error_parts;
 use crate::sink::kafka::inspect::cancellable_metadata;
 use crate::sink::kafka::read::{ReadError, latest_value};
+use crate::sink::{KafkaOptions, PositionTopic, StoredValue, TransactionSetupError};
 
 /// The replication factor of a new topic, if there are enough brokers. It is Kafka Connect's.
 const REPLICATION_FACTOR: usize = 3;
@@ -22,24 +22,10 @@ const SEGMENT_BYTES: &str = "52428800";
 /// The interval between lookups of a topic that has just been created.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The topic and key under which one connector's position is stored.
-#[derive(Debug, Clone)]
-pub(crate) struct PositionTopic {
-    pub(crate) name: String,
-    pub(crate) key: Vec<u8>,
-}
-
-/// The partition of a key, and its latest committed value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StoredValue {
-    pub(crate) partition: i32,
-    pub(crate) value: Option<Vec<u8>>,
-}
-
 impl PositionTopic {
     /// Reads the position, after waiting for any open transaction in its partition. Returns `None`
     /// if the topic does not exist.
-    pub(crate) async fn read(
+    pub(in crate::sink::kafka) async fn read(
         &self,
         kafka: &KafkaOptions,
     ) -> Result<Option<StoredValue>, TransactionSetupError> {
@@ -56,7 +42,7 @@ impl PositionTopic {
     }
 
     /// Tests whether the topic can be created, without creating it.
-    pub(crate) async fn validate_creation(
+    pub(in crate::sink::kafka) async fn validate_creation(
         &self,
         kafka: &KafkaOptions,
     ) -> Result<(), TransactionSetupError> {
@@ -117,11 +103,11 @@ impl PositionTopic {
 
 impl KafkaTransactions {
     /// Reads the position, and creates its topic if that is missing.
-    pub(crate) async fn load_position(
+    pub(super) async fn read_or_create(
         &self,
-        kafka: &KafkaOptions,
         topic: &PositionTopic,
     ) -> Result<StoredValue, TransactionSetupError> {
+        let kafka = &self.kafka;
         if let Some(stored) = topic.read(kafka).await? {
             return Ok(stored);
         }
@@ -139,8 +125,8 @@ impl KafkaTransactions {
         )))
     }
 
-    /// Tests the permission to store a position, by committing the stored value again.
-    pub(crate) async fn rewrite_position(
+    /// Commits a transaction that contains only this position.
+    pub(super) async fn commit_position(
         &self,
         topic: &PositionTopic,
         stored: &StoredValue,

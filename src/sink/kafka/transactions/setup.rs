@@ -14,7 +14,7 @@ use crate::sink::kafka::KafkaProducer;
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::errors::transaction_error_parts;
 use crate::sink::kafka::inspect::{fetch_broker_setting, wait_for_token};
-use crate::sink::{BrokerError, KafkaOptions, TransactionOptions};
+use crate::sink::{BrokerError, KafkaOptions, TransactionOptions, TransactionSetupError};
 
 /// The timeout for each step of the start.
 pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -22,26 +22,6 @@ pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3);
 const STATE_TOPIC: &str = "__transaction_state";
 const REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
-
-/// The reason that a transactional producer cannot start. The text includes the fix.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TransactionSetupError {
-    /// The client lacks a permission.
-    #[error("{0}")]
-    Denied(String),
-    /// The brokers cannot provide what is needed, with any permissions.
-    #[error("{0}")]
-    Unsupported(String),
-    /// Another attempt may succeed.
-    #[error("{0}")]
-    Transient(String),
-}
-
-impl From<BrokerError> for TransactionSetupError {
-    fn from(error: BrokerError) -> Self {
-        Self::Transient(error.to_string())
-    }
-}
 
 /// What the brokers' metadata shows.
 struct Cluster {
@@ -66,9 +46,8 @@ impl Cluster {
 }
 
 impl KafkaTransactions {
-    /// Ends the transaction of any earlier producer with this ID, keeps that producer from writing
-    /// again, and opens a transaction. Returns the names of the topics that exist.
-    pub(crate) async fn fence(&mut self) -> Result<HashSet<String>, TransactionSetupError> {
+    /// Fences earlier producers and opens a transaction. Returns the topics that exist.
+    pub(super) async fn initialise(&mut self) -> Result<HashSet<String>, TransactionSetupError> {
         wait_for_token(&self.client_settings).await?;
         // Without a connection, the client would look for the coordinator only half a second later.
         let list = |producer: &KafkaProducer| {
@@ -169,13 +148,13 @@ impl KafkaTransactions {
 }
 
 /// Tests whether the brokers allow transactions. This fences any producer that has the same ID.
-pub(crate) async fn probe_transactions(
+pub(in crate::sink::kafka) async fn probe_transactions(
     kafka: &KafkaOptions,
     options: &TransactionOptions,
 ) -> Result<(), TransactionSetupError> {
     let (sink, mut transactions) = KafkaTransactions::open(kafka, options, Arc::default())
         .map_err(|error| TransactionSetupError::Transient(error.to_string()))?;
-    let outcome = transactions.fence().await;
+    let outcome = transactions.initialise().await;
     run_blocking(move |_| drop((sink, transactions))).await?;
     outcome.map(drop)
 }

@@ -10,11 +10,10 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 
-use super::PositionTopic;
-use super::setup::{SETUP_TIMEOUT, TransactionSetupError};
-use crate::sink::KafkaOptions;
+use super::setup::SETUP_TIMEOUT;
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::run_blocking;
+use crate::sink::{KafkaOptions, PositionTopic, TransactionSetupError};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -25,7 +24,7 @@ struct Outcome(OnceLock<Result<(), KafkaError>>);
 impl PositionTopic {
     /// Sends a record without a key. The topic must be compacted: a broker then rejects the record,
     /// but only after it has checked the permission. Access tokens are not supported.
-    pub(crate) async fn probe_write(
+    pub(in crate::sink::kafka) async fn probe_write(
         &self,
         kafka: &KafkaOptions,
         partition: i32,

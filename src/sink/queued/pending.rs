@@ -1,76 +1,67 @@
-//! The queue of pending Service Bus messages and their grouping into transfers.
+//! The queue of pending messages and their grouping into transfers.
 
 use std::collections::{HashMap, VecDeque};
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::message::AmqpMessage;
+use super::{Limits, Message};
 use crate::model::Sequence;
 
 /// A message that has not been delivered yet.
-pub(super) struct PendingMessage {
+pub(super) struct PendingMessage<M> {
     pub(super) sequence: Sequence,
-    pub(super) message: AmqpMessage,
+    pub(super) message: M,
     /// The capacity permit, which is released when the message is delivered.
     pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Messages that are sent in one transfer.
-pub(super) type TransferGroup = Vec<PendingMessage>;
+pub(super) type TransferGroup<M> = Vec<PendingMessage<M>>;
 
-/// The undelivered messages of one queue or topic, in order.
+/// The undelivered messages of one destination, in order.
 ///
 /// Consecutive messages with the same key are either sent in one atomic transfer, or the later one
 /// waits until the earlier one is acknowledged. A message therefore never overtakes one that failed
 /// transiently.
-#[derive(Default)]
-pub(super) struct PendingMessages {
-    queue: VecDeque<PendingMessage>,
+pub(super) struct PendingMessages<M> {
+    queue: VecDeque<PendingMessage<M>>,
     mode: BatchMode,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BatchMode {
     /// Messages are batched regardless of their keys.
-    #[default]
     Combined,
-    /// Messages are batched by key, with several transfers in flight. A partitioned entity rejects
-    /// a transfer that contains different keys.
+    /// Messages are batched by key, with several transfers in flight. A partitioned queue can
+    /// reject a transfer that contains different keys.
     ByKey,
     /// The given number of messages are sent individually to isolate the rejected one.
     Individual(usize),
 }
 
 /// A transfer that is being filled.
-struct Batch {
-    messages: TransferGroup,
+struct Batch<M> {
+    messages: TransferGroup<M>,
     bytes: usize,
-    max_bytes: usize,
+    limits: Limits,
 }
 
-impl Batch {
-    /// Kept small for fast acknowledgements, because a timeout causes the entire batch to be
-    /// resent.
-    const MAX_MESSAGES: usize = 250;
-    /// The overhead per message: the header of its data section.
-    const MESSAGE_OVERHEAD: usize = 8;
-    /// The overhead per batch: the IDs and keys of the first message.
-    const OVERHEAD: usize = 2048;
-
-    fn new(max_bytes: usize) -> Self {
+impl<M: Message> Batch<M> {
+    fn new(limits: Limits) -> Self {
         Self {
             messages: Vec::new(),
-            bytes: Self::OVERHEAD,
-            max_bytes,
+            bytes: 0,
+            limits,
         }
     }
 
     /// Adds the message, or returns it if it does not fit. The first message always fits. A
     /// returned message still counts, so that no smaller one overtakes it.
-    fn add(&mut self, next: PendingMessage) -> Option<PendingMessage> {
-        let size = next.message.size + Self::MESSAGE_OVERHEAD;
+    fn add(&mut self, next: PendingMessage<M>) -> Option<PendingMessage<M>> {
+        let size = next.message.size() + self.limits.framing_bytes;
         self.bytes = self.bytes.saturating_add(size);
-        let is_full = self.bytes > self.max_bytes || self.messages.len() == Self::MAX_MESSAGES;
+        let is_full = self.bytes > self.limits.max_batch_bytes
+            || self.messages.len() >= self.limits.max_batch_messages;
         if is_full && !self.messages.is_empty() {
             return Some(next);
         }
@@ -79,10 +70,17 @@ impl Batch {
     }
 }
 
-impl PendingMessages {
+impl<M: Message> PendingMessages<M> {
     const MAX_IN_FLIGHT_TRANSFERS: usize = 100;
 
-    pub(super) fn push(&mut self, message: PendingMessage) {
+    pub(super) fn new() -> Self {
+        Self {
+            queue: VecDeque::new(),
+            mode: BatchMode::Combined,
+        }
+    }
+
+    pub(super) fn push(&mut self, message: PendingMessage<M>) {
         self.queue.push_back(message);
     }
 
@@ -92,9 +90,11 @@ impl PendingMessages {
 
     /// Removes and returns the transfers that can be in flight together, each within the size
     /// limit.
-    pub(super) fn take_transfers(&mut self, max_bytes: usize) -> Vec<TransferGroup> {
+    pub(super) fn take_transfers(&mut self, limits: Limits) -> Vec<TransferGroup<M>> {
         match self.mode {
-            BatchMode::Combined => vec![self.take_combined(max_bytes)],
+            BatchMode::Combined if limits.max_batch_messages > 1 => {
+                vec![self.take_combined(limits)]
+            }
             BatchMode::Individual(remaining) => {
                 self.mode = match remaining {
                     0 | 1 => BatchMode::ByKey,
@@ -106,13 +106,13 @@ impl PendingMessages {
                     .into_iter()
                     .collect()
             }
-            BatchMode::ByKey => self.take_groups_by_key(max_bytes),
+            BatchMode::Combined | BatchMode::ByKey => self.take_groups_by_key(limits),
         }
     }
 
     /// Removes the oldest messages that fit into one transfer.
-    fn take_combined(&mut self, max_bytes: usize) -> TransferGroup {
-        let mut batch = Batch::new(max_bytes);
+    fn take_combined(&mut self, limits: Limits) -> TransferGroup<M> {
+        let mut batch = Batch::new(limits);
         while let Some(next) = self.queue.pop_front() {
             if let Some(surplus) = batch.add(next) {
                 self.queue.push_front(surplus);
@@ -124,19 +124,19 @@ impl PendingMessages {
 
     /// Removes one transfer for each of the oldest keys, wherever in the queue its messages are. A
     /// message without a key is a transfer of its own.
-    fn take_groups_by_key(&mut self, max_bytes: usize) -> Vec<TransferGroup> {
-        let mut batches: Vec<Batch> = Vec::new();
-        let mut indexes: HashMap<String, usize> = HashMap::new();
+    fn take_groups_by_key(&mut self, limits: Limits) -> Vec<TransferGroup<M>> {
+        let mut batches: Vec<Batch<M>> = Vec::new();
+        let mut indexes: HashMap<Vec<u8>, usize> = HashMap::new();
         for _ in 0..self.queue.len() {
             let Some(next) = self.queue.pop_front() else {
                 break;
             };
-            let key = next.message.key();
+            let key = next.message.ordering_key();
             let mut index = key.and_then(|key| indexes.get(key).copied());
             if index.is_none() && batches.len() < Self::MAX_IN_FLIGHT_TRANSFERS {
                 index = Some(batches.len());
                 indexes.extend(key.map(|key| (key.to_owned(), batches.len())));
-                batches.push(Batch::new(max_bytes));
+                batches.push(Batch::new(limits));
             }
             let surplus = match index.and_then(|index| batches.get_mut(index)) {
                 Some(batch) => batch.add(next),
@@ -148,7 +148,7 @@ impl PendingMessages {
     }
 
     /// Returns unaccepted messages to the front of the queue so that they are resent first.
-    pub(super) fn requeue(&mut self, groups: Vec<TransferGroup>) {
+    pub(super) fn requeue(&mut self, groups: Vec<TransferGroup<M>>) {
         for message in groups.into_iter().flatten().rev() {
             self.queue.push_front(message);
         }
@@ -167,48 +167,61 @@ impl PendingMessages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::OutgoingRecord;
+
+    struct Letter(u8, [u8; 1]);
+
+    impl Message for Letter {
+        fn ordering_key(&self) -> Option<&[u8]> {
+            (self.0 != b'-').then_some(&self.1)
+        }
+
+        fn size(&self) -> usize {
+            if self.0.is_ascii_uppercase() {
+                5000
+            } else {
+                1000
+            }
+        }
+    }
 
     /// Queues a message for each letter, which is its key. A capital is a large message.
-    fn pending(keys: &str) -> PendingMessages {
-        let mut pending = PendingMessages::default();
+    fn pending(keys: &str) -> PendingMessages<Letter> {
+        let mut pending = PendingMessages::new();
         for (number, key) in (0..).zip(keys.bytes()) {
-            let (key, lowercase) = ([key], [key.to_ascii_lowercase()]);
-            let record = OutgoingRecord {
-                topic: "claims",
-                partition: None,
-                timestamp: None,
-                key: (key != *b"-").then_some(&lowercase),
-                value: Some(match key[0].is_ascii_uppercase() {
-                    true => &[0; 5000],
-                    false => &[0; 1000],
-                }),
-                headers: &[],
-            };
             pending.push(PendingMessage {
                 sequence: Sequence(number),
-                message: AmqpMessage::from_record(&record).unwrap(),
+                message: Letter(key, [key.to_ascii_lowercase()]),
                 _permit: None,
             });
         }
         pending
     }
 
-    fn sequences(groups: &[TransferGroup]) -> Vec<Vec<u64>> {
-        let numbers =
-            |group: &TransferGroup| group.iter().map(|message| message.sequence.0).collect();
+    const fn limits(max_batch_bytes: usize) -> Limits {
+        Limits {
+            max_message_bytes: usize::MAX,
+            max_batch_messages: 250,
+            max_batch_bytes,
+            framing_bytes: 8,
+        }
+    }
+
+    fn sequences(groups: &[TransferGroup<Letter>]) -> Vec<Vec<u64>> {
+        let numbers = |group: &TransferGroup<Letter>| {
+            group.iter().map(|message| message.sequence.0).collect()
+        };
         groups.iter().map(numbers).collect()
     }
 
-    const LARGE_LIMIT: usize = 256 * 1024;
+    const LARGE_LIMIT: Limits = limits(256 * 1024);
 
     #[test]
     fn messages_are_batched_up_to_the_size_limit() {
         let mut pending = pending("abcab");
-        let max_bytes = Batch::OVERHEAD + 3300;
+        let max_bytes = limits(3300);
         assert_eq!(sequences(&pending.take_transfers(max_bytes)), [[0, 1, 2]]);
         assert_eq!(
-            sequences(&pending.take_transfers(10)),
+            sequences(&pending.take_transfers(limits(10))),
             [[3]],
             "a transfer always contains at least one message"
         );
@@ -230,12 +243,22 @@ mod tests {
     }
 
     #[test]
+    fn keys_are_pipelined_without_atomic_batches() {
+        let limits = Limits {
+            max_batch_messages: 1,
+            ..LARGE_LIMIT
+        };
+        let transfers = pending("aab--b").take_transfers(limits);
+        assert_eq!(sequences(&transfers), [[0], [2], [3], [4]]);
+    }
+
+    #[test]
     fn alternating_keys_fill_their_batches() {
         let mut pending = pending(&"ab".repeat(500));
         pending.split_batches(2);
         for start in [0, 500] {
             let of_key = |key: u64| (start + key..start + 500).step_by(2).collect::<Vec<_>>();
-            let groups = pending.take_transfers(4 * LARGE_LIMIT);
+            let groups = pending.take_transfers(limits(1024 * 1024));
             assert_eq!(sequences(&groups), [of_key(0), of_key(1)]);
         }
         assert!(pending.is_empty());
@@ -245,7 +268,7 @@ mod tests {
     fn small_message_does_not_overtake_one_that_did_not_fit() {
         let mut pending = pending("abAab");
         pending.split_batches(2);
-        let max_bytes = Batch::OVERHEAD + 4000;
+        let max_bytes = limits(4000);
         for expected in [vec![vec![0], vec![1, 4]], vec![vec![2]], vec![vec![3]]] {
             assert_eq!(sequences(&pending.take_transfers(max_bytes)), expected);
         }

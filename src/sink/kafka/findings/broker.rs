@@ -1,29 +1,7 @@
 //! Findings about Kafka brokers and topics.
 
-use std::collections::BTreeSet;
-
 use crate::model::{Finding, TopicName, advice};
-use crate::router;
 use crate::sink::{BrokerError, BrokerErrorKind, ClusterInfo};
-
-/// Returns the topics for these routing values, and a finding for each value that cannot be routed.
-/// A fixed topic needs no values.
-pub fn topics(router: &router::Options, values: &[String]) -> (Vec<TopicName>, Vec<Finding>) {
-    let (mut topics, mut findings) = (BTreeSet::new(), Vec::new());
-    let fixed = router.has_fixed_topic().then_some("");
-    for value in values.iter().map(String::as_str).chain(fixed) {
-        match router.route.route(value) {
-            Ok(topic) => {
-                topics.insert(topic);
-            }
-            Err(error) => findings.push(Finding::warning(
-                format!("The outbox contains a row that cannot be routed: {error}."),
-                advice("correct these options, or keep such rows out of the outbox"),
-            )),
-        }
-    }
-    (topics.into_iter().collect(), findings)
-}
 
 /// Checks the brokers and the known destination topics.
 pub fn check_broker(

@@ -1,11 +1,13 @@
 //! Resolves the Azure Service Bus sink: namespace, authentication and optional fixed entity.
 
-use super::ConfigReader;
-use super::connection_string::NamespaceConnectionString;
-use super::tokens::{self, TokenTarget};
 use crate::config::reload::ReloadableConfig;
+use crate::config::resolve::ConfigReader;
+use crate::config::resolve::connection_string::NamespaceConnectionString;
+use crate::config::resolve::sink_type::{ResolvedSink, SinkType};
+use crate::config::resolve::tokens::{self, TokenTarget};
 use crate::model::{DatabaseKind, HostPort, Naming, Renewal, TopicName, split_scheme};
 use crate::router::MessageId;
+use crate::sink::servicebus::CAPABILITIES;
 use crate::sink::{ServiceBusCredential, ServiceBusOptions};
 use crate::token::{Provider, Tokens};
 
@@ -38,16 +40,13 @@ enum ServiceBusAuth {
     Tokens(Provider),
 }
 
-/// Returns whether the sink is Service Bus.
-pub(super) fn is_selected(reader: &ConfigReader<'_>) -> bool {
-    let sink = reader.text("outboxd.sink.type");
-    sink.is_some_and(|name| name.eq_ignore_ascii_case("servicebus"))
-}
+pub(super) const SINK: SinkType = SinkType {
+    prefixes: &["outboxd.servicebus.", "debezium.sink.servicebus."],
+    message_id: |reader| message_id(reader).map(Some),
+    ..SinkType::new("servicebus", &CAPABILITIES, resolve)
+};
 
-/// Resolves the sink options and, if configured, the single queue or topic for all events.
-pub(super) fn options(
-    reader: &mut ConfigReader<'_>,
-) -> Option<(ServiceBusOptions, Option<TopicName>)> {
+fn resolve(reader: &mut ConfigReader<'_>) -> Option<ResolvedSink> {
     let timeout = reader.milliseconds("outboxd.servicebus.timeout.ms", 100);
     let namespace = namespace(reader);
     let entity_path = namespace
@@ -90,28 +89,29 @@ pub(super) fn options(
         entity: entity.as_ref().map(|entity| entity.as_str().to_owned()),
         timeout: timeout?,
     };
-    Some((options, entity))
+    Some(ResolvedSink {
+        ignores_routed_names: entity.is_some(),
+        fixed_topic: entity,
+        ..ResolvedSink::new(options)
+    })
 }
 
-/// Resolves the source of message IDs. Returns `None` on error and `Some(None)` for other sinks.
-pub(super) fn message_id(reader: &mut ConfigReader<'_>) -> Option<Option<MessageId>> {
-    if !is_selected(reader) {
-        return Some(None);
-    }
+/// Resolves the source of message IDs.
+fn message_id(reader: &mut ConfigReader<'_>) -> Option<MessageId> {
     let configured = reader.configured_value(MessageId::OPTION);
     if configured.is_some_and(|text| !text.is_empty()) {
         let choices = [
             ("event", Ok(MessageId::Event)),
             ("digest", Ok(MessageId::Digest)),
         ];
-        return reader.choice(MessageId::OPTION, &choices).map(Some);
+        return reader.choice(MessageId::OPTION, &choices);
     }
     if reader.raw().source().database() == DatabaseKind::Cosmos {
         let message = "a document's id is unique only within its partition key, and duplicate detection \
             drops a message whose id Service Bus has already seen";
         reader.warning(MessageId::OPTION, message, MessageId::ADVICE);
     }
-    Some(Some(MessageId::Default))
+    Some(MessageId::Default)
 }
 
 /// Resolves the management port. Returns `None` on error and `Some(None)` if it is unknown.
@@ -256,22 +256,5 @@ fn entity(reader: &mut ConfigReader<'_>, entity_path: Option<&str>) -> Option<Op
             reader.report_invalid(ENTITY, &error, "specify the name of a queue or topic");
             None
         }
-    }
-}
-
-/// Warns about Service Bus keys when a different sink is configured.
-pub(super) fn warn_unused_keys(reader: &mut ConfigReader<'_>) {
-    let is_service_bus_key = |key: &&String| {
-        let prefixes = ["outboxd.servicebus.", "debezium.sink.servicebus."];
-        prefixes.iter().any(|prefix| key.starts_with(prefix))
-    };
-    let keys = reader
-        .raw()
-        .iter()
-        .map(|(key, _)| key)
-        .filter(is_service_bus_key);
-    for key in keys.cloned().collect::<Vec<_>>() {
-        let message = "this option has no effect because outboxd.sink.type is not servicebus";
-        reader.warning(&key, message, "remove it");
     }
 }

@@ -1,23 +1,21 @@
 //! Findings about reading records back from Kafka, as `audit`, gap checks and cleanup do.
 
-use std::time::Duration;
-
-use crate::model::{Finding, TopicName, advice};
-use crate::sink::{BrokerError, ClusterInfo, Compaction, KafkaOptions, TopicReader};
+use crate::model::{Finding, advice};
+use crate::sink::driver::CHECK_TIMEOUT;
+use crate::sink::kafka::read::{Compaction, KafkaReader};
+use crate::sink::{BrokerError, CheckScope, ClusterInfo, KafkaOptions};
 
 const REQUIREMENT: &str = "`audit`, `find`, gap checks and cleanup need the Kafka permissions Read, Describe and \
                            DescribeConfigs on the topics";
 
 /// Tests the permissions on the first of the topics that exists. If cleanup is enabled, also reports
 /// the topics whose compaction removes records before cleanup reads them.
-pub(crate) async fn check_read_permissions(
+pub(super) async fn check(
     kafka: &KafkaOptions,
     cluster: &ClusterInfo,
-    topics: &[TopicName],
-    cleanup_after: Option<Duration>,
-    timeout: Duration,
+    scope: &CheckScope,
 ) -> Vec<Finding> {
-    let names = topics.iter().map(ToString::to_string);
+    let names = scope.topics.iter().map(ToString::to_string);
     let existing: Vec<String> = names
         .filter(|topic| cluster.topics.contains_key(topic))
         .collect();
@@ -25,7 +23,7 @@ pub(crate) async fn check_read_permissions(
         return vec![undecided("no topic of this connector is known to exist")];
     };
     let probe = async {
-        let reader = TopicReader::open(kafka, timeout).await?;
+        let reader = KafkaReader::open(kafka, CHECK_TIMEOUT, None).await?;
         let can_read = reader.can_read(probed).await?;
         Ok::<_, BrokerError>((reader, can_read))
     };
@@ -52,7 +50,7 @@ pub(crate) async fn check_read_permissions(
     }];
     for (topic, compaction) in compaction {
         if let Compaction::Enabled { min_lag } = compaction
-            && cleanup_after.is_some_and(|delay| min_lag <= delay)
+            && scope.cleanup_after.is_some_and(|delay| min_lag <= delay)
         {
             findings.push(Finding::warning(
                 format!(

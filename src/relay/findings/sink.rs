@@ -1,0 +1,63 @@
+//! The check of a connector's sink, for the topics that its rows are routed to.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::check_registries;
+use crate::config::{PoisonPolicy, Settings};
+use crate::model::{Finding, TopicName, advice};
+use crate::router;
+use crate::sink::CheckScope;
+
+/// Runs the `database` check, which also samples the routing values, concurrently with the sink's,
+/// and merges their findings. `cleanup_after` is set if cleanup will read the topics.
+pub(crate) async fn check_with_sink(
+    config: &Settings,
+    cleanup_after: Option<Duration>,
+    database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
+) -> Vec<Finding> {
+    let (scope_tx, scope_rx) = oneshot::channel();
+    let source = async {
+        let (mut findings, route_values) = database.await;
+        let (topics, routing_findings) = topics(&config.router, &route_values);
+        // A sink without destinations does not wait for the scope.
+        let _ = scope_tx.send(CheckScope {
+            topics: topics.clone(),
+            dead_letter_topic: match &config.poison {
+                PoisonPolicy::DeadLetter(topic) => Some(topic.clone()),
+                PoisonPolicy::Stop => None,
+            },
+            cleanup_after,
+        });
+        findings.extend(check_registries(config, &topics).await);
+        if config.sink.capabilities().has_destinations {
+            findings.extend(routing_findings);
+        }
+        findings
+    };
+    let scope = Box::pin(async { scope_rx.await.unwrap_or_default() });
+    let (mut findings, sink_findings) = tokio::join!(source, config.sink.check(scope));
+    findings.extend(sink_findings);
+    findings
+}
+
+/// Returns the topics for these routing values, and a finding for each value that cannot be routed.
+/// A fixed topic needs no values.
+pub fn topics(router: &router::Options, values: &[String]) -> (Vec<TopicName>, Vec<Finding>) {
+    let (mut topics, mut findings) = (BTreeSet::new(), Vec::new());
+    let fixed = router.has_fixed_topic().then_some("");
+    for value in values.iter().map(String::as_str).chain(fixed) {
+        match router.route.route(value) {
+            Ok(topic) => {
+                topics.insert(topic);
+            }
+            Err(error) => findings.push(Finding::warning(
+                format!("The outbox contains a row that cannot be routed: {error}."),
+                advice("correct these options, or keep such rows out of the outbox"),
+            )),
+        }
+    }
+    (topics.into_iter().collect(), findings)
+}

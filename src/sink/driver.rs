@@ -1,0 +1,162 @@
+//! The interface through which the rest of outboxd uses a sink.
+//!
+//! Callers ask what a sink can do, never which it is. Every optional method defaults to "cannot",
+//! so a new sink is refused where it lacks a feature instead of being skipped silently.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+
+use super::{DeliveryFailure, RecordStore, Reports, SinkError, SinkProducer, TransactionalSink};
+use crate::model::{Finding, Naming, TopicName};
+use crate::token::Tokens;
+
+/// The timeout for each request of [`SinkDriver::check`].
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A configured sink. It has no connection, so it can be shared and can outlive its producers.
+#[async_trait]
+pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
+    fn capabilities(&self) -> &'static Capabilities;
+
+    fn endpoint(&self) -> Endpoint;
+
+    /// Returns a text that identifies the brokers. Its digest is stored, so it must not change.
+    fn signature(&self) -> String;
+
+    /// Opens a producer, which adds its delivery reports to `reports`.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid. An unavailable broker is not an error, because the
+    /// producer keeps trying to connect.
+    fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError>;
+
+    /// Waits until a producer can be opened.
+    ///
+    /// # Errors
+    /// Fails if that requires an access token, and none can be obtained.
+    async fn ready(&self) -> Result<(), SinkError> {
+        Ok(())
+    }
+
+    /// Returns the source of access tokens, if any.
+    fn tokens(&self) -> Option<&Tokens> {
+        None
+    }
+
+    /// Returns the findings for `outboxd check`. Sends and creates nothing.
+    ///
+    /// The scope is known only once the database has been checked. A driver can contact its brokers
+    /// meanwhile, so that two timeouts do not add up.
+    async fn check(&self, _scope: BoxFuture<'_, CheckScope>) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// Returns a replacement for this driver if `failure` reports a batch that exceeded its topic's
+    /// limit, and smaller batches can help. Takes at most a few seconds.
+    async fn with_smaller_batches(&self, _failure: &DeliveryFailure) -> Option<SmallerBatches> {
+        None
+    }
+
+    /// Returns access to delivered records, or a clause that says why they cannot be read back.
+    fn records(&self) -> Result<&dyn RecordStore, &'static str> {
+        Err("it does not store records")
+    }
+
+    /// Returns the transactions that exactly-once delivery needs.
+    fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {
+        Err(NoTransactions {
+            reason: "the sink has no transactions",
+            fix: "set outboxd.sink.type=kafka",
+        })
+    }
+}
+
+/// Describes the destination for log messages.
+impl fmt::Display for dyn SinkDriver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.endpoint().description)
+    }
+}
+
+/// What every sink of one type does, whatever its options. The rest of a configuration can
+/// therefore be validated even if those options are invalid.
+#[derive(Debug)]
+pub(crate) struct Capabilities {
+    /// The broker's name in messages.
+    pub(crate) name: &'static str,
+    /// The rules for the names of destinations.
+    pub(crate) naming: Naming,
+    /// Whether records go to queues or topics, which `check` can inspect.
+    pub(crate) has_destinations: bool,
+    /// Whether [`SinkDriver::records`] succeeds.
+    pub(crate) stores_records: bool,
+    /// Tells whether the sink treats two header names as the same header.
+    pub(crate) is_same_header: fn(&str, &str) -> bool,
+    /// Whether the broker can drop a message whose ID it has already seen.
+    pub(crate) deduplicates_by_message_id: bool,
+    /// Whether consumers read a correlation ID where others would read the record key.
+    pub(crate) has_correlation_id: bool,
+    /// Whether consumers also expect the trace context in `Diagnostic-Id`.
+    pub(crate) has_diagnostic_id: bool,
+    /// What the broker uses the key for, if it must be text.
+    pub(crate) text_key_use: Option<&'static str>,
+}
+
+impl Capabilities {
+    /// Returns the capabilities of a sink that takes records as they are, and has no features.
+    pub(crate) const fn basic(name: &'static str) -> Self {
+        Self {
+            name,
+            naming: Naming::Kafka,
+            has_destinations: false,
+            stores_records: false,
+            is_same_header: |first, second| first == second,
+            deduplicates_by_message_id: false,
+            has_correlation_id: false,
+            has_diagnostic_id: false,
+            text_key_use: None,
+        }
+    }
+}
+
+/// Where a sink sends its records. Contains no secrets.
+#[derive(Debug, Default)]
+pub(crate) struct Endpoint {
+    /// A noun phrase for log messages.
+    pub(crate) description: String,
+    /// OpenTelemetry's `messaging.system`.
+    pub(crate) system: &'static str,
+    /// The host and port of one broker.
+    pub(crate) server: Option<(String, u16)>,
+    /// The value of `$BROKERS` in runbooks.
+    pub(crate) brokers: Option<String>,
+}
+
+/// What a connector needs from its sink.
+#[derive(Debug, Default)]
+pub(crate) struct CheckScope {
+    /// The routed topics that are known so far.
+    pub(crate) topics: Vec<TopicName>,
+    pub(crate) dead_letter_topic: Option<TopicName>,
+    /// The age at which cleanup reads records back, if it is enabled.
+    pub(crate) cleanup_after: Option<Duration>,
+}
+
+/// A driver whose batches fit a topic's size limit.
+pub(crate) struct SmallerBatches {
+    pub(crate) driver: Arc<dyn SinkDriver>,
+    pub(crate) topic: String,
+    pub(crate) max_bytes: usize,
+}
+
+/// The reason that a sink cannot deliver exactly once, and the alternative.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NoTransactions {
+    pub(crate) reason: &'static str,
+    pub(crate) fix: &'static str,
+}

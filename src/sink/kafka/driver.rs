@@ -1,0 +1,138 @@
+//! Kafka as a sink: its capabilities, and the entry points to its clients.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+
+use super::read::KafkaReader;
+use super::transactions::KafkaTransactions;
+use super::{FixedPartition, KafkaOptions, KafkaSink, findings, inspect, settings};
+use crate::model::{Finding, HostPort};
+use crate::sink::{
+    BrokerError, Capabilities, CheckScope, DeliveryFailure, Endpoint, NoTransactions,
+    PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError, SinkProducer,
+    SmallerBatches, StoredValue, TopicReader, TransactionEvidence, TransactionOptions,
+    TransactionSetupError, TransactionalProducer, TransactionalSink,
+};
+use crate::token::Tokens;
+
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
+    has_destinations: true,
+    stores_records: true,
+    ..Capabilities::basic("Kafka")
+};
+
+#[async_trait]
+impl SinkDriver for KafkaOptions {
+    fn capabilities(&self) -> &'static Capabilities {
+        &CAPABILITIES
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        let first = HostPort::parse_brokers(&self.bootstrap_servers).next();
+        Endpoint {
+            description: format!("Kafka at {}", self.bootstrap_servers),
+            system: "kafka",
+            server: first.flatten().map(|it| (it.host, it.port)),
+            brokers: Some(self.bootstrap_servers.clone()),
+        }
+    }
+
+    fn signature(&self) -> String {
+        let servers = self.bootstrap_servers.split(',').map(str::trim);
+        let servers = Vec::from_iter(BTreeSet::from_iter(servers));
+        servers.join(",").to_lowercase()
+    }
+
+    fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
+        Ok(Box::new(KafkaSink::open(self, reports)?))
+    }
+
+    async fn ready(&self) -> Result<(), SinkError> {
+        if let Some(tokens) = &self.tokens {
+            tokens.get().await?;
+        }
+        Ok(())
+    }
+
+    fn tokens(&self) -> Option<&Tokens> {
+        self.tokens.as_ref()
+    }
+
+    async fn check(&self, scope: BoxFuture<'_, CheckScope>) -> Vec<Finding> {
+        findings::check(self, scope).await
+    }
+
+    async fn with_smaller_batches(&self, failure: &DeliveryFailure) -> Option<SmallerBatches> {
+        let topic = failure.size_limited_topic()?;
+        let max_bytes = super::fetch_size_limit(self, topic).await?;
+        let mut options = self.clone();
+        settings::limit_batch_size(&mut options, max_bytes).then(|| SmallerBatches {
+            driver: Arc::new(options),
+            topic: topic.to_owned(),
+            max_bytes,
+        })
+    }
+
+    fn records(&self) -> Result<&dyn RecordStore, &'static str> {
+        Ok(self)
+    }
+
+    fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {
+        Ok(self)
+    }
+}
+
+#[async_trait]
+impl RecordStore for KafkaOptions {
+    async fn open_reader(
+        &self,
+        timeout: Duration,
+        limits: Option<ReadLimits>,
+    ) -> Result<TopicReader, BrokerError> {
+        let reader = KafkaReader::open(self, timeout, limits).await?;
+        Ok(TopicReader::new(reader, limits))
+    }
+
+    async fn partition_counts(
+        &self,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, usize>, BrokerError> {
+        Ok(inspect(self, timeout).await?.topics)
+    }
+
+    fn fixed_partition(&self) -> Option<&FixedPartition> {
+        self.placement.as_ref()
+    }
+}
+
+#[async_trait]
+impl TransactionalSink for KafkaOptions {
+    fn open_transactional(
+        &self,
+        options: &TransactionOptions,
+        reports: Arc<Reports>,
+    ) -> Result<TransactionalProducer, SinkError> {
+        let (sink, transactions) = KafkaTransactions::open(self, options, reports)?;
+        Ok((Box::new(sink), Box::new(transactions)))
+    }
+
+    async fn read_position(
+        &self,
+        topic: &PositionTopic,
+    ) -> Result<Option<StoredValue>, TransactionSetupError> {
+        topic.read(self).await
+    }
+
+    async fn check_transactions(
+        &self,
+        options: &TransactionOptions,
+        topic: &PositionTopic,
+        is_own_position: for<'v> fn(&'v [u8]) -> bool,
+    ) -> TransactionEvidence {
+        findings::check_transactions(self, options, topic, is_own_position).await
+    }
+}

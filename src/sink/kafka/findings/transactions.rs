@@ -1,0 +1,165 @@
+//! Tests of whether the brokers allow exactly-once delivery.
+//!
+//! Nothing here may use the connector's transactional ID, which would fence a running instance.
+
+use crate::model::{Finding, Fix, advice};
+use crate::sink::TransactionSetupError::Denied;
+use crate::sink::driver::CHECK_TIMEOUT;
+use crate::sink::kafka::inspect;
+use crate::sink::kafka::read::{Compaction, KafkaReader};
+use crate::sink::kafka::transactions::probe_transactions;
+use crate::sink::{
+    KafkaOptions, PositionTopic, StoredValue, TransactionEvidence, TransactionOptions,
+};
+
+/// The suffix of the transactional ID that is tried. A connector's own ID ends in a number.
+const PROBE_SUFFIX: &str = "-check";
+
+struct Checker<'k> {
+    kafka: &'k KafkaOptions,
+    is_own_position: fn(&[u8]) -> bool,
+    evidence: TransactionEvidence,
+}
+
+pub(in crate::sink::kafka) async fn check_transactions(
+    kafka: &KafkaOptions,
+    options: &TransactionOptions,
+    topic: &PositionTopic,
+    is_own_position: fn(&[u8]) -> bool,
+) -> TransactionEvidence {
+    let mut checker = Checker {
+        kafka,
+        is_own_position,
+        evidence: TransactionEvidence::default(),
+    };
+    match KafkaReader::open(kafka, CHECK_TIMEOUT, None).await {
+        Ok(reader) => {
+            checker.probe_transactions(options).await;
+            checker.probe_topic(&reader, topic).await;
+        }
+        Err(_) => {
+            let fix = advice("check again once the brokers respond");
+            let doubt = ("Kafka is unavailable".to_owned(), fix);
+            checker.evidence.doubts.push(doubt);
+        }
+    }
+    checker.evidence
+}
+
+impl Checker<'_> {
+    async fn probe_transactions(&mut self, options: &TransactionOptions) {
+        let probe = TransactionOptions {
+            id: format!("{}{PROBE_SUFFIX}", options.id),
+            ..options.clone()
+        };
+        match probe_transactions(self.kafka, &probe).await {
+            Ok(()) => {}
+            Err(Denied(_)) => {
+                let reason = format!(
+                    "the Kafka client is not authorised to use transactional ID {}, which is tested in place of {} \
+                     so as not to interrupt a running instance; without the permission for the latter, events \
+                     are not delivered exactly once",
+                    probe.id, options.id
+                );
+                let ids = [&options.id, &probe.id];
+                let command = self
+                    .kafka
+                    .grant_command(&["Write"], "transactional-id", &ids);
+                self.evidence.doubts.push((reason, advice(command)));
+            }
+            Err(error) => self.evidence.add_error(&error),
+        }
+    }
+
+    async fn probe_topic(&mut self, reader: &KafkaReader, topic: &PositionTopic) {
+        let name = &topic.name;
+        let (denied, may_be_missing) = match topic.read(self.kafka).await {
+            Ok(Some(stored)) => return self.probe_existing(reader, topic, &stored).await,
+            Ok(None) => match topic.validate_creation(self.kafka).await {
+                Ok(()) => {
+                    self.evidence.untested_topic = Some(name.clone());
+                    let message = format!("Topic {name} will be created to store the position.");
+                    return self.evidence.findings.push(Finding::ok(message));
+                }
+                Err(Denied(_)) => ("create the missing", true),
+                Err(error) => return self.evidence.add_error(&error),
+            },
+            // Without any permission, the client cannot tell whether the topic exists.
+            Err(Denied(_)) => {
+                self.evidence.is_position_hidden = true;
+                let cluster = inspect(self.kafka, CHECK_TIMEOUT).await;
+                (
+                    "read",
+                    !cluster.is_ok_and(|it| it.topics.contains_key(name)),
+                )
+            }
+            Err(error) => return self.evidence.add_error(&error),
+        };
+        self.add_denial(name, denied, may_be_missing);
+    }
+
+    async fn probe_existing(
+        &mut self,
+        reader: &KafkaReader,
+        topic: &PositionTopic,
+        stored: &StoredValue,
+    ) {
+        let name = &topic.name;
+        self.evidence.is_topic_readable = true;
+        self.evidence.has_own_position = stored.value.as_deref().is_some_and(self.is_own_position);
+        self.evidence
+            .findings
+            .push(Finding::ok(match &stored.value {
+                Some(_) if self.evidence.has_own_position => {
+                    format!("Topic {name} has outboxd's position.")
+                }
+                Some(_) => {
+                    format!("Topic {name} has Debezium's offset, from which outboxd resumes.")
+                }
+                None => format!("Topic {name} has no position for this connector yet."),
+            }));
+        let compaction = reader
+            .compaction(std::slice::from_ref(name))
+            .await
+            .remove(name);
+        if !matches!(compaction, Some(Compaction::Enabled { .. })) {
+            self.evidence.untested_topic = Some(name.clone());
+        }
+        match compaction {
+            Some(Compaction::Enabled { .. }) => match topic.probe_write(self.kafka, stored.partition).await {
+                Ok(()) => {}
+                Err(Denied(_)) => self.add_denial(name, "write to", false),
+                Err(error) => self.evidence.add_error(&error),
+            },
+            Some(Compaction::Disabled) => self.evidence.findings.push(Finding::warning(
+                format!(
+                    "Topic {name} is not compacted, so it grows with every transaction, and its retention can \
+                     delete the position, which causes duplicates."
+                ),
+                advice("set the topic's cleanup.policy to compact"),
+            )),
+            Some(Compaction::Withheld) | None => self.evidence.findings.push(Finding::warning(
+                format!("Cannot tell whether topic {name} is compacted."),
+                match self.kafka.tokens {
+                    Some(_) => advice("make sure that the topic's cleanup.policy is compact"),
+                    None => grant_topic(self.kafka, name, false),
+                },
+            )),
+        }
+    }
+
+    fn add_denial(&mut self, topic: &str, action: &str, may_be_missing: bool) {
+        let reason = format!(
+            "the Kafka client is not authorised to {action} topic {topic}, which stores the position"
+        );
+        self.evidence
+            .obstacles
+            .push((reason, grant_topic(self.kafka, topic, may_be_missing)));
+    }
+}
+
+fn grant_topic(kafka: &KafkaOptions, topic: &str, may_be_missing: bool) -> Fix {
+    let mut operations = vec!["Read", "Write", "DescribeConfigs"];
+    operations.extend(may_be_missing.then_some("Create"));
+    advice(kafka.grant_command(&operations, "topic", &[topic]))
+}

@@ -1,0 +1,62 @@
+//! The interface of an open sink.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use super::{DeliveryFailure, SinkError, SinkProbe};
+use crate::model::{OutgoingRecord, Sequence};
+
+/// An open sink, which retries transient errors itself and reports each record once.
+///
+/// When a record fails permanently, no later record with its key and destination is sent (rule R3).
+/// The relay then closes the producer and opens another.
+#[async_trait]
+pub(crate) trait SinkProducer: Send + Sync {
+    /// Enqueues a record, preserving order. Never blocks.
+    ///
+    /// # Errors
+    /// Returns [`SinkError::Full`] if the record must be retried later. After any other error, no
+    /// further records may be enqueued.
+    fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
+    -> Result<(), SinkError>;
+
+    /// Polls the client for delivery reports and errors. Never blocks. Must be called regularly,
+    /// because some clients report nothing unless they are polled.
+    fn poll(&mut self) {}
+
+    /// Returns the failure that terminated this producer, once it is known.
+    fn terminal_failure(&self) -> Option<DeliveryFailure> {
+        None
+    }
+
+    /// Returns whether the brokers respond, but this producer cannot write to the topic or queue
+    /// because it is missing, full or forbidden. Its pending records can then be withdrawn without
+    /// causing duplicates.
+    fn is_topic_unavailable(&self, _topic: &str) -> bool {
+        false
+    }
+
+    /// Returns the size above which a topic rejects any value, if that is known. May query the
+    /// brokers for a few seconds.
+    async fn size_limit(&self, _topic: &str) -> Option<usize> {
+        None
+    }
+
+    /// Returns a health check, or `None` if the sink has no brokers.
+    fn probe(&self) -> Option<Arc<dyn SinkProbe>> {
+        None
+    }
+
+    /// Stops sending and discards undelivered records. Dropping a producer does the same, but can
+    /// block.
+    async fn close(self: Box<Self>) {}
+}
+
+/// Drops a client on another thread. Stopping its threads takes a while if a broker is silent.
+pub(super) async fn drop_in_background(client: impl Send + 'static) {
+    let task = tokio::task::spawn_blocking(move || drop(client));
+    if task.await.is_err() {
+        tracing::error!("Could not close the sink.");
+    }
+}

@@ -1,0 +1,205 @@
+//! A producer for brokers that accept later messages after an earlier one has failed.
+//!
+//! Order is kept per key and destination (rule R3): two messages with one key are in flight together
+//! only within an atomic batch. Transient errors are retried here, with the same messages, because
+//! a rewind would duplicate the events of all other keys.
+//!
+//! - `transport` is what a broker implements.
+//! - `pending` groups one destination's messages into batches.
+//! - `sender` sends them, with timeouts and backoff, and isolates a rejected message.
+//! - `health` and `probe` record and report errors.
+
+mod health;
+mod pending;
+mod probe;
+mod sender;
+#[cfg(test)]
+mod tests;
+mod transport;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::mpsc::{Sender, channel};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinSet;
+
+pub(crate) use transport::{ErrorKind, Limits, Message, Transport, TransportError};
+
+use super::producer::drop_in_background;
+use super::{DeliveryFailure, Reports, SinkError, SinkProbe, SinkProducer};
+use crate::model::{OutgoingRecord, Sequence};
+use health::BrokerState;
+use pending::PendingMessage;
+use probe::QueuedProbe;
+use sender::DestinationSender;
+
+/// The maximum backoff between send attempts.
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The maximum number of pending messages in the sink. The relay's own queue is also bounded.
+const MAX_PENDING_MESSAGES: usize = 5000;
+
+/// A producer with one queue and one task for each destination.
+pub(crate) struct QueuedProducer<T: Transport> {
+    transport: Arc<T>,
+    reports: Arc<Reports>,
+    health: Arc<BrokerState>,
+    queues: HashMap<String, Queue<T::Message>>,
+    capacity: Arc<Semaphore>,
+    runtime: Handle,
+    tasks: JoinSet<()>,
+    /// The thread of `runtime`, if the producer has its own, and the channel that stops it.
+    thread: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+/// A handle to the sender task of one destination.
+struct Queue<M> {
+    channel: Sender<PendingMessage<M>>,
+    /// The maximum message size, or `usize::MAX` until it is known.
+    max_message_bytes: Arc<AtomicUsize>,
+}
+
+impl<T: Transport> QueuedProducer<T> {
+    /// Opens a producer with a dedicated thread, because the relay's thread sleeps between reads.
+    pub(crate) fn open(transport: T, reports: Arc<Reports>) -> Result<Self, SinkError> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(SinkError::Thread)?;
+        let mut producer = Self::on_runtime(transport, reports, runtime.handle().clone());
+        let (stop_tx, stop_rx) = oneshot::channel();
+        let transport = Arc::clone(&producer.transport);
+        let thread = std::thread::Builder::new()
+            .name(T::NAME.to_lowercase().replace(' ', ""))
+            .spawn(move || {
+                runtime.block_on(async {
+                    // Dropping the sender also signals shutdown.
+                    let _ = stop_rx.await;
+                    transport.close().await;
+                });
+                // Do not wait for DNS lookups, which can be slow.
+                runtime.shutdown_background();
+            })
+            .map_err(SinkError::Thread)?;
+        producer.thread = Some((stop_tx, thread));
+        Ok(producer)
+    }
+
+    /// Opens a producer whose tasks run on `runtime`, and follow its clock if that is paused.
+    pub(crate) fn on_runtime(transport: T, reports: Arc<Reports>, runtime: Handle) -> Self {
+        Self {
+            transport: Arc::new(transport),
+            reports,
+            health: Arc::default(),
+            queues: HashMap::new(),
+            capacity: Arc::new(Semaphore::new(MAX_PENDING_MESSAGES)),
+            runtime,
+            tasks: JoinSet::new(),
+            thread: None,
+        }
+    }
+
+    fn spawn_sender(&mut self, destination: &str) -> Queue<T::Message> {
+        let (channel, incoming) = channel(MAX_PENDING_MESSAGES);
+        let max_message_bytes = Arc::new(AtomicUsize::new(usize::MAX));
+        let task = DestinationSender {
+            destination: destination.to_owned(),
+            transport: Arc::clone(&self.transport),
+            health: Arc::clone(&self.health),
+            reports: Arc::clone(&self.reports),
+            incoming,
+            max_message_bytes: Arc::clone(&max_message_bytes),
+        };
+        self.tasks.spawn_on(task.run(), &self.runtime);
+        Queue {
+            channel,
+            max_message_bytes,
+        }
+    }
+}
+
+#[async_trait]
+impl<T: Transport> SinkProducer for QueuedProducer<T> {
+    fn enqueue(
+        &mut self,
+        sequence: Sequence,
+        record: &OutgoingRecord<'_>,
+    ) -> Result<(), SinkError> {
+        if self.reports.is_finished() {
+            return Err(SinkError::Full);
+        }
+        let Ok(permit) = Arc::clone(&self.capacity).try_acquire_owned() else {
+            return Err(SinkError::Full);
+        };
+        let message = self.transport.encode(record)?;
+        let queue = match self.queues.get(record.topic) {
+            Some(queue) => queue,
+            None => {
+                let queue = self.spawn_sender(record.topic);
+                self.queues.entry(record.topic.to_owned()).or_insert(queue)
+            }
+        };
+        let (size, limit) = (
+            message.size(),
+            queue.max_message_bytes.load(Ordering::Relaxed),
+        );
+        if size > limit {
+            let reason = format!("the message size is {size} bytes, but the limit is {limit}");
+            return Err(T::rejection(record.topic, reason, true).into());
+        }
+        let pending = PendingMessage {
+            sequence,
+            message,
+            _permit: Some(permit),
+        };
+        // A sender task only exits after a permanent rejection, which is reported separately.
+        queue.channel.try_send(pending).map_err(|_| SinkError::Full)
+    }
+
+    fn terminal_failure(&self) -> Option<DeliveryFailure> {
+        self.reports.terminal_failure()
+    }
+
+    fn is_topic_unavailable(&self, topic: &str) -> bool {
+        self.health.is_unavailable(topic)
+    }
+
+    async fn size_limit(&self, topic: &str) -> Option<usize> {
+        let queue = self.queues.get(topic)?;
+        let limit = queue.max_message_bytes.load(Ordering::Relaxed);
+        (limit < usize::MAX).then_some(limit)
+    }
+
+    fn probe(&self) -> Option<Arc<dyn SinkProbe>> {
+        Some(Arc::new(QueuedProbe {
+            transport: Arc::downgrade(&self.transport),
+            health: Arc::clone(&self.health),
+            runtime: self.runtime.clone(),
+        }))
+    }
+
+    async fn close(mut self: Box<Self>) {
+        if self.thread.is_some() {
+            return drop_in_background(self).await;
+        }
+        self.tasks.shutdown().await;
+        self.transport.close().await;
+    }
+}
+
+impl<T: Transport> Drop for QueuedProducer<T> {
+    /// Waits until sending has stopped, because the next producer resends pending messages
+    /// (rule R3).
+    fn drop(&mut self) {
+        self.queues.clear();
+        if let Some((stop_tx, thread)) = self.thread.take() {
+            drop(stop_tx);
+            if thread.join().is_err() {
+                tracing::error!("The {} sender thread panicked.", T::NAME);
+            }
+        }
+    }
+}

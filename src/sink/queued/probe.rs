@@ -1,0 +1,60 @@
+//! The health check of a queued producer.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use tokio::runtime::Handle;
+
+use super::Transport;
+use super::health::BrokerState;
+use crate::sink::{Silence, SinkProbe};
+
+/// A health check that runs alongside the sender tasks. It does not keep the connection open.
+pub(super) struct QueuedProbe<T> {
+    pub(super) transport: Weak<T>,
+    pub(super) health: Arc<BrokerState>,
+    pub(super) runtime: Handle,
+}
+
+impl<T: Transport> QueuedProbe<T> {
+    fn pause_reason(&self) -> Option<String> {
+        self.transport.upgrade()?.pause_reason()
+    }
+}
+
+#[async_trait]
+impl<T: Transport> SinkProbe for QueuedProbe<T> {
+    /// Also fails if an error requires operator action. Can be polled outside a runtime.
+    async fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+        if let Some(problem) = self.health.persistent_error() {
+            return Err(problem);
+        }
+        if self.health.has_recent_response() {
+            return Ok(());
+        }
+        let Some(transport) = self.transport.upgrade() else {
+            return Err(format!("the connection to {} was closed", T::NAME));
+        };
+        let health = Arc::clone(&self.health);
+        // The request outlives the timeout, because cancelling it could disturb the connection.
+        let request = self.runtime.spawn(async move {
+            let destination = health.any_healthy_destination();
+            health.observe(transport.ping(destination.as_deref()).await)
+        });
+        let response = async move { tokio::time::timeout(timeout, request).await };
+        match self.runtime.spawn(response).await {
+            Ok(Ok(Ok(outcome))) => outcome.map_err(|error| error.message),
+            _ => Err(format!("{} did not respond within {timeout:?}", T::NAME)),
+        }
+    }
+
+    fn explain_silence(&self) -> Silence {
+        let reason = self.pause_reason();
+        reason.map_or(Silence::Unexplained, Silence::Throttled)
+    }
+
+    async fn diagnose_delay(&self, topic: &str, _: Instant, _: Duration) -> Option<String> {
+        self.pause_reason().or_else(|| self.health.error(topic))
+    }
+}

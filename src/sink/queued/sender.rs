@@ -1,0 +1,232 @@
+//! The task that sends messages to one destination.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::mpsc::Receiver;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::health::BrokerState;
+use super::pending::{PendingMessage, PendingMessages, TransferGroup};
+use super::transport::Request;
+use super::{ErrorKind, Limits, MAX_BACKOFF, Transport, TransportError};
+use crate::model::ExponentialBackoff;
+use crate::sink::{DeliveryFailure, DeliveryReport, Reports};
+
+/// The sender task for one destination. Preserves the order of each key's messages.
+pub(super) struct DestinationSender<T: Transport> {
+    pub(super) destination: String,
+    pub(super) transport: Arc<T>,
+    pub(super) health: Arc<BrokerState>,
+    pub(super) reports: Arc<Reports>,
+    pub(super) incoming: Receiver<PendingMessage<T::Message>>,
+    /// The maximum message size, once it is known.
+    pub(super) max_message_bytes: Arc<AtomicUsize>,
+}
+
+/// The time limit of the transfers that are in flight together.
+struct Deadline {
+    at: Instant,
+    /// Whether a request was cancelled, which leaves the link in an unknown state.
+    has_expired: bool,
+}
+
+impl<T: Transport> DestinationSender<T> {
+    /// Sends incoming messages until the channel closes or a message is permanently rejected.
+    /// Messages after a rejected one must not be sent (rule R3).
+    pub(super) async fn run(mut self) {
+        let mut pending = PendingMessages::new();
+        let mut link = None;
+        let mut errors = 0;
+        while self.wait_for_messages(&mut pending, &mut link).await && !self.reports.is_finished() {
+            let Err(error) = self.send(&mut pending, &mut link).await else {
+                errors = 0;
+                self.health.mark_healthy(&self.destination);
+                continue;
+            };
+            tracing::debug!(entity = self.destination, "{}", error.message);
+            let delay = backoff(error.kind, errors);
+            errors += 1;
+            self.health.mark_blocked(&self.destination, error);
+            sleep(delay).await;
+        }
+    }
+
+    /// Waits until at least one message is pending. Returns `false` if the channel is closed.
+    async fn wait_for_messages(
+        &mut self,
+        pending: &mut PendingMessages<T::Message>,
+        slot: &mut Option<(T::Link, Limits)>,
+    ) -> bool {
+        while pending.is_empty() {
+            let received = match slot {
+                None => self.incoming.recv().await,
+                Some((link, _)) => tokio::select! {
+                    biased;
+                    received = self.incoming.recv() => received,
+                    // The next message attaches a new link.
+                    () = self.transport.detached(link) => {
+                        *slot = None;
+                        continue;
+                    }
+                },
+            };
+            match received {
+                Some(pending_message) => pending.push(pending_message),
+                None => return false,
+            }
+        }
+        while let Ok(pending_message) = self.incoming.try_recv() {
+            pending.push(pending_message);
+        }
+        true
+    }
+
+    /// Returns a link that is ready for sending.
+    async fn prepare_link<'s>(
+        &self,
+        slot: &'s mut Option<(T::Link, Limits)>,
+    ) -> Result<&'s mut (T::Link, Limits), TransportError> {
+        match slot {
+            Some(attached) => match self.transport.refresh(&mut attached.0).await {
+                // Success is no sign of a response, because it may have needed no request.
+                Ok(()) => Ok(attached),
+                Err(error) => self.health.observe(Err(error)),
+            },
+            None => {
+                let outcome = self.transport.attach(&self.destination).await;
+                let (link, limits) = self.health.observe(outcome)?;
+                self.max_message_bytes
+                    .store(limits.max_message_bytes, Ordering::Relaxed);
+                Ok(slot.insert((link, limits)))
+            }
+        }
+    }
+
+    /// Sends all transfers that may be in flight together and waits for the responses.
+    async fn send(
+        &self,
+        pending: &mut PendingMessages<T::Message>,
+        slot: &mut Option<(T::Link, Limits)>,
+    ) -> Result<(), TransportError> {
+        let (link, limits) = self.prepare_link(slot).await?;
+        let mut deadline = Deadline {
+            at: Instant::now() + self.transport.timeout(),
+            has_expired: false,
+        };
+        let mut transfers = Vec::new();
+        let mut can_continue = true;
+        for group in pending.take_transfers(*limits) {
+            let receipt = match can_continue {
+                true => Some(self.start_transfer(link, &group, &mut deadline).await),
+                false => None,
+            };
+            can_continue = matches!(receipt, Some(Ok(_)));
+            transfers.push((group, receipt));
+        }
+        let mut first_error = None;
+        let mut to_retry = Vec::new();
+        for (group, receipt) in transfers {
+            let outcome = match receipt {
+                Some(Ok(receipt)) => self.confirm_transfer(link, receipt, &mut deadline).await,
+                Some(Err(error)) => Err(error),
+                None => {
+                    to_retry.push(group);
+                    continue;
+                }
+            };
+            match outcome {
+                Ok(()) => self.report(group, &Ok(())),
+                Err(error) if !error.kind.is_rejection() => {
+                    first_error.get_or_insert(error);
+                    to_retry.push(group);
+                }
+                Err(_) if group.len() > 1 => {
+                    pending.split_batches(group.len());
+                    to_retry.push(group);
+                }
+                Err(error) => {
+                    let is_too_large = error.kind == ErrorKind::MessageTooLarge;
+                    let failure = T::rejection(&self.destination, error.message, is_too_large);
+                    self.report(group, &Err(failure));
+                    self.reports.wake();
+                }
+            }
+        }
+        pending.requeue(to_retry);
+        if deadline.has_expired || self.transport.is_broken(link) {
+            *slot = None;
+        }
+        first_error.map_or(Ok(()), Err)
+    }
+
+    async fn start_transfer(
+        &self,
+        link: &mut T::Link,
+        group: &TransferGroup<T::Message>,
+        deadline: &mut Deadline,
+    ) -> Result<T::Receipt, TransportError> {
+        let batch: Vec<&T::Message> = group.iter().map(|pending| &pending.message).collect();
+        let request = self.transport.send(link, &batch);
+        self.wait(request, deadline).await.unwrap_or_else(|| {
+            let (broker, destination) = (T::NAME, &self.destination);
+            let message =
+                format!("timed out waiting for {broker} to accept more events for {destination}");
+            Err(TransportError::new(ErrorKind::Closed, message))
+        })
+    }
+
+    async fn confirm_transfer(
+        &self,
+        link: &mut T::Link,
+        receipt: T::Receipt,
+        deadline: &mut Deadline,
+    ) -> Result<(), TransportError> {
+        let request = self.transport.confirm(link, receipt);
+        let outcome = self.wait(request, deadline).await;
+        outcome.unwrap_or_else(|| Err(TransportError::unacknowledged(T::NAME, &self.destination)))
+    }
+
+    /// Waits for a request until the deadline, which is extended while the broker is paused. A
+    /// response that has already arrived is returned even after the deadline.
+    async fn wait<R>(
+        &self,
+        request: impl Request<R>,
+        deadline: &mut Deadline,
+    ) -> Option<Result<R, TransportError>> {
+        let mut request = Box::pin(request);
+        loop {
+            if let Ok(outcome) = timeout_at(deadline.at, &mut request).await {
+                return Some(outcome);
+            }
+            if deadline.has_expired || self.transport.pause_reason().is_none() {
+                deadline.has_expired = true;
+                return None;
+            }
+            deadline.at = Instant::now() + self.transport.timeout();
+        }
+    }
+
+    fn report(&self, group: TransferGroup<T::Message>, outcome: &Result<(), DeliveryFailure>) {
+        for pending_message in group {
+            self.reports.put(DeliveryReport {
+                sequence: pending_message.sequence,
+                outcome: outcome.clone(),
+            });
+        }
+    }
+}
+
+/// Returns the delay after an error that follows this many others.
+fn backoff(kind: ErrorKind, earlier_errors: u32) -> Duration {
+    use ErrorKind::*;
+    let initial = match kind {
+        // A detach is routine, and a new link can be attached immediately.
+        Closed | InvalidMessage | MessageTooLarge => Duration::from_millis(20),
+        Unreachable => Duration::from_millis(250),
+        Service | Full | Configuration => Duration::from_secs(1),
+    };
+    let backoff = ExponentialBackoff::new(initial, MAX_BACKOFF).after(earlier_errors);
+    backoff.with_jitter(fastrand::Rng::new()).next_delay()
+}

@@ -1,0 +1,395 @@
+//! Tests of the queued producer on a paused clock, against a broker whose faults follow a seed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use fastrand::Rng;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::*;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_MESSAGE_BYTES: usize = 100;
+const EVENTS: u64 = 120;
+const SEEDS: Range<u64> = 0..200;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Event {
+    number: u64,
+    destination: String,
+    key: Option<Vec<u8>>,
+    size: usize,
+    is_invalid: bool,
+}
+
+impl Event {
+    fn new(number: u64, destination: u8, key: Option<u8>) -> Self {
+        Self {
+            number,
+            destination: destination.to_string(),
+            key: key.map(|key| vec![key]),
+            size: 10,
+            is_invalid: false,
+        }
+    }
+
+    fn is_poison(&self) -> bool {
+        self.is_invalid || self.size > MAX_MESSAGE_BYTES
+    }
+
+    /// Enqueues a record whose timestamp is the number, and whose partition marks it as invalid.
+    fn enqueue(&self, producer: &mut dyn SinkProducer) -> Result<(), SinkError> {
+        let record = OutgoingRecord {
+            topic: &self.destination,
+            partition: self.is_invalid.then_some(0),
+            timestamp: Some(self.number as i64),
+            key: self.key.as_deref(),
+            value: Some(&vec![0; self.size]),
+            headers: &[],
+        };
+        producer.enqueue(Sequence(self.number), &record)
+    }
+}
+
+impl Message for Event {
+    fn ordering_key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    fn size(&self) -> usize {
+        self.size
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fault {
+    AttachFails,
+    SendFails,
+    SendHangs,
+    /// The batch is refused for now, but later ones on the link are accepted.
+    Busy,
+    LostBeforeStoring,
+    LostAfterStoring,
+    DetachedAfterStoring,
+}
+
+struct Broker {
+    rng: Rng,
+    /// The probability of each fault in each request.
+    fault_rate: f64,
+    max_batch_messages: usize,
+    rejects_mixed_keys: bool,
+    paused_until: Instant,
+    missing_destination: Option<String>,
+    stored: Vec<Event>,
+    faults: BTreeSet<Fault>,
+}
+
+impl Broker {
+    fn reliable() -> Self {
+        Self {
+            rng: Rng::with_seed(0),
+            fault_rate: 0.0,
+            max_batch_messages: 1,
+            rejects_mixed_keys: false,
+            paused_until: Instant::now(),
+            missing_destination: None,
+            stored: Vec::new(),
+            faults: BTreeSet::new(),
+        }
+    }
+
+    fn draws(&mut self, fault: Fault) -> bool {
+        let is_drawn = self.rng.f64() < self.fault_rate;
+        self.faults.extend(is_drawn.then_some(fault));
+        is_drawn
+    }
+
+    /// Returns the response to a batch, or `None` if it is lost.
+    fn receive(&mut self, batch: &[&Event]) -> Option<Result<(), ErrorKind>> {
+        let has_mixed_keys = batch.iter().any(|event| event.key != batch[0].key);
+        if self.draws(Fault::LostBeforeStoring) {
+            return None;
+        } else if self.draws(Fault::Busy) {
+            return Some(Err(ErrorKind::Service));
+        } else if batch.iter().any(|event| event.size > MAX_MESSAGE_BYTES) {
+            return Some(Err(ErrorKind::MessageTooLarge));
+        } else if batch.iter().any(|it| it.is_invalid) || self.rejects_mixed_keys && has_mixed_keys
+        {
+            return Some(Err(ErrorKind::InvalidMessage));
+        }
+        self.stored.extend(batch.iter().copied().cloned());
+        match self.draws(Fault::DetachedAfterStoring) {
+            true => Some(Err(ErrorKind::Closed)),
+            false => (!self.draws(Fault::LostAfterStoring)).then_some(Ok(())),
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Scripted(Arc<Mutex<Broker>>);
+
+impl Scripted {
+    fn new(broker: Broker) -> Self {
+        Self(Arc::new(Mutex::new(broker)))
+    }
+
+    fn open(&self) -> (Box<dyn SinkProducer>, Arc<Reports>) {
+        let reports = Arc::<Reports>::default();
+        let producer = QueuedProducer::on_runtime(self.clone(), reports.clone(), Handle::current());
+        (Box::new(producer), reports)
+    }
+
+    async fn delay(&self) {
+        let millis = self.0.lock().rng.u64(0..20);
+        sleep(Duration::from_millis(millis)).await;
+    }
+
+    fn draws(&self, fault: Fault) -> bool {
+        self.0.lock().draws(fault)
+    }
+
+    fn stored_numbers(&self) -> Vec<u64> {
+        self.0.lock().stored.iter().map(|it| it.number).collect()
+    }
+}
+
+#[derive(Default)]
+struct Link {
+    is_broken: bool,
+    /// Whether a request is in progress, or was cancelled.
+    is_busy: bool,
+}
+
+fn error(kind: ErrorKind) -> TransportError {
+    TransportError::new(kind, format!("{kind:?}"))
+}
+
+impl Transport for Scripted {
+    type Message = Event;
+    type Link = Link;
+    type Receipt = Option<Result<(), ErrorKind>>;
+
+    const NAME: &'static str = "The broker";
+    const SIZE_HINT: &'static str = "";
+
+    fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Event, DeliveryFailure> {
+        Ok(Event {
+            number: record.timestamp.unwrap() as u64,
+            destination: record.topic.to_owned(),
+            key: record.key.map(<[u8]>::to_vec),
+            size: record.value.unwrap().len(),
+            is_invalid: record.partition.is_some(),
+        })
+    }
+
+    fn timeout(&self) -> Duration {
+        TIMEOUT
+    }
+
+    async fn attach(&self, destination: &str) -> Result<(Link, Limits), TransportError> {
+        self.delay().await;
+        let mut broker = self.0.lock();
+        if broker.missing_destination.as_deref() == Some(destination) {
+            return Err(error(ErrorKind::Configuration));
+        } else if broker.draws(Fault::AttachFails) {
+            return Err(error(ErrorKind::Unreachable));
+        }
+        let limits = Limits {
+            max_message_bytes: MAX_MESSAGE_BYTES,
+            max_batch_messages: broker.max_batch_messages,
+            max_batch_bytes: 3 * MAX_MESSAGE_BYTES,
+            framing_bytes: 1,
+        };
+        Ok((Link::default(), limits))
+    }
+
+    async fn send(
+        &self,
+        link: &mut Link,
+        batch: &[&Event],
+    ) -> Result<Self::Receipt, TransportError> {
+        assert!(!link.is_broken && !link.is_busy, "the link was reused");
+        link.is_busy = true;
+        self.delay().await;
+        if self.draws(Fault::SendHangs) {
+            std::future::pending::<()>().await;
+        }
+        link.is_busy = false;
+        link.is_broken = self.draws(Fault::SendFails);
+        match link.is_broken {
+            true => Err(error(ErrorKind::Closed)),
+            false => Ok(self.0.lock().receive(batch)),
+        }
+    }
+
+    async fn confirm(&self, link: &mut Link, receipt: Self::Receipt) -> Result<(), TransportError> {
+        let paused_until = self.0.lock().paused_until;
+        sleep_until(paused_until).await;
+        let Some(response) = receipt else {
+            link.is_busy = true;
+            return std::future::pending().await;
+        };
+        link.is_broken |= response == Err(ErrorKind::Closed);
+        response.map_err(error)
+    }
+
+    fn is_broken(&self, link: &Link) -> bool {
+        link.is_broken
+    }
+
+    fn pause_reason(&self) -> Option<String> {
+        (Instant::now() < self.0.lock().paused_until).then(|| "memory alarm".to_owned())
+    }
+
+    async fn ping(&self, _: Option<&str>) -> Result<(), TransportError> {
+        Ok(())
+    }
+
+    async fn close(&self) {}
+}
+
+fn take_reports(reports: &Reports) -> Vec<crate::sink::DeliveryReport> {
+    let mut buffer = Vec::new();
+    reports.take(&mut buffer);
+    buffer
+}
+
+/// Sends the events as the relay does: after a rejection, a new producer resends those that are
+/// unacknowledged, without the rejected one.
+async fn deliver(transport: &Scripted, events: &[Event], rng: &mut Rng) {
+    let mut open: BTreeMap<u64, &Event> = events.iter().map(|it| (it.number, it)).collect();
+    let deadline = Instant::now() + Duration::from_secs(24 * 3600);
+    while !open.is_empty() {
+        let (mut producer, reports) = transport.open();
+        let mut unsent: Vec<&Event> = open.values().rev().copied().collect();
+        while !open.is_empty() && producer.terminal_failure().is_none() {
+            assert!(Instant::now() < deadline, "delivery has stalled");
+            for _ in 0..rng.usize(0..40) {
+                let Some(event) = unsent.pop() else { break };
+                match event.enqueue(&mut *producer) {
+                    Ok(()) => {}
+                    Err(SinkError::Full) => unsent.push(event),
+                    Err(_) => {
+                        assert!(event.is_poison(), "{event:?} was refused");
+                        open.remove(&event.number);
+                    }
+                }
+            }
+            sleep(Duration::from_millis(if unsent.is_empty() {
+                5000
+            } else {
+                10
+            }))
+            .await;
+            for report in take_reports(&reports) {
+                let event = open.remove(&report.sequence.0).expect("one report each");
+                let stored = &transport.0.lock().stored;
+                assert_eq!(report.outcome.is_err(), event.is_poison(), "{event:?}");
+                assert_eq!(report.outcome.is_ok(), stored.contains(event), "{event:?}");
+                let overtakes = |it: &Event| it.number > event.number && is_same_key(it, event);
+                assert!(
+                    report.outcome.is_ok() || !stored.iter().any(overtakes),
+                    "{event:?} was overtaken"
+                );
+            }
+        }
+        producer.close().await;
+    }
+}
+
+fn is_same_key(first: &Event, second: &Event) -> bool {
+    first.key.is_some() && (&first.key, &first.destination) == (&second.key, &second.destination)
+}
+
+/// Runs one seed, and returns what the broker stored and the faults that occurred.
+async fn run(seed: u64) -> (Vec<u64>, BTreeSet<Fault>) {
+    println!("seed {seed}");
+    // The jitter of the backoff uses the thread's generator.
+    fastrand::seed(seed);
+    let mut rng = Rng::with_seed(seed);
+    let transport = Scripted::new(Broker {
+        rng: rng.fork(),
+        fault_rate: rng.choice([0.0, 0.01, 0.05]).unwrap(),
+        max_batch_messages: rng.choice([1, 4, 250]).unwrap(),
+        rejects_mixed_keys: rng.bool(),
+        ..Broker::reliable()
+    });
+    let keys = rng.u8(1..12);
+    let events = (0..EVENTS).map(|number| Event {
+        size: rng.usize(1..=MAX_MESSAGE_BYTES + 1),
+        is_invalid: rng.u8(0..60) == 0,
+        ..Event::new(number, rng.u8(0..2), rng.u8(0..=keys).checked_sub(1))
+    });
+    let events: Vec<Event> = events.collect();
+    deliver(&transport, &events, &mut rng).await;
+
+    let stored = transport.stored_numbers();
+    let mut arrived = BTreeSet::new();
+    for event in stored.iter().map(|number| &events[*number as usize]) {
+        let earlier = events.iter().take(event.number as usize);
+        let mut earlier = earlier.filter(|it| is_same_key(it, event) && !it.is_poison());
+        assert!(
+            earlier.all(|it| arrived.contains(&it.number)),
+            "{event:?} is early"
+        );
+        arrived.insert(event.number);
+    }
+    let valid = events.iter().filter(|it| !it.is_poison());
+    assert!(valid.map(|it| it.number).eq(arrived), "an event is missing");
+    let faults = transport.0.lock().faults.clone();
+    if faults.is_empty() && !events.iter().any(Event::is_poison) {
+        assert_eq!(stored.len(), events.len(), "duplicates without a fault");
+    }
+    (stored, faults)
+}
+
+#[tokio::test(start_paused = true)]
+async fn random_faults_neither_lose_nor_reorder_events() {
+    let mut faults = BTreeSet::new();
+    for seed in SEEDS {
+        faults.extend(run(seed).await.1);
+    }
+    assert_eq!(faults.len(), 7, "only {faults:?} occurred");
+}
+
+#[tokio::test(start_paused = true)]
+async fn paused_broker_gets_no_further_copies() {
+    let transport = Scripted::new(Broker {
+        paused_until: Instant::now() + TIMEOUT * 7 / 2,
+        ..Broker::reliable()
+    });
+    let (mut producer, reports) = transport.open();
+    Event::new(0, 0, Some(0)).enqueue(&mut *producer).unwrap();
+    sleep(TIMEOUT * 3).await;
+    let (probe, now) = (producer.probe().unwrap(), Instant::now().into_std());
+    let diagnosis = probe.diagnose_delay("0", now, TIMEOUT).await;
+    assert_eq!(diagnosis.as_deref(), Some("memory alarm"));
+    assert!(take_reports(&reports).is_empty());
+    sleep(TIMEOUT).await;
+    assert_eq!(take_reports(&reports).len(), 1);
+    assert_eq!(transport.stored_numbers(), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_destination_blocks_only_its_own_events() {
+    let transport = Scripted::new(Broker {
+        missing_destination: Some("0".to_owned()),
+        ..Broker::reliable()
+    });
+    let (mut producer, _reports) = transport.open();
+    let probe = producer.probe().unwrap();
+    Event::new(0, 0, Some(0)).enqueue(&mut *producer).unwrap();
+    Event::new(1, 1, Some(0)).enqueue(&mut *producer).unwrap();
+    sleep(TIMEOUT).await;
+    assert_eq!(transport.stored_numbers(), [1]);
+    assert!(producer.is_topic_unavailable("0") && !producer.is_topic_unavailable("1"));
+    assert!(probe.check_reachable(TIMEOUT).await.is_err());
+
+    transport.0.lock().missing_destination = None;
+    sleep(TIMEOUT).await;
+    assert_eq!(transport.stored_numbers(), [1, 0]);
+    assert!(!producer.is_topic_unavailable("0"));
+    assert_eq!(probe.check_reachable(TIMEOUT).await, Ok(()));
+}

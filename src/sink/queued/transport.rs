@@ -1,0 +1,161 @@
+//! The interface between the queued producer and one kind of broker.
+
+use std::time::Duration;
+
+use crate::model::{ErrorClass, OutgoingRecord};
+use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
+
+/// A broker's client, which encodes records and sends each batch once. It never retries.
+///
+/// The producer limits the time of [`send`](Self::send) and [`confirm`](Self::confirm), and discards
+/// the link if it has to cancel one. The other requests must limit their own time, because only the
+/// transport knows what a late response does to a shared connection.
+pub(crate) trait Transport: Send + Sync + 'static {
+    type Message: Message;
+    /// A channel to one destination.
+    type Link: Send;
+    /// A handle to the broker's response to one batch.
+    type Receipt: Send;
+
+    /// The broker's name in messages.
+    const NAME: &'static str;
+    /// The remedy for an oversized message, starting with `"; "`.
+    const SIZE_HINT: &'static str;
+
+    /// Converts a record to a message.
+    ///
+    /// # Errors
+    /// Returns a [rejection](Self::rejection) if no destination would accept the record.
+    fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Self::Message, DeliveryFailure>;
+
+    /// Returns the time within which the batches that are in flight together must be confirmed.
+    fn timeout(&self) -> Duration;
+
+    /// Opens a link, and a connection if there is none.
+    fn attach(&self, destination: &str) -> impl Request<(Self::Link, Limits)>;
+
+    /// Prepares a link for further batches, for example by renewing its token.
+    fn refresh(&self, _link: &mut Self::Link) -> impl Request<()> {
+        async { Ok(()) }
+    }
+
+    /// Writes messages that the broker stores in order, either all or none.
+    fn send(&self, link: &mut Self::Link, batch: &[&Self::Message]) -> impl Request<Self::Receipt>;
+
+    /// Waits for the response to a batch. Success means that the broker has stored it durably.
+    fn confirm(&self, link: &mut Self::Link, receipt: Self::Receipt) -> impl Request<()>;
+
+    /// Returns whether an error has made the link unusable.
+    fn is_broken(&self, link: &Self::Link) -> bool;
+
+    /// Waits until the broker closes an idle link. Must be cancel safe.
+    fn detached(&self, _link: &mut Self::Link) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
+    /// Returns the reason if the broker has announced that it will not respond for now. Timeouts
+    /// are then suspended, because each resend would leave another copy for the broker to store.
+    fn pause_reason(&self) -> Option<String> {
+        None
+    }
+
+    /// Checks that the broker responds and accepts the credential, without sending a message.
+    /// `destination` has accepted messages before.
+    fn ping(&self, destination: Option<&str>) -> impl Request<()>;
+
+    /// Closes the connection and prevents reconnection.
+    fn close(&self) -> impl Future<Output = ()> + Send;
+
+    /// Returns the failure for a message that is rejected because of its content.
+    fn rejection(destination: &str, reason: String, is_too_large: bool) -> DeliveryFailure {
+        DeliveryFailure {
+            summary: format!("{} cannot accept the message for {destination}", Self::NAME),
+            reason,
+            hint: if is_too_large { Self::SIZE_HINT } else { "" },
+            class: ErrorClass::Poison,
+            is_event_specific: true,
+            pause: RetryDelay::Long,
+            rank: FailureRank::Cause,
+            size_limited_topic: is_too_large.then(|| destination.to_owned()),
+        }
+    }
+}
+
+/// The future of a request to the broker.
+pub(crate) trait Request<T>: Future<Output = Result<T, TransportError>> + Send {}
+
+impl<T, F: Future<Output = Result<T, TransportError>> + Send> Request<T> for F {}
+
+/// An encoded record.
+pub(crate) trait Message: Send + Sync + 'static {
+    /// Returns the key within which order is kept. Messages without one may overtake each other.
+    fn ordering_key(&self) -> Option<&[u8]>;
+
+    /// Returns the size in bytes to which the [`Limits`] apply.
+    fn size(&self) -> usize;
+}
+
+/// What a destination accepts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    /// `usize::MAX` if it is unknown.
+    pub(crate) max_message_bytes: usize,
+    /// 1 if the broker has no atomic batches. Each key then has one message in flight.
+    pub(crate) max_batch_messages: usize,
+    pub(crate) max_batch_bytes: usize,
+    /// The bytes that each message adds to a batch, beyond its size.
+    pub(crate) framing_bytes: usize,
+}
+
+/// An error that prevents sending.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TransportError {
+    pub(crate) kind: ErrorKind,
+    pub(crate) message: String,
+}
+
+/// The category of an error, which determines how it is handled. An unknown error must not be one
+/// of the first two, which can cause an event to be discarded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ErrorKind {
+    /// The message is invalid and will never be accepted, or its batch cannot be.
+    InvalidMessage,
+    /// The message or its batch is too large.
+    MessageTooLarge,
+    /// The link or connection was closed, which is normal when it is idle or the service is
+    /// relocated.
+    Closed,
+    /// The broker cannot be reached.
+    Unreachable,
+    /// The broker is temporarily not accepting messages.
+    Service,
+    /// The destination has reached its maximum size.
+    Full,
+    /// A configuration problem that an operator must fix.
+    Configuration,
+}
+
+impl ErrorKind {
+    /// Returns whether sending the same batch again cannot succeed.
+    pub(crate) fn is_rejection(self) -> bool {
+        matches!(self, Self::InvalidMessage | Self::MessageTooLarge)
+    }
+
+    /// Returns whether the error is a response from the broker.
+    pub(crate) fn is_response(self) -> bool {
+        !matches!(self, Self::Closed | Self::Unreachable)
+    }
+}
+
+impl TransportError {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { kind, message }
+    }
+
+    /// Creates the error for a batch that may or may not have been stored.
+    pub(crate) fn unacknowledged(broker: &str, destination: &str) -> Self {
+        let message = format!("{broker} did not acknowledge an event for {destination}");
+        Self::new(ErrorKind::Closed, message)
+    }
+}

@@ -1,0 +1,109 @@
+//! The interface for reading delivered records back, which audits, lookups and cleanup need.
+
+mod consumed;
+mod reader;
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+pub use consumed::ConsumedRecord;
+pub(crate) use consumed::StoredRecord;
+pub(crate) use reader::TopicReader;
+
+use super::{BrokerError, FixedPartition};
+
+/// A sink that keeps its records in partitioned topics.
+#[async_trait]
+pub(crate) trait RecordStore: Send + Sync {
+    /// Connects to the brokers. `timeout` limits each later wait for them, not a whole read.
+    ///
+    /// With limits, a read is complete only if the reader is not
+    /// [exhausted](TopicReader::is_exhausted) afterwards.
+    async fn open_reader(
+        &self,
+        timeout: Duration,
+        limits: Option<ReadLimits>,
+    ) -> Result<TopicReader, BrokerError>;
+
+    /// Returns the number of partitions of each topic.
+    async fn partition_counts(
+        &self,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, usize>, BrokerError>;
+
+    /// Returns the partition that replaces partitioning by key, if any.
+    fn fixed_partition(&self) -> Option<&FixedPartition> {
+        None
+    }
+}
+
+/// A function that receives records until it returns `Break`.
+pub(crate) type Visitor = Box<dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()> + Send>;
+
+/// The connection behind a [`TopicReader`].
+#[async_trait]
+pub(crate) trait RecordSource: Send + Sync {
+    /// See [`TopicReader::read`].
+    async fn read(
+        &self,
+        spans: Vec<(String, Span)>,
+        visit: Visitor,
+    ) -> Result<BTreeMap<String, TopicState>, BrokerError>;
+}
+
+/// The limits of a reader that runs beside delivery.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadLimits {
+    /// The memory for prefetched records.
+    pub(crate) buffer_bytes: usize,
+    /// The total size of the records in all reads.
+    pub(crate) max_bytes: u64,
+}
+
+/// The time range of the records to read, in milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TimeWindow {
+    /// The inclusive start. `None` reads from the beginning of the topic.
+    pub since: Option<i64>,
+    /// The exclusive end. `None` reads to the current end of the topic.
+    pub until: Option<i64>,
+    /// The maximum number of records per partition, counted from the end.
+    pub last: Option<i64>,
+}
+
+/// An offset for each partition. A missing partition is treated as offset 0.
+pub(crate) type Offsets = BTreeMap<i32, i64>;
+
+/// The range of records to read from a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Span {
+    /// A range of timestamps.
+    Time(TimeWindow),
+    /// A range of offsets that includes `from` and excludes `to`.
+    Offsets { from: Offsets, to: Offsets },
+}
+
+/// The state of a topic at the time of a read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TopicState {
+    pub(crate) partitions: BTreeMap<i32, PartitionState>,
+    /// Whether the topic is compacted, or `None` if the setting cannot be read.
+    pub(crate) is_compacted: Option<bool>,
+}
+
+/// The state of a partition at the time of a read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct PartitionState {
+    /// The end offset, captured before the read.
+    pub(crate) end_offset: i64,
+    /// Set if records at the start of the span may have been deleted: the timestamp of the first
+    /// remaining record, or `i64::MAX` if there is none. It is never derived from the retention
+    /// settings, which may have changed since the deletion.
+    pub(crate) removed_until: Option<i64>,
+    /// Whether an offset in the range that was read had no record, because of compaction or
+    /// transaction markers.
+    pub(crate) has_holes: bool,
+}

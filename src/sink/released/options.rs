@@ -1,0 +1,171 @@
+//! The released sink options, and their conversion to and from a driver.
+//!
+//! They have no field for the transaction settings, so [`KafkaOptions::properties`] carries those.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::sink::kafka::TRANSACTION_PROPERTIES;
+use crate::sink::null::Null;
+use crate::sink::stdout::Stdout;
+use crate::sink::{
+    DeliveryFailure, KafkaOptions, ServiceBusOptions, SinkDriver, SinkError, TransactionOptions,
+};
+use crate::token::Tokens;
+
+/// The sink type and its options (`outboxd.sink.type`).
+#[derive(Debug, Clone)]
+pub enum SinkOptions {
+    /// Kafka or a Kafka-compatible broker.
+    Kafka(KafkaOptions),
+    /// Azure Service Bus queues and topics.
+    ServiceBus(ServiceBusOptions),
+    /// Human-readable lines on standard output, for experimentation.
+    Stdout,
+    /// A sink that acknowledges and discards records, for benchmarking the rest of the pipeline.
+    Null,
+}
+
+impl SinkOptions {
+    /// Converts a driver. Returns `None` for a sink that is newer than this type.
+    pub(crate) fn from_driver(
+        driver: &dyn SinkDriver,
+        transactions: Option<&TransactionOptions>,
+    ) -> Option<Self> {
+        let driver: &dyn Any = driver;
+        if let Some(kafka) = driver.downcast_ref::<KafkaOptions>() {
+            let mut kafka = kafka.clone();
+            if let Some(options) = transactions {
+                let values = [
+                    options.id.clone(),
+                    options.timeout.as_millis().to_string(),
+                    options.may_fall_back.to_string(),
+                ];
+                let names = TRANSACTION_PROPERTIES.map(str::to_owned);
+                kafka.properties.extend(names.into_iter().zip(values));
+            }
+            Some(Self::Kafka(kafka))
+        } else if let Some(bus) = driver.downcast_ref::<ServiceBusOptions>() {
+            Some(Self::ServiceBus(bus.clone()))
+        } else if driver.is::<Stdout>() {
+            Some(Self::Stdout)
+        } else {
+            driver.is::<Null>().then_some(Self::Null)
+        }
+    }
+
+    /// Returns the driver, and the transaction settings if exactly-once delivery is requested.
+    pub(crate) fn to_driver(&self) -> (Arc<dyn SinkDriver>, Option<TransactionOptions>) {
+        match self {
+            Self::Kafka(kafka) => {
+                let mut kafka = kafka.clone();
+                let transactions = take_transactions(&mut kafka.properties);
+                (Arc::new(kafka), transactions)
+            }
+            Self::ServiceBus(bus) => (Arc::new(bus.clone()), None),
+            Self::Stdout => (Arc::new(Stdout), None),
+            Self::Null => (Arc::new(Null), None),
+        }
+    }
+
+    pub(super) fn driver(&self) -> &dyn SinkDriver {
+        match self {
+            Self::Kafka(kafka) => kafka,
+            Self::ServiceBus(bus) => bus,
+            Self::Stdout => &Stdout,
+            Self::Null => &Null,
+        }
+    }
+
+    /// Waits until the sink can be opened, which requires an access token if the Kafka client uses
+    /// one.
+    ///
+    /// # Errors
+    /// Returns an error if no token can be obtained.
+    pub async fn ready(&self) -> Result<(), SinkError> {
+        self.driver().ready().await
+    }
+
+    /// Returns the source of access tokens, if any.
+    pub fn tokens(&self) -> Option<&Tokens> {
+        self.driver().tokens()
+    }
+
+    /// Reduces the batch size for future sinks if `failure` reports a batch that exceeded its
+    /// topic's limit. Returns the topic and its limit in bytes if the batch size changed.
+    ///
+    /// Queries the brokers, which takes at most a few seconds.
+    pub async fn reduce_batch_size(
+        &mut self,
+        failure: &DeliveryFailure,
+    ) -> Option<(String, usize)> {
+        let smaller = self.driver().with_smaller_batches(failure).await?;
+        *self = Self::from_driver(&*smaller.driver, None)?;
+        Some((smaller.topic, smaller.max_bytes))
+    }
+}
+
+impl SinkOptions {
+    pub(crate) fn capabilities(&self) -> &'static crate::sink::Capabilities {
+        self.driver().capabilities()
+    }
+
+    pub(crate) fn signature(&self) -> String {
+        self.driver().signature()
+    }
+
+    pub(crate) fn records(&self) -> Result<&dyn crate::sink::RecordStore, &'static str> {
+        self.driver().records()
+    }
+
+    pub(crate) fn transactions(
+        &self,
+    ) -> Result<&dyn crate::sink::TransactionalSink, crate::sink::NoTransactions> {
+        self.driver().transactions()
+    }
+
+    pub(crate) fn endpoint(&self) -> crate::sink::Endpoint {
+        self.driver().endpoint()
+    }
+
+    pub(crate) async fn check(
+        &self,
+        scope: futures_util::future::BoxFuture<'_, crate::sink::CheckScope>,
+    ) -> Vec<crate::model::Finding> {
+        self.driver().check(scope).await
+    }
+}
+
+impl KafkaOptions {
+    pub(crate) fn transactions(&self) -> Option<TransactionOptions> {
+        take_transactions(&mut self.properties.clone())
+    }
+
+    pub(crate) fn set_transactions(&mut self, options: TransactionOptions) {
+        if let Some(SinkOptions::Kafka(kafka)) = SinkOptions::from_driver(self, Some(&options)) {
+            *self = kafka;
+        }
+    }
+}
+
+/// Removes the transaction settings from a producer's properties.
+fn take_transactions(properties: &mut Vec<(String, String)>) -> Option<TransactionOptions> {
+    let [id, timeout, fallback] = TRANSACTION_PROPERTIES.map(|wanted| {
+        let taken = properties.extract_if(.., |(name, _)| name == wanted);
+        taken.last().map(|(_, value)| value)
+    });
+    let timeout = timeout.and_then(|millis| millis.parse().ok());
+    Some(TransactionOptions {
+        id: id?,
+        timeout: timeout.map_or(TransactionOptions::DEFAULT_TIMEOUT, Duration::from_millis),
+        may_fall_back: fallback.as_deref() != Some("false"),
+    })
+}
+
+/// Describes the destination for log messages.
+impl std::fmt::Display for SinkOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.driver().endpoint().description)
+    }
+}

@@ -1,0 +1,169 @@
+//! The interface of a sink's transactions, which exactly-once delivery needs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use foldhash::HashSet;
+
+use super::{BrokerError, Reports, SinkError, SinkProducer};
+use crate::model::{Finding, Fix, advice};
+
+/// A producer that writes in transactions, and the control over them.
+pub(crate) type TransactionalProducer = (Box<dyn SinkProducer>, Box<dyn TransactionControl>);
+
+/// A sink that can write records and their position atomically.
+#[async_trait]
+pub(crate) trait TransactionalSink: Send + Sync {
+    /// Opens a producer. It affects no other producer yet.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid.
+    fn open_transactional(
+        &self,
+        options: &TransactionOptions,
+        reports: Arc<Reports>,
+    ) -> Result<TransactionalProducer, SinkError>;
+
+    /// Reads the position, after waiting for any open transaction in its partition. Returns `None`
+    /// if the topic does not exist.
+    async fn read_position(
+        &self,
+        topic: &PositionTopic,
+    ) -> Result<Option<StoredValue>, TransactionSetupError>;
+
+    /// Tests what transactions need, for `outboxd check`. Stores nothing, and does not use the
+    /// connector's transactional ID, which would fence a running instance.
+    async fn check_transactions(
+        &self,
+        options: &TransactionOptions,
+        topic: &PositionTopic,
+        is_own_position: for<'v> fn(&'v [u8]) -> bool,
+    ) -> TransactionEvidence;
+}
+
+/// The control over one producer's transactions. Once it has [fenced](Self::fence) earlier
+/// producers, a transaction is open except during a commit.
+#[async_trait]
+pub(crate) trait TransactionControl: Send + Sync {
+    /// Ends the transaction of any earlier producer with this ID, keeps that producer from writing
+    /// again, and opens a transaction. Returns the names of the topics that exist.
+    async fn fence(&mut self) -> Result<HashSet<String>, TransactionSetupError>;
+
+    /// Reads the position, and creates its topic if that is missing.
+    async fn load_position(
+        &self,
+        topic: &PositionTopic,
+    ) -> Result<StoredValue, TransactionSetupError>;
+
+    /// Tests the permission to store a position, by committing the stored value again.
+    async fn rewrite_position(
+        &self,
+        topic: &PositionTopic,
+        stored: &StoredValue,
+    ) -> Result<(), TransactionSetupError>;
+
+    /// Returns the size above which the client rejects a record.
+    fn max_record_bytes(&self) -> usize;
+
+    /// Starts to commit the open transaction, whose records must all have been delivered. The relay
+    /// is woken when the result is known, and the next transaction can begin.
+    fn start_commit(&mut self);
+
+    /// Returns `true` once, when the commit has succeeded. Any other result fails the producer, and
+    /// only the stored position can then tell whether the transaction was committed.
+    fn poll_commit(&mut self) -> bool;
+
+    /// Records that records were waiting when the last commit ended, and have been enqueued.
+    fn on_resumed(&mut self) {}
+
+    /// Records that delivery reports have arrived.
+    fn on_reports(&mut self) {}
+
+    /// Reports why the client has given up the open transaction, if its records do not.
+    fn diagnose(&self) {}
+
+    /// Tries to abort the open transaction, which would hide later records from consumers.
+    ///
+    /// This ends the producer. A late abort request could otherwise discard acknowledged records of
+    /// its next transaction, but the next producer's epoch invalidates it.
+    async fn abort(self: Box<Self>);
+}
+
+/// The settings for writing in transactions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TransactionOptions {
+    pub(crate) id: String,
+    /// The time after which the broker aborts an open transaction.
+    pub(crate) timeout: Duration,
+    /// Whether events may be delivered at least once if the brokers refuse transactions.
+    pub(crate) may_fall_back: bool,
+}
+
+impl TransactionOptions {
+    pub(crate) const FALLBACK: &str = "outboxd.exactly.once.fallback";
+    pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+}
+
+/// The topic and key under which one connector's position is stored.
+#[derive(Debug, Clone)]
+pub(crate) struct PositionTopic {
+    pub(crate) name: String,
+    pub(crate) key: Vec<u8>,
+}
+
+/// The partition of a key, and its latest committed value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StoredValue {
+    pub(crate) partition: i32,
+    pub(crate) value: Option<Vec<u8>>,
+}
+
+/// The reason that a transactional producer cannot start. The text includes the fix.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TransactionSetupError {
+    /// The client lacks a permission.
+    #[error("{0}")]
+    Denied(String),
+    /// The brokers cannot provide what is needed, with any permissions.
+    #[error("{0}")]
+    Unsupported(String),
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Transient(String),
+}
+
+impl From<BrokerError> for TransactionSetupError {
+    fn from(error: BrokerError) -> Self {
+        Self::Transient(error.to_string())
+    }
+}
+
+/// What [`TransactionalSink::check_transactions`] has shown. Each text is a clause.
+#[derive(Default)]
+pub(crate) struct TransactionEvidence {
+    /// The reasons why exactly-once delivery is unavailable.
+    pub(crate) obstacles: Vec<(String, Fix)>,
+    /// The reasons why it may be.
+    pub(crate) doubts: Vec<(String, Fix)>,
+    pub(crate) has_own_position: bool,
+    pub(crate) is_topic_readable: bool,
+    /// Whether the client may not read the position.
+    pub(crate) is_position_hidden: bool,
+    /// The topic on which a permission could not be tested.
+    pub(crate) untested_topic: Option<String>,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl TransactionEvidence {
+    pub(crate) fn add_error(&mut self, error: &TransactionSetupError) {
+        use TransactionSetupError::{Denied, Transient, Unsupported};
+        let text = error.to_string();
+        let (reason, fix) = text.rsplit_once("; ").unwrap_or((&text, "check again"));
+        let entry = (reason.to_owned(), advice(fix));
+        match error {
+            Denied(_) | Unsupported(_) => self.obstacles.push(entry),
+            Transient(_) => self.doubts.push(entry),
+        }
+    }
+}
