@@ -15,6 +15,7 @@ use crate::relay::{
     PeekedEvent, PeekedRecord, PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop,
     Whereabouts, changes, cleanup, log,
 };
+use crate::source::changes::SourcePosition;
 use crate::source::postgres::{Database, Facts, SlotHistory, SourceError, StreamFacts};
 use crate::source::sqlserver::LogPosition;
 
@@ -79,7 +80,9 @@ pub async fn peek_changes(
     config: &SqlServerConfig,
     visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    Ok(changes::peek_changes(&config.into(), visit).await?)
+    let mut visit =
+        |record, commit: &SourcePosition| visit(record, commit.get().copied().unwrap_or_default());
+    Ok(changes::peek_pending_changes(&SqlServerSettings::from(config), &mut visit).await?)
 }
 
 /// Checks the prerequisites for reading change tables.

@@ -1,35 +1,85 @@
-//! The driver for SQL Server's change tables.
+//! The driver for every change log whose position outboxd stores.
+
+mod skip;
+mod status;
 
 use async_trait::async_trait;
 
 use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::polled::DeadRows;
 use super::setup::{NewTablePlan, SetupRequest};
-use super::sqlserver;
 use super::status::Summary;
 use super::takeover::Takeover;
-use crate::config::SqlServerSettings;
 use crate::model::Finding;
 use crate::ops::ConnectorStatus;
-use crate::relay::{self, Failure, Stop};
-use crate::source::sqlserver::LogPosition;
+use crate::relay::changes::{self, ChangeConfig};
+use crate::relay::{Failure, Stop};
 
-pub(super) struct ChangeDriver<'c>(pub(super) &'c SqlServerSettings);
+/// The words for a change log in messages.
+pub(super) struct LogName {
+    /// The database product, such as "SQL Server".
+    pub(super) database: &'static str,
+    /// A plural noun, such as "change tables".
+    pub(super) noun: &'static str,
+    /// That noun as a heading.
+    pub(super) heading: &'static str,
+}
+
+/// What the commands need from a database beyond its change source. The provided methods refuse
+/// the command, or give a result that suits any change log.
+#[async_trait(?Send)]
+pub(super) trait ChangeDatabase: ChangeConfig {
+    fn log_name(&self) -> LogName;
+
+    /// See [`SourceDriver::set_up`].
+    async fn set_up(&self, _: &SetupRequest, _: &dyn Output) -> Result<(), CommandError> {
+        Err(self.log_name().refuse("setup"))
+    }
+
+    /// See [`SourceDriver::plan_new_table`].
+    fn plan_new_table(&self, _: &dyn Output) -> NewTablePlan {
+        NewTablePlan::default()
+    }
+
+    /// Returns a status in the database's own terms, if it has more to tell than any change log.
+    async fn detailed_status(&self) -> Result<Option<Summary>, CommandError> {
+        Ok(None)
+    }
+
+    /// Validates a position from the command line, and returns it as messages show it.
+    fn normalise_position(&self, text: &str) -> Result<String, String> {
+        Ok(text.to_owned())
+    }
+
+    /// See [`SourceDriver::adopt`].
+    async fn adopt(&self) -> Result<Takeover, CommandError> {
+        Err(self.log_name().refuse("adopt"))
+    }
+}
+
+impl LogName {
+    fn refuse(&self, command: &str) -> CommandError {
+        let Self { database, noun, .. } = self;
+        CommandError::Usage(format!(
+            "outboxd {command} does not support {database} {noun}; run `outboxd check` to see what the connector needs"
+        ))
+    }
+}
+
+pub(super) struct ChangeDriver<'c>(pub(super) &'c dyn ChangeDatabase);
 
 #[async_trait(?Send)]
 impl SourceDriver for ChangeDriver<'_> {
     fn wording(&self) -> Wording {
+        let LogName { noun, heading, .. } = self.0.log_name();
         Wording {
-            status_heading: "Change tables",
-            nothing_pending: "the change tables have no pending events",
+            status_heading: heading,
+            nothing_pending: format!("the {noun} have no pending events"),
         }
     }
 
     async fn check(&self, _: &dyn Output) -> (Vec<Finding>, Vec<String>) {
-        (
-            relay::changes::check_change_tables(self.0).await,
-            Vec::new(),
-        )
+        (changes::check_changes(self.0).await, Vec::new())
     }
 
     async fn set_up(
@@ -37,29 +87,30 @@ impl SourceDriver for ChangeDriver<'_> {
         request: &SetupRequest,
         output: &dyn Output,
     ) -> Result<(), CommandError> {
-        sqlserver::refuse_to_apply(request)?;
-        sqlserver::setup::write_cdc_script(self.0, output);
-        Ok(())
+        self.0.set_up(request, output).await
     }
 
     async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {
-        sqlserver::setup::write_cdc_script(self.0, output);
-        NewTablePlan::default()
+        self.0.plan_new_table(output)
     }
 
     async fn status(&self, for_upgrade: bool, _: &dyn Output) -> Result<Summary, CommandError> {
         if for_upgrade {
-            return Err(CommandError::usage(
-                "--for-upgrade does not apply to SQL Server change tables; run outboxd status \
-                 without it to see the pending events",
-            ));
+            let LogName { database, noun, .. } = self.0.log_name();
+            return Err(CommandError::Usage(format!(
+                "--for-upgrade does not apply to {database} {noun}; run outboxd status without it to see the \
+                 pending events"
+            )));
         }
-        sqlserver::status::summarize(self.0).await
+        match self.0.detailed_status().await? {
+            Some(summary) => Ok(summary),
+            None => status::summarize(self.0).await,
+        }
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        let mut on_record = |record, commit: LogPosition| visit(&record, Some(&commit));
-        relay::changes::peek_changes(self.0, &mut on_record).await
+        changes::peek_pending_changes(self.0, &mut |record, commit| visit(&record, Some(commit)))
+            .await
     }
 
     async fn skip(
@@ -68,18 +119,19 @@ impl SourceDriver for ChangeDriver<'_> {
         stop: &Stop,
         status: &ConnectorStatus,
     ) -> Result<String, CommandError> {
-        sqlserver::skip::skip(self.0, target, stop, status).await
+        skip::skip(self.0, target, stop, status).await
     }
 
     async fn adopt(&self) -> Result<Takeover, CommandError> {
-        sqlserver::adopt::adopt(self.0).await
+        self.0.adopt().await
     }
 
     async fn dead_rows(&self) -> Result<DeadRows, CommandError> {
-        Err(CommandError::usage(
-            "this connector reads change tables, which have no dead rows; an event that cannot \
-             be sent blocks all later events until you skip it with `outboxd skip`, or set \
-             outboxd.poison.policy=dead-letter and restart `outboxd run`",
-        ))
+        Err(CommandError::Usage(format!(
+            "this connector reads {}, which have no dead rows; an event that cannot be sent blocks all later \
+             events until you skip it with `outboxd skip`, or set outboxd.poison.policy=dead-letter and restart \
+             `outboxd run`",
+            self.0.log_name().noun
+        )))
     }
 }

@@ -78,7 +78,7 @@ pub(crate) trait SourceDriver {
 pub(crate) struct Wording {
     /// The heading of the status in a diagnostic report.
     pub(crate) status_heading: &'static str,
-    pub(crate) nothing_pending: &'static str,
+    pub(crate) nothing_pending: String,
 }
 
 /// A callback for a record, or the reason that its event cannot be sent, and its log position.

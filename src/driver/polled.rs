@@ -56,7 +56,7 @@ impl SourceDriver for PolledDriver<'_> {
     fn wording(&self) -> Wording {
         Wording {
             status_heading: "Polled tables",
-            nothing_pending: "no pending rows",
+            nothing_pending: "no pending rows".to_owned(),
         }
     }
 

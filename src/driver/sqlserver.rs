@@ -1,16 +1,20 @@
 //! What the commands need from SQL Server, for polled tables and for change tables.
 
-pub(super) mod adopt;
-pub(super) mod setup;
-pub(super) mod skip;
-pub(super) mod status;
+mod adopt;
+mod setup;
+
+mod status;
 
 use async_trait::async_trait;
 
+use super::changes::{ChangeDatabase, LogName};
 use super::polled::PolledDatabase;
 use super::setup::{NewTablePlan, admit_polling};
+use super::status::Summary;
+use super::takeover::Takeover;
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, SqlServerSettings};
+use crate::source::sqlserver::LogPosition;
 
 #[async_trait(?Send)]
 impl PolledDatabase for SqlServerSettings {
@@ -35,7 +39,46 @@ impl PolledDatabase for SqlServerSettings {
     }
 }
 
-pub(super) fn refuse_to_apply(request: &SetupRequest) -> Result<(), CommandError> {
+#[async_trait(?Send)]
+impl ChangeDatabase for SqlServerSettings {
+    fn log_name(&self) -> LogName {
+        LogName {
+            database: "SQL Server",
+            noun: "change tables",
+            heading: "Change tables",
+        }
+    }
+
+    async fn set_up(
+        &self,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError> {
+        refuse_to_apply(request)?;
+        setup::write_cdc_script(self, output);
+        Ok(())
+    }
+
+    fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {
+        setup::write_cdc_script(self, output);
+        NewTablePlan::default()
+    }
+
+    async fn detailed_status(&self) -> Result<Option<Summary>, CommandError> {
+        status::summarize(self).await.map(Some)
+    }
+
+    fn normalise_position(&self, text: &str) -> Result<String, String> {
+        let position = text.parse::<LogPosition>();
+        Ok(position.map_err(|error| error.to_string())?.to_string())
+    }
+
+    async fn adopt(&self) -> Result<Takeover, CommandError> {
+        adopt::adopt(self).await
+    }
+}
+
+fn refuse_to_apply(request: &SetupRequest) -> Result<(), CommandError> {
     match request.should_apply {
         true => Err(CommandError::usage(
             "--apply is supported only for PostgreSQL; run the SQL from `outboxd setup` as an administrator",

@@ -30,7 +30,7 @@ impl SourceDriver for WalDriver<'_> {
     fn wording(&self) -> Wording {
         Wording {
             status_heading: "Replication slot",
-            nothing_pending: "the slot has no pending events",
+            nothing_pending: "the slot has no pending events".to_owned(),
         }
     }
 

@@ -24,10 +24,10 @@ mod status;
 mod undelivered;
 mod watch;
 
-pub(crate) use config::{ChangeConfig, peek_changes};
+pub(crate) use config::ChangeConfig;
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::Preflight;
-pub(crate) use preflight::{check_changes, check_changes as check_change_tables};
+pub(crate) use preflight::check_changes;
 pub(super) use reader::ChangeReader;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 pub(crate) use status::ChangeStatus;

@@ -11,7 +11,7 @@ use crate::driver::takeover::{
 use crate::relay::recovery_command::command;
 use crate::relay::{ChangesAdoption, OffsetLookup};
 
-pub(in crate::driver) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, CommandError> {
+pub(super) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, CommandError> {
     let adoption = Box::pin(ChangesAdoption::assess(config)).await?;
     let (offset, obstacles) = (&adoption.offset, &adoption.obstacles);
     let mut blockers = common_blockers(offset, |offset| offset.in_snapshot, obstacles);

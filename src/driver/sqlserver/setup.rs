@@ -130,7 +130,7 @@ pub(super) async fn write_deletions(config: PollConfig<'_>, output: &dyn Output)
 }
 
 /// Writes the setup script for change data capture.
-pub(in crate::driver) fn write_cdc_script(config: &SqlServerSettings, output: &dyn Output) {
+pub(super) fn write_cdc_script(config: &SqlServerSettings, output: &dyn Output) {
     let options = &config.source;
     let user = write_user(options, output);
     let tables = resolve_tables(options);

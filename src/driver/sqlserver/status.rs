@@ -45,9 +45,7 @@ struct ChangeTable {
     start_lsn: String,
 }
 
-pub(in crate::driver) async fn summarize(
-    config: &SqlServerSettings,
-) -> Result<Summary, CommandError> {
+pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, CommandError> {
     let status = fetch_status(config).await.map_err(CommandError::failed)?;
     Summary::new(&status, status.to_text(), status.is_well, None)
 }

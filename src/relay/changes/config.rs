@@ -1,13 +1,10 @@
 //! The view of a configuration that this loop needs.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::config::{FirstChange, Settings, SqlServerSettings};
-use crate::relay::error::Failure;
-use crate::relay::event::PeekedRecord;
-use crate::source::changes::{ChangeSource, SourcePosition};
-use crate::source::sqlserver::{ChangeTableSource, LogPosition};
+use crate::source::changes::ChangeSource;
+use crate::source::sqlserver::ChangeTableSource;
 
 /// The database-independent configuration of a connector that reads a change log.
 pub(crate) trait ChangeConfig: Sync {
@@ -36,14 +33,4 @@ impl SqlServerSettings {
             poll_interval: self.changes.pause,
         }
     }
-}
-
-/// [`peek_pending_changes`](super::peek_pending_changes) with SQL Server's positions.
-pub(crate) async fn peek_changes(
-    config: &SqlServerSettings,
-    visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
-) -> Result<(), Failure> {
-    let mut visit =
-        |record, commit: &SourcePosition| visit(record, commit.get().copied().unwrap_or_default());
-    super::peek_pending_changes(config, &mut visit).await
 }

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use super::preflight::{Preflight, ensure_readable};
 use super::reader::ChangeReader;
 use super::scan::{EventPosition, scan};
+use crate::config::OnFatal;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, RunFailure};
@@ -20,7 +21,7 @@ pub(crate) struct ChangeSkipRequest {
     pub(crate) events: Vec<String>,
     /// The position of the events' transaction as messages show it. It is needed only if an id
     /// occurs in several transactions.
-    pub(crate) commit: Option<crate::source::sqlserver::LogPosition>,
+    pub(crate) commit: Option<String>,
     /// The reason to log.
     pub(crate) reason: String,
 }
@@ -118,14 +119,13 @@ pub(crate) async fn skip_changes(
     };
     let targets = targets.map_err(|error| ChangeSkipError::Run(RunFailure::Preflight(error)))?;
     for event in &request.events {
-        ensure_one_transaction(
-            &targets,
-            event,
-            request.commit.map(|it| it.to_string()).as_deref(),
-        )?;
+        ensure_one_transaction(&targets, event, request.commit.as_deref())?;
     }
+    // The command is interactive: exit on a fatal error so that the user can fix it and retry.
+    let mut settings = config.settings().clone();
+    settings.on_fatal = OnFatal::Exit;
     let context = RunContext {
-        config: config.settings(),
+        config: &settings,
         stop,
         status,
     };
@@ -157,8 +157,7 @@ async fn find_targets(
     scan(&mut *session, planner, after, |translator, event, at| {
         if let Some((id, _)) = translator.identify(event)
             && request.events.contains(&id)
-            && (request.commit.as_ref())
-                .is_none_or(|it| it.to_string() == at.transaction.to_string())
+            && (request.commit.as_ref()).is_none_or(|it| *it == at.transaction.to_string())
         {
             targets.push(Target {
                 position: at.clone(),

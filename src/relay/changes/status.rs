@@ -1,5 +1,6 @@
 //! The status of a connector that reads a change log.
 
+use super::ChangeConfig;
 use super::preflight::Preflight;
 use crate::model::{Finding, Severity};
 use crate::relay::error::Failure;
@@ -18,6 +19,12 @@ pub(crate) struct ChangeStatus {
 }
 
 impl ChangeStatus {
+    /// Queries the database without changing anything.
+    pub(crate) async fn read(config: &dyn ChangeConfig) -> Result<Self, Failure> {
+        let (session, preflight) = Preflight::connect(config).await?;
+        Self::of_session(&*session, preflight).await
+    }
+
     /// Completes the result of a session's checks, without changing anything.
     pub(in crate::relay) async fn of_session(
         session: &dyn ChangeSession,

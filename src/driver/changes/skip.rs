@@ -1,12 +1,12 @@
-//! Skips poison events in SQL Server's change tables.
+//! Skips poison events in a change log.
 
-use crate::config::{OnFatal, SqlServerSettings};
+use super::ChangeDatabase;
 use crate::driver::{CommandError, SkipTarget};
 use crate::ops::ConnectorStatus;
 use crate::relay::{self, ChangeSkipError, ChangeSkipRequest, Stop};
 
-pub(in crate::driver) async fn skip(
-    config: &SqlServerSettings,
+pub(super) async fn skip(
+    config: &dyn ChangeDatabase,
     target: SkipTarget,
     stop: &Stop,
     status: &ConnectorStatus,
@@ -16,22 +16,23 @@ pub(in crate::driver) async fn skip(
             "--transaction applies only to PostgreSQL's WAL; give --id for each event to skip",
         ));
     };
-    let commit = target.position.map(|text| text.parse()).transpose();
+    let commit = target
+        .position
+        .map(|text| config.normalise_position(&text))
+        .transpose();
     let commit = commit.map_err(|error| {
+        let noun = config.log_name().noun;
         CommandError::Usage(format!(
-            "--lsn is not valid: {error}; it is optional for change tables"
+            "--lsn is not valid: {error}; it is optional for {noun}"
         ))
     })?;
-    // The command is interactive: exit on a fatal error so that the user can fix it and retry.
-    let mut config = config.clone();
-    config.common.on_fatal = OnFatal::Exit;
     let ids = events.join(", ");
     let request = ChangeSkipRequest {
         events,
         commit,
         reason: target.reason,
     };
-    let count = match Box::pin(relay::skip_changes(&config, stop, status, request)).await {
+    let count = match Box::pin(relay::skip_changes(config, stop, status, request)).await {
         Ok(count) => count,
         Err(ChangeSkipError::Run(error)) => return Err(error.into()),
         Err(error) => return Err(CommandError::failed(error)),
