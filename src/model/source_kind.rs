@@ -44,6 +44,11 @@ impl SourceKind {
             Self::Cosmos => "Cosmos DB",
         }
     }
+
+    /// Returns whether the source's loop can deliver exactly once.
+    pub(crate) const fn supports_exactly_once(self) -> bool {
+        matches!(self, Self::PostgresLog | Self::PostgresPoll)
+    }
 }
 
 /// A database product. `connector.class` selects it.
@@ -85,6 +90,15 @@ impl DatabaseKind {
         }
     }
 
+    /// Returns the syntax in which the SQL of a mapping is read.
+    pub(super) const fn sql_syntax(self) -> SqlSyntax {
+        match self {
+            Self::Postgres => SqlSyntax::Postgres,
+            // The conditions of Cosmos DB never get here: they have a parser of their own.
+            Self::SqlServer | Self::Cosmos => SqlSyntax::Transact,
+        }
+    }
+
     /// Returns the current connector class for this database.
     pub(crate) const fn class(self) -> ConnectorClass {
         match self {
@@ -93,6 +107,13 @@ impl DatabaseKind {
             Self::Cosmos => COSMOS,
         }
     }
+}
+
+/// The rules for names, literals and dates in SQL.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SqlSyntax {
+    Postgres,
+    Transact,
 }
 
 /// A Kafka Connect connector that outboxd replaces.

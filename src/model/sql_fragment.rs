@@ -9,6 +9,7 @@ mod lexer;
 use std::fmt;
 
 use super::DatabaseKind;
+use super::source_kind::SqlSyntax;
 use clock::{FutureCondition, advance_clocks};
 use lexer::{Token, TokenKind, tokenize};
 
@@ -21,10 +22,12 @@ pub(crate) struct Identifier {
 
 impl Identifier {
     fn from_token(token: &Token<'_>, database: DatabaseKind) -> Option<Self> {
+        let (folds_to_lower_case, ignores_case) = match database.sql_syntax() {
+            SqlSyntax::Postgres => (true, false),
+            SqlSyntax::Transact => (false, true),
+        };
         let name = match token.kind {
-            TokenKind::Word if database == DatabaseKind::Postgres => {
-                token.text.to_ascii_lowercase()
-            }
+            TokenKind::Word if folds_to_lower_case => token.text.to_ascii_lowercase(),
             TokenKind::Word => token.text.to_owned(),
             TokenKind::QuotedIdentifier => {
                 let (rest, quote) = token.text.split_at(token.text.len() - 1);
@@ -32,7 +35,7 @@ impl Identifier {
             }
             _ => return None,
         };
-        let ignores_case = database != DatabaseKind::Postgres;
+
         Some(Self { name, ignores_case })
     }
 

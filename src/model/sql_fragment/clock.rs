@@ -3,6 +3,7 @@
 use super::lexer::{Token, TokenKind};
 use super::{is_immutable, join};
 use crate::model::DatabaseKind;
+use crate::model::source_kind::SqlSyntax;
 
 const CLOCK_FUNCTIONS: &str = "now clock_timestamp statement_timestamp transaction_timestamp \
     getdate getutcdate sysdatetime sysutcdatetime sysdatetimeoffset";
@@ -49,11 +50,13 @@ pub(super) fn advance_clocks(mut tokens: &[Token<'_>], database: DatabaseKind) -
         let length = clock_length(tokens);
         let (clock, rest) = tokens.split_at(length.unwrap_or(1));
         let clock = join(clock);
-        sql += &match length {
-            None => first.text.to_owned(),
-            _ if database != DatabaseKind::Postgres => format!("DATEADD(day, {days}, {clock})"),
-            _ if is_one_of(first, "current_date") => format!("({clock} + {days})"),
-            _ => format!("({clock} + interval '{days} days')"),
+        sql += &match (length, database.sql_syntax()) {
+            (None, _) => first.text.to_owned(),
+            (_, SqlSyntax::Transact) => format!("DATEADD(day, {days}, {clock})"),
+            (_, SqlSyntax::Postgres) if is_one_of(first, "current_date") => {
+                format!("({clock} + {days})")
+            }
+            (_, SqlSyntax::Postgres) => format!("({clock} + interval '{days} days')"),
         };
         others.extend(length.is_none().then_some(*first));
         tokens = rest;

@@ -1,6 +1,7 @@
 //! Splits a SQL fragment into tokens, far enough to embed it safely in a statement.
 
 use crate::model::DatabaseKind;
+use crate::model::source_kind::SqlSyntax;
 
 /// The placeholder for the reason of a rejection.
 const ERROR_PLACEHOLDER: &str = ":error";
@@ -55,22 +56,24 @@ pub(super) fn tokenize(sql: &str, database: DatabaseKind) -> Result<Vec<Token<'_
 
 /// Returns the kind and length of the token at the start of `sql`.
 fn next_token(sql: &str, database: DatabaseKind) -> Result<(TokenKind, usize), &'static str> {
-    let is_postgres = database == DatabaseKind::Postgres;
+    let syntax = database.sql_syntax();
     let span = |matches: fn(char) -> bool| sql.find(|c| !matches(c)).unwrap_or(sql.len());
     let mut characters = sql.chars();
     let first = characters.next().unwrap_or_default();
     Ok(match (first, characters.next()) {
         ('\'', _) => (TokenKind::Literal, quoted_length(sql, 1, b'\'', false)?),
         ('N' | 'n', Some('\'')) => (TokenKind::Literal, quoted_length(sql, 2, b'\'', false)?),
-        ('E' | 'e', Some('\'')) if is_postgres => {
+        ('E' | 'e', Some('\'')) if syntax == SqlSyntax::Postgres => {
             (TokenKind::Literal, quoted_length(sql, 2, b'\'', true)?)
         }
-        ('$', _) if is_postgres => (TokenKind::Literal, dollar_quoted_length(sql)?),
+        ('$', _) if syntax == SqlSyntax::Postgres => {
+            (TokenKind::Literal, dollar_quoted_length(sql)?)
+        }
         ('"', _) => (
             TokenKind::QuotedIdentifier,
             quoted_length(sql, 1, b'"', false)?,
         ),
-        ('[', _) if !is_postgres => (
+        ('[', _) if syntax == SqlSyntax::Transact => (
             TokenKind::QuotedIdentifier,
             quoted_length(sql, 1, b']', false)?,
         ),
