@@ -5,9 +5,11 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 
 use serde_json::{Map, Value};
+use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::field::{RecordFields, VisitOutput};
+use tracing_subscriber::fmt::format::{DefaultVisitor, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
@@ -47,7 +49,10 @@ pub fn init(format: LogFormat, level: &str, json: Option<bool>) -> Result<(), St
         .with_writer(std::io::stderr)
         .with_ansi(is_text && std::io::stderr().is_terminal());
     if is_text {
-        let builder = builder.with_target(false).with_filter_reloading();
+        let builder = builder
+            .with_target(false)
+            .fmt_fields(TextFields)
+            .with_filter_reloading();
         log_levels::register(directives, builder.reload_handle());
         builder.init();
     } else {
@@ -62,6 +67,39 @@ pub fn init(format: LogFormat, level: &str, json: Option<bool>) -> Result<(), St
         builder.init();
     }
     Ok(())
+}
+
+/// The field that names a problem's cause.
+const CAUSE_FIELD: &str = "cause";
+
+/// Formats the fields of a text line, except the cause. Fields follow the message, which often ends
+/// with a command to paste.
+struct TextFields;
+
+impl<'w> FormatFields<'w> for TextFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut visitor = WithoutCause(DefaultVisitor::new(writer, true));
+        fields.record(&mut visitor);
+        visitor.0.finish()
+    }
+}
+
+struct WithoutCause<'w>(DefaultVisitor<'w>);
+
+impl Visit for WithoutCause<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() != CAUSE_FIELD {
+            self.0.record_debug(field, value);
+        }
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.record_str(field, value);
+    }
+
+    fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
+        self.0.record_error(field, value);
+    }
 }
 
 /// The JSON field that identifies the connector.
@@ -125,6 +163,18 @@ fn add_connector_field(line: &str, default_connector: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_line_omits_only_the_cause() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let builder = tracing_subscriber::fmt().with_writer(file.reopen().unwrap());
+        let subscriber = builder.with_ansi(false).fmt_fields(TextFields).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::warn!(error = "failed", cause = %"other", "Retrying.");
+        });
+        let line = std::fs::read_to_string(file.path()).unwrap();
+        assert!(line.ends_with(" Retrying. error=\"failed\"\n"), "{line}");
+    }
 
     #[test]
     fn connector_is_a_top_level_field() {
