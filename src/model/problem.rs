@@ -54,6 +54,7 @@ macro_rules! causes {
 causes! {
     RelayStalled: "relay_stalled", Page, Some("restart");
     PositionLost: "position_lost", Page, Some("slot-lost");
+    ChangesExpired: "changes_expired", Page, Some("change-tables");
     DatabaseUnavailable: "database_unavailable", Page, Some("database-unavailable");
     DatabaseThrottling: "database_throttling", Page, Some("request-units");
     AuthenticationFailed: "authentication_failed", Page, Some("credentials");

@@ -6,6 +6,13 @@ use crate::model::{Finding, Fix, TableName};
 use crate::source::changes::ChangeContext;
 use crate::source::sqlserver::{SqlServerError, literal, quoted};
 
+const RUNBOOK: &str = "change-tables";
+
+/// Returns whether the finding is from [`find_gaps`].
+pub(super) fn is_gap(finding: &Finding) -> bool {
+    finding.runbook == Some(RUNBOOK)
+}
+
 /// Returns the oldest capture instance of each outbox that has a gap: the outbox was read up to
 /// `position`, but its available changes start later.
 pub(super) fn instances_with_gap<'t>(
@@ -42,7 +49,8 @@ pub(super) async fn find_gaps(
                 .await?;
             let [since, until] = times.map(|time| time.unwrap_or_else(|| "TIME".to_owned()));
             let command = context.recovery_command(Some((&since, &until)));
-            findings.push(gap_finding(source, table, oldest, position, &command));
+            findings
+                .push(gap_finding(source, table, oldest, position, &command).with_runbook(RUNBOOK));
         }
     }
     Ok(findings)

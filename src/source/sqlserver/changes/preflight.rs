@@ -65,7 +65,7 @@ impl ChangeTableSession {
         Ok(results)
     }
 
-    pub(super) async fn find_gaps(
+    async fn find_gaps(
         &self,
         position: LogPosition,
         context: &mut dyn ChangeContext,

@@ -1,6 +1,6 @@
 //! The continuation of delivery from the position that Debezium has reached.
 
-use super::gaps::find_gaps;
+use super::gaps::{find_gaps, is_gap};
 use super::window::ChangeWindow;
 use super::{ChangeTableSession, LogPosition, StoredPosition};
 use crate::model::Finding;
@@ -22,10 +22,7 @@ impl ChangeTableSession {
             table: instance.source,
             position,
         }));
-        if let Some(stored) = self.stored_position() {
-            let earlier_gaps = self.find_gaps(stored, context).await?;
-            findings.retain(|finding| !earlier_gaps.iter().any(|gap| gap.what == finding.what));
-        }
+        findings.retain(|finding| !is_gap(finding));
         findings.extend(find_gaps(log, source, tables, &rows, position, context).await?);
         let (position_table, connector) =
             (quoted(&source.position_table), literal(&source.connector));
