@@ -9,6 +9,7 @@ use super::http_client::http_get;
 use super::{Exit, Terminal, block_on, check, explain, print_error, print_line, version};
 use crate::config::{Connector, Http};
 use crate::driver;
+use crate::model::HostPort;
 
 /// `outboxd report`
 #[derive(Debug, Args)]
@@ -89,12 +90,8 @@ impl ReportArgs {
 /// Returns the address at which the process can be reached from this host.
 pub(super) fn local_address(http: Option<&Http>) -> Option<String> {
     let http = http.filter(|http| http.port != 0)?;
-    let host = match http.host.as_str() {
-        "0.0.0.0" | "::" => "127.0.0.1".to_owned(),
-        ipv6 if ipv6.contains(':') => format!("[{ipv6}]"),
-        host => host.to_owned(),
-    };
-    Some(format!("{host}:{}", http.port))
+    let address = HostPort::new(&http.host, http.port).into_local();
+    Some(address.to_string())
 }
 
 /// Fetches `/report` from the process at `http_address` and returns it as pretty-printed JSON.

@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 use super::access::{AccessSettings, HttpAccess, guard_request};
 use super::readiness::ReadinessQuery;
 use super::{ConnectorStatus, HealthResponse, Monitor, connect, page, quarkus, runbooks};
+use crate::model::HostPort;
 
 /// The HTTP server for metrics, health checks, the status page and the Kafka Connect REST API.
 ///
@@ -70,8 +71,8 @@ impl AppState {
 
     /// Returns the address at which the server can be reached from this host.
     pub(super) fn address(&self) -> String {
-        match self.worker_id.rsplit_once(':') {
-            Some(("0.0.0.0" | "[::]", port)) => format!("127.0.0.1:{port}"),
+        match HostPort::parse(&self.worker_id, 0) {
+            Ok(address) if address.port > 0 => address.into_local().to_string(),
             _ => self.worker_id.clone(),
         }
     }

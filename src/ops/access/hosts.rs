@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use axum::http::{HeaderMap, header};
 
 use super::AccessSettingsError;
+use crate::model::HostPort;
 
 /// Names for this machine that no website can register. Containers reach a loopback listener on
 /// their host by the last two.
@@ -94,15 +95,12 @@ fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
 
 /// Returns the normalised host of `host[:port]`, or `None` if the text has any other form.
 fn host_name(authority: &str) -> Option<String> {
-    let host = match authority.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => host,
-        _ => authority,
-    };
-    if let Some(bracketed) = host.strip_prefix('[') {
-        let address: IpAddr = bracketed.strip_suffix(']')?.parse().ok()?;
+    let host = HostPort::parse(authority, 0).ok()?.host;
+    if authority.starts_with('[') {
+        let address: IpAddr = host.parse().ok()?;
         return Some(address.to_canonical().to_string());
     }
-    let name = host.strip_suffix('.').unwrap_or(host);
+    let name = host.strip_suffix('.').unwrap_or(&host);
     let is_name_char = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
     (!name.is_empty() && name.chars().all(is_name_char)).then(|| name.to_ascii_lowercase())
 }

@@ -63,7 +63,7 @@ impl Resolver {
                         schedule.back_off();
                     }
                 }
-                schedule.due_at = Instant::now() + schedule.delay;
+                schedule.due_at = Instant::now() + schedule.delays.peek();
             }
         }
     }

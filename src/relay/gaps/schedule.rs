@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::audit::GapAudit;
 use super::outcome::Outcome;
-use crate::model::{ErrorChain, scale_interval};
+use crate::model::{ErrorChain, ExponentialBackoff, scale_interval};
 use crate::relay::error::Failure;
 use crate::relay::log::gaps::Gap;
 use crate::source::postgres::SourceError;
@@ -25,7 +25,7 @@ const COSTLY_READ_BYTES: u64 = 16 << 20;
 #[derive(Clone)]
 pub(super) struct Schedule {
     pub(super) due_at: Instant,
-    pub(super) delay: Duration,
+    pub(super) delays: ExponentialBackoff,
     last_message: String,
     /// Whether an attempt is stored and unfinished. It continues after an outage.
     pub(super) has_open_attempt: bool,
@@ -37,7 +37,7 @@ impl Schedule {
     pub(super) fn new() -> Self {
         Self {
             due_at: Instant::now(),
-            delay: scale_interval(MIN_DELAY),
+            delays: ExponentialBackoff::new(scale_interval(MIN_DELAY), MAX_DELAY),
             last_message: String::new(),
             has_open_attempt: false,
             is_finished: false,
@@ -55,7 +55,7 @@ impl Schedule {
             Ok(Ok(result)) => {
                 self.is_finished = result.omission().is_some();
                 if result.audit.topic_bytes > COSTLY_READ_BYTES {
-                    self.delay = MAX_DELAY;
+                    self.delays.raise_to(MAX_DELAY);
                 }
                 Outcome::of_result(gap, &result, is_rerouted)
             }
@@ -99,7 +99,7 @@ impl Schedule {
     }
 
     pub(super) fn back_off(&mut self) {
-        self.delay = (self.delay * 2).min(MAX_DELAY);
+        self.delays.next_delay();
     }
 
     /// Logs why a gap has no result yet, unless that has been reported.

@@ -56,11 +56,7 @@ impl LogPosition {
         let digits = text
             .strip_prefix("0x")
             .or_else(|| text.strip_prefix("\\x"))?;
-        let is_valid = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        is_valid
-            .then(|| u128::from_str_radix(digits, 16).ok())
-            .flatten()
-            .map(Self::from_u128)
+        hex::FromHex::from_hex(digits).ok().map(Self)
     }
 }
 
