@@ -15,6 +15,7 @@ mod peer;
 #[doc(hidden)]
 pub mod poll;
 pub mod postgres;
+mod sql;
 pub mod sqlserver;
 #[doc(hidden)]
 pub mod table;

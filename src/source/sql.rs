@@ -1,0 +1,1 @@
+//! The queue policy of polled SQL tables, written once for all databases.
