@@ -3,7 +3,7 @@
 //! - `lifecycle` opens, replaces and closes a delivery, and `stream` follows the source.
 //! - `send` assigns sequence numbers to records and enqueues them.
 //! - `collect` processes delivery reports.
-//! - `ack` determines which position may be confirmed.
+//! - `ack` determines which `checkpoint` may be confirmed.
 //! - `resume` tracks the transactions sent on earlier connections.
 //! - `exactly_once` writes records and their position in Kafka transactions.
 //! - `poison` isolates a rejected record, and `dead_letter` builds its replacement.
@@ -18,6 +18,7 @@ pub mod ack;
 pub(super) mod batches;
 pub(super) mod broker_health;
 pub(super) mod broker_watch;
+mod checkpoint;
 mod collect;
 pub(super) mod dead_letter;
 pub(super) mod exactly_once;
@@ -45,7 +46,7 @@ use tokio::task::JoinSet;
 
 use super::error::Failure;
 use crate::config::DeliveryOptions;
-use crate::model::{ConfirmedLsn, Problem, Sequence};
+use crate::model::{Confirmed, ConfirmedLsn, Problem, Sequence};
 use crate::ops::ConnectorStatus;
 use crate::sink::{DeliveryReport, Reports, Sink, SinkOptions, SizeLimits};
 use crate::translate::avro::SchemaCache;
@@ -58,6 +59,7 @@ use resume::ResumeHistory;
 use schemas::SchemaWait;
 use stuck::StuckEvent;
 
+pub(super) use checkpoint::{Checkpoint, Transaction};
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
 pub(super) use lifecycle::close;
@@ -85,7 +87,7 @@ pub(super) struct Delivery {
     pub(super) exactly_once: Option<Box<ExactlyOnce>>,
     size_limits: SizeLimits,
     reports: Arc<Reports>,
-    window: AckWindow,
+    window: AckWindow<Checkpoint>,
     resume: ResumeHistory,
     /// A record waiting to be retried because the sink's queue was full.
     pending: Option<DeferredRecord>,
@@ -113,8 +115,8 @@ pub(super) struct Delivery {
     is_sent: bool,
     /// The task that monitors the brokers. It stops when the producer is dropped.
     _broker_watch: JoinSet<()>,
-    /// The confirmed position last reported to the metrics.
-    last_reported: ConfirmedLsn,
+    /// The checkpoint at the last update of the metrics.
+    last_reported: Confirmed<Checkpoint>,
     /// The time at which the database connection was lost.
     disconnected_at: Option<Instant>,
 }
@@ -176,7 +178,9 @@ impl Delivery {
     /// Records that the current row's event ends this attempt. Later attempts report the reason
     /// until its transaction is confirmed.
     pub(super) fn on_rejected(&mut self, reason: Problem) {
-        let commit = self.row_position().map(|position| position.begin.final_lsn);
+        let commit = self
+            .row_position()
+            .map(|position| position.transaction.commit);
         self.rejected = commit.map(|commit| StuckEvent::new(reason, commit));
     }
 
@@ -185,9 +189,14 @@ impl Delivery {
         self.stall_reason.set_reason(reason);
     }
 
-    /// Returns the position before which everything is acknowledged.
-    pub(super) fn confirmed(&self) -> ConfirmedLsn {
+    /// Returns the checkpoint before which everything is acknowledged.
+    pub(super) fn checkpoint(&self) -> Confirmed<Checkpoint> {
         self.window.confirmed()
+    }
+
+    /// Returns that checkpoint as a position in the WAL.
+    pub(super) fn confirmed(&self) -> ConfirmedLsn {
+        self.checkpoint().in_wal()
     }
 
     /// Returns the time at which the oldest unacknowledged record was enqueued, or else the time

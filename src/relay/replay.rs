@@ -18,7 +18,7 @@ pub use selection::Selection;
 pub(super) use selection::sole_timestamp_column;
 
 use crate::config::{Connector, PoisonPolicy, RelayMode, Settings};
-use crate::model::{KeySource, Lsn, TopicName};
+use crate::model::{KeySource, TopicName};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventError, EventLocation, Failure};
@@ -159,7 +159,7 @@ impl Replay {
             && let Some(row) = rows.next(&mut self.translator).await?
         {
             let event = row.event()?;
-            let position = Position::from_table_row(Lsn::ZERO, 0);
+            let position = Position::outside_wal();
             let (translator, location) = (&mut self.translator, EventLocation::Replay);
             if let Some(record) = PeekedRecord::from_event(translator, &event, position, location)?
             {
@@ -206,7 +206,7 @@ impl Replay {
             config.delivery,
         );
         let rows = rows.filter(self.filter.as_deref()).without_locks();
-        let scan_sender = ScanSender::new(sender, EventLocation::Replay, Lsn::ZERO);
+        let scan_sender = ScanSender::new(sender, EventLocation::Replay, None);
         let mut on_progress = |current: ScanProgress<'_>| progress(current.rows_acknowledged);
         let result = scan_sender
             .send_all(rows, &mut on_progress, Some(on_rejected))

@@ -32,8 +32,8 @@ impl Position {
         }
     }
 
-    /// Returns a synthetic position for a row read from its table as of `lsn`, not from the WAL.
-    pub(crate) fn from_table_row(lsn: Lsn, number: u64) -> Self {
+    /// Returns the position of a row in the snapshot that was taken at `lsn`.
+    pub(crate) fn in_snapshot(lsn: Lsn, number: u64) -> Self {
         Self {
             begin: Begin {
                 final_lsn: lsn,

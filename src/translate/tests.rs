@@ -5,7 +5,7 @@ mod trace;
 
 use super::*;
 use crate::convert::{Converter, DecimalFormat, Modes, Role};
-use crate::model::{Column, Lsn, Naming, Relation, Row, TableFacts, TableFilter, TypeOid, Value};
+use crate::model::{Column, Naming, Relation, Row, TableFacts, TableFilter, TypeOid, Value};
 use crate::router::{
     Action, Condition, MessageKey, MessageOptions, Predicate, Selector, Step, TopicTemplate,
     parse_placements,
@@ -112,7 +112,7 @@ fn row(content: Option<&str>) -> Event<'_> {
 
 /// Returns the record as `topic|key|value|headers`, or the selector's error.
 fn describe(translator: &mut EventTranslator, event: &Event<'_>) -> String {
-    let record = match translator.translate(event, Position::from_table_row(Lsn::ZERO, 0)) {
+    let record = match translator.translate(event, Position::outside_wal()) {
         Ok(Some(record)) => record,
         Ok(None) => return "dropped".to_owned(),
         Err(TranslationFailure::Selector(error)) => return error.to_string(),

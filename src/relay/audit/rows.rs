@@ -10,7 +10,7 @@ use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
 use crate::config::Connector;
 use crate::convert;
-use crate::model::{Lsn, OutgoingRecord, Relation, TypeOid, Value};
+use crate::model::{OutgoingRecord, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
@@ -179,7 +179,7 @@ fn with_record<T>(
     visit: impl FnOnce(Option<OutgoingRecord<'_>>) -> T,
 ) -> Result<Result<T, TranslationFailure>, Failure> {
     loop {
-        let position = Position::from_table_row(Lsn::ZERO, 0);
+        let position = Position::outside_wal();
         let schema = match translator.translate_as(Form::Readable, event, position) {
             Ok(translated) => return Ok(Ok(visit(translated.as_ref().map(|it| it.record())))),
             Err(TranslationFailure::Unresolved(schema)) => schema,

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::model::{Confirmed, Lsn};
+use crate::model::Confirmed;
+use crate::relay::delivery::Checkpoint;
 use crate::source::changes::SourcePosition;
 
 /// The read, delivered and stored positions in a change log, and the checkpoints that stand for
@@ -41,8 +42,8 @@ impl Progress {
     }
 
     /// Returns the checkpoint of the next transaction.
-    pub(super) fn next_checkpoint(&self) -> Lsn {
-        Lsn::new(1 + self.delivered_count + self.in_flight.len() as u64)
+    pub(super) fn next_checkpoint(&self) -> Checkpoint {
+        Checkpoint::Numbered(self.delivered_count + self.in_flight.len() as u64)
     }
 
     /// Records that the next transaction has been passed to the producer.
@@ -61,8 +62,8 @@ impl Progress {
     }
 
     /// Records that the transactions up to a checkpoint are acknowledged (rule R1).
-    pub(super) fn on_acknowledged(&mut self, confirmed: Confirmed<Lsn>) {
-        while Lsn::new(1 + self.delivered_count) <= confirmed.position()
+    pub(super) fn on_acknowledged(&mut self, confirmed: Confirmed<Checkpoint>) {
+        while Checkpoint::Numbered(self.delivered_count) <= confirmed.position()
             && let Some(position) = self.in_flight.pop_front()
         {
             self.delivered = position;
@@ -92,7 +93,7 @@ mod tests {
     use crate::source::memory::changes::position;
 
     /// Sends a transaction, and returns what the ack window reports once it is acknowledged.
-    fn send(progress: &mut Progress, end: usize) -> Confirmed<Lsn> {
+    fn send(progress: &mut Progress, end: usize) -> Confirmed<Checkpoint> {
         let checkpoint = progress.next_checkpoint();
         progress.on_sent(position(end));
         Confirmed::everything_before(checkpoint)

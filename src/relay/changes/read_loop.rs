@@ -12,9 +12,9 @@ use super::preflight::ensure_readable;
 use super::progress::Progress;
 use super::scan::EventPosition;
 use super::skip::ChangeSkip;
-use crate::model::{Begin, RelationId, Timestamp, UnsentReason, Xid, scale_interval};
+use crate::model::{RelationId, Timestamp, UnsentReason, scale_interval};
 use crate::ops::ConnectorStatus;
-use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth};
+use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth, Transaction};
 use crate::relay::error::{EventLocation, Failure, ProtocolViolation};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::stop::Stop;
@@ -128,7 +128,7 @@ impl ChangeReadLoop<'_, '_> {
     fn collect(&mut self) -> Result<(), Failure> {
         let outcome = self.delivery.collect();
         // Record progress even if collecting failed.
-        self.progress.on_acknowledged(self.delivery.confirmed());
+        self.progress.on_acknowledged(self.delivery.checkpoint());
         outcome?;
         self.health.report(self.delivery.stall_reason());
         Ok(())
@@ -164,11 +164,8 @@ impl ChangeReadLoop<'_, '_> {
 
     fn begin(&mut self, transaction: SourcePosition, committed: Timestamp) -> Result<(), Failure> {
         let checkpoint = self.progress.next_checkpoint();
-        self.delivery.begin(Begin {
-            final_lsn: checkpoint,
-            commit_time: committed,
-            xid: Xid::NONE,
-        })?;
+        self.delivery
+            .begin(Transaction::new(checkpoint, committed))?;
         let first = EventPosition {
             transaction,
             index: 0,

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use super::proof::{Fingerprint, is_proof, verify_rows};
 use super::survey::CleanupTable;
-use crate::model::{Lsn, RelationId};
+use crate::model::RelationId;
 use crate::relay::audit::proof::{Digest, Evidence};
 use crate::relay::error::Failure;
 use crate::relay::event::{RecordDecoder, event_from_row, selected};
@@ -224,7 +224,7 @@ fn to_candidate(
 ) -> Option<Candidate> {
     let event = event_from_row(table, row).ok()?;
     let (id, _) = translator.identify(&event)?;
-    let position = Position::from_table_row(Lsn::ZERO, 0);
+    let position = Position::outside_wal();
     let translated = match translator.translate_as(Form::Readable, &event, position) {
         Err(TranslationFailure::Unresolved(schema)) => {
             if !unresolved.iter().any(|known| known.is_same(&schema)) {

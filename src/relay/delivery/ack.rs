@@ -9,7 +9,8 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use crate::model::{Confirmed, Lsn, Sequence};
+use super::Checkpoint;
+use crate::model::{Confirmed, ConfirmedLsn, Lsn, Sequence};
 pub use crate::relay::error::{AckError, ProtocolViolation};
 
 /// Limits on the data in flight (rule R5).
@@ -283,5 +284,13 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
 
     fn confirm(&mut self, position: P) {
         self.confirmed = self.confirmed.max(Confirmed::everything_before(position));
+    }
+}
+
+impl Confirmed<Checkpoint> {
+    /// Returns the same point as a position that may be reported to PostgreSQL. A checkpoint that
+    /// is not in the WAL confirms nothing there.
+    pub(super) const fn in_wal(self) -> ConfirmedLsn {
+        Confirmed::everything_before(self.position().lsn())
     }
 }

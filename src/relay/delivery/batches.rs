@@ -47,11 +47,13 @@ impl Batches {
         }
     }
 
-    /// Returns an empty tracker that continues the same transaction.
-    pub(crate) fn successor(&self) -> Self {
+    /// Returns an empty tracker that continues the same transaction. The time until `now` counts as
+    /// the next event's delay, but not as its record's age.
+    pub(crate) fn successor(&self, now: Instant) -> Self {
         Self {
             commit_time: self.commit_time,
-            ..Self::new(self.now)
+            read_at: self.now,
+            ..Self::new(now)
         }
     }
 

@@ -129,7 +129,7 @@ impl Delivery {
         }
         self.resume
             .set_oldest_in_flight(self.window.oldest_unacknowledged());
-        let confirmed = self.confirmed().lsn();
+        let confirmed = self.checkpoint().position();
         self.stuck.take_if(|stuck| stuck.is_resolved(confirmed));
         self.publish_status();
         let failure = match (self.sink.terminal_failure(), &self.exactly_once) {
@@ -152,10 +152,10 @@ impl Delivery {
         let oldest_in_flight = self.batches.oldest().or_else(pending_event);
         self.stall_reason
             .update_oldest(oldest_in_flight, has_acknowledged);
-        if has_acknowledged || self.confirmed() != self.last_reported {
-            self.last_reported = self.confirmed();
+        if has_acknowledged || self.checkpoint() != self.last_reported {
+            self.last_reported = self.checkpoint();
             self.status
-                .record_progress(now, has_acknowledged, self.last_reported);
+                .record_progress(now, has_acknowledged, self.confirmed());
         }
         self.status.set_in_flight(
             self.window.in_flight(),

@@ -14,7 +14,7 @@ use super::exactly_once::FencedSink;
 use super::resume::ResumeHistory;
 use super::spans::Spans;
 use crate::config::DeliveryOptions;
-use crate::model::{ConfirmedLsn, Problem};
+use crate::model::{Confirmed, Problem};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{Failure, cause};
 use crate::sink::{DeliveryFailure, Reports, Sink, SinkError, SinkOptions, SizeLimits};
@@ -98,7 +98,7 @@ impl Delivery {
             suspects: None,
             is_sent: false,
             _broker_watch: broker_watch,
-            last_reported: ConfirmedLsn::NONE,
+            last_reported: Confirmed::default(),
             disconnected_at: None,
         }
     }
@@ -131,12 +131,10 @@ impl Delivery {
         self.suspects = previous.suspects;
         self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
         self.resume.set_oldest_in_flight(None);
-        self.batches = previous.batches.successor();
-        // The time that the replacement took must not count as the next record's age.
-        self.batches.set_time(Instant::now());
+        self.batches = previous.batches.successor(Instant::now());
         self.size_limits = std::mem::take(&mut previous.size_limits);
         self.stuck = previous.stuck.take();
-        self.window.idle_position(previous.confirmed().lsn());
+        self.window.idle_position(previous.checkpoint().position());
         if previous.window.in_transaction() {
             self.window.begin()?;
         }

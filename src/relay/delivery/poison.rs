@@ -1,20 +1,19 @@
 //! Isolation of a poison event among the records that were in flight.
 
-use crate::model::{Begin, Lsn};
+use super::{Checkpoint, Transaction};
 
-/// The position of a row message in the WAL, its only identity that is stable across connections.
+/// The position of a row message in its source, its only identity that is stable across connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RowPosition {
-    /// The row's transaction.
-    pub(crate) begin: Begin,
+    pub(crate) transaction: Transaction,
     /// The number of earlier row messages in the transaction.
     pub(crate) row: u64,
 }
 
 impl RowPosition {
     /// Returns a key that sorts positions in stream order.
-    pub(super) fn order(&self) -> (Lsn, u64) {
-        (self.begin.final_lsn, self.row)
+    pub(super) fn order(&self) -> (Checkpoint, u64) {
+        (self.transaction.commit, self.row)
     }
 
     pub(super) fn is_after(self, other: Self) -> bool {

@@ -7,9 +7,9 @@ use tokio::time::timeout;
 
 use super::exactly_once::{FencedSink, Guarantee};
 use super::lifecycle::limit_batch_size;
-use super::{Delivery, ResumeHistory, StuckEvent, Suspects};
+use super::{Checkpoint, Delivery, ResumeHistory, StuckEvent, Suspects};
 use crate::config::DeliveryOptions;
-use crate::model::{ConfirmedLsn, Problem, quantity};
+use crate::model::{Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{SinkError, SinkOptions};
@@ -38,7 +38,7 @@ pub(crate) struct Producer {
 
 /// The final state of a delivery.
 pub(crate) struct DeliveryOutcome {
-    pub(crate) confirmed: ConfirmedLsn,
+    pub(crate) confirmed: Confirmed<Checkpoint>,
     /// The number of unacknowledged records.
     pub(crate) in_flight: usize,
     /// See [`Delivery::acknowledgements`].
@@ -50,7 +50,7 @@ pub(crate) struct DeliveryOutcome {
 impl DeliveryOutcome {
     fn new(delivery: &Delivery) -> Self {
         Self {
-            confirmed: delivery.confirmed(),
+            confirmed: delivery.checkpoint(),
             in_flight: delivery.in_flight(),
             acknowledgements: delivery.acknowledgements(),
             suspect_indexes: 0..0,
@@ -156,7 +156,7 @@ impl Producer {
         }
         delivery.suspects = self.suspects.take();
         // Acknowledgements for the other suspects say nothing about the rejected one.
-        let commit = delivery.suspects.map(|it| it.last.begin.final_lsn);
+        let commit = delivery.suspects.map(|it| it.last.transaction.commit);
         let stuck = self.rewind_reason.take().zip(commit);
         let stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
         delivery.stuck = self.stuck.take().or(stuck);

@@ -4,14 +4,15 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::poison::RowPosition;
-use crate::model::{Begin, Lsn, Sequence};
+use super::{Checkpoint, Transaction};
+use crate::model::Sequence;
 use crate::source::postgres::SystemIdentity;
 
 /// A history of the transactions already passed to the producer, used to avoid duplicates after a
 /// lost connection (rule R4). The server resends everything that was unconfirmed when the
 /// connection was lost. Up to PostgreSQL 16, it may also resend confirmed data after a restart.
 ///
-/// Only an exact match counts: a transaction is identified by its commit LSN, ID and commit time.
+/// Only an exact match counts: a transaction is identified by its checkpoint, ID and commit time.
 /// Anything else is treated as new, which at worst causes duplicates.
 ///
 /// The history outlives a producer, but only up to its first unacknowledged record. The next
@@ -22,7 +23,7 @@ pub(crate) struct ResumeHistory {
     /// interrupted one.
     capacity: usize,
     /// Completed transactions that had rows, in commit order.
-    completed: VecDeque<Begin>,
+    completed: VecDeque<Transaction>,
     /// The transaction that was being read when the connection was lost.
     interrupted: Option<TransactionProgress>,
     /// The transaction being read now.
@@ -35,12 +36,12 @@ pub(crate) struct ResumeHistory {
     furthest: Option<RowPosition>,
     system: Option<SystemIdentity>,
     /// The highest position received so far.
-    received: Lsn,
+    received: Checkpoint,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct TransactionProgress {
-    begin: Begin,
+    transaction: Transaction,
     /// Row messages handled.
     rows: u64,
 }
@@ -79,7 +80,7 @@ impl ResumeHistory {
             in_flight: VecDeque::new(),
             furthest: None,
             system: None,
-            received: Lsn::ZERO,
+            received: Checkpoint::None,
         }
     }
 
@@ -97,42 +98,46 @@ impl ResumeHistory {
                 "the server is on timeline {} instead of {}, after a failover or a restore",
                 system.timeline, previous.timeline
             )),
-            Some(_) if system.wal_end < self.received => Continuity::Broken(format!(
+            Some(_) if system.wal_end < self.received.lsn() => Continuity::Broken(format!(
                 "the server's WAL ends at {}, but outboxd has already received WAL up to {}",
-                system.wal_end, self.received
+                system.wal_end,
+                self.received.lsn()
             )),
             Some(_) => Continuity::Continues,
         };
         self.system = Some(system);
         if continuity != Continuity::Continues {
             self.clear();
-            self.received = Lsn::ZERO;
+            self.received = Checkpoint::None;
         }
         continuity
     }
 
     /// Records a position received in a COMMIT or a keepalive.
-    pub(crate) fn on_received(&mut self, position: Lsn) {
+    pub(crate) fn on_received(&mut self, position: Checkpoint) {
         self.received = self.received.max(position);
         // If the server has passed the interrupted transaction's commit without resending it, the
         // slot must have been advanced.
         if self.current.is_none() {
             self.interrupted = self
                 .interrupted
-                .filter(|interrupted| interrupted.begin.final_lsn >= position);
+                .filter(|interrupted| interrupted.transaction.commit >= position);
         }
     }
 
     /// Starts a transaction.
-    pub(crate) fn begin(&mut self, begin: Begin) {
-        self.handled_before = if self.is_completed(&begin) {
+    pub(crate) fn begin(&mut self, transaction: Transaction) {
+        self.handled_before = if self.is_completed(&transaction) {
             u64::MAX
         } else {
             self.interrupted
-                .filter(|interrupted| interrupted.begin == begin)
+                .filter(|interrupted| interrupted.transaction == transaction)
                 .map_or(0, |interrupted| interrupted.rows)
         };
-        self.current = Some(TransactionProgress { begin, rows: 0 });
+        self.current = Some(TransactionProgress {
+            transaction,
+            rows: 0,
+        });
     }
 
     /// Returns whether the current row message was handled on an earlier connection.
@@ -182,12 +187,15 @@ impl ResumeHistory {
         let current = self.current.filter(|_| self.handled_before < u64::MAX);
         self.current = None;
         match self.in_flight_range(0..usize::MAX) {
-            Some((RowPosition { begin, row }, _)) => {
+            Some((RowPosition { transaction, row }, _)) => {
                 let kept = self
                     .completed
-                    .partition_point(|entry| entry.final_lsn < begin.final_lsn);
+                    .partition_point(|entry| entry.commit < transaction.commit);
                 self.completed.truncate(kept);
-                self.interrupted = (row > 0).then_some(TransactionProgress { begin, rows: row });
+                self.interrupted = (row > 0).then_some(TransactionProgress {
+                    transaction,
+                    rows: row,
+                });
             }
             None => {
                 let advanced = current.filter(|current| current.rows > self.handled_before);
@@ -216,7 +224,7 @@ impl ResumeHistory {
         };
         if self
             .interrupted
-            .is_some_and(|interrupted| interrupted.begin == current.begin)
+            .is_some_and(|interrupted| interrupted.transaction == current.transaction)
         {
             self.interrupted = None;
         }
@@ -224,19 +232,22 @@ impl ResumeHistory {
         let is_newest = self
             .completed
             .back()
-            .is_none_or(|last| last.final_lsn < current.begin.final_lsn);
+            .is_none_or(|last| last.commit < current.transaction.commit);
         if self.capacity > 0 && current.rows > 0 && is_newest {
             if self.completed.len() == self.capacity {
                 self.completed.pop_front();
             }
-            self.completed.push_back(current.begin);
+            self.completed.push_back(current.transaction);
         }
     }
 
     /// Returns the position of the current row message.
     pub(crate) fn row_position(&self) -> Option<RowPosition> {
-        let TransactionProgress { begin, rows } = self.current?;
-        Some(RowPosition { begin, row: rows })
+        let TransactionProgress { transaction, rows } = self.current?;
+        Some(RowPosition {
+            transaction,
+            row: rows,
+        })
     }
 
     /// Returns whether a transaction was partly sent and the remainder is still expected.
@@ -256,7 +267,7 @@ impl ResumeHistory {
         // transaction needs no entry, and must not replace one that was interrupted earlier.
         let previous_progress = self
             .interrupted
-            .filter(|interrupted| interrupted.begin == current.begin);
+            .filter(|interrupted| interrupted.transaction == current.transaction);
         if self.handled_before != u64::MAX
             && current.rows > previous_progress.map_or(0, |interrupted| interrupted.rows)
         {
@@ -274,16 +285,16 @@ impl ResumeHistory {
     }
 
     /// Returns whether the transaction is complete. Commit LSNs increase, so a binary search works.
-    fn is_completed(&self, begin: &Begin) -> bool {
+    fn is_completed(&self, transaction: &Transaction) -> bool {
         // Nearly every transaction is new.
         let last = self.completed.back();
-        if last.is_none_or(|last| last.final_lsn < begin.final_lsn) {
+        if last.is_none_or(|last| last.commit < transaction.commit) {
             return false;
         }
         let index = self
             .completed
-            .partition_point(|entry| entry.final_lsn < begin.final_lsn);
-        self.completed.get(index) == Some(begin)
+            .partition_point(|entry| entry.commit < transaction.commit);
+        self.completed.get(index) == Some(transaction)
     }
 }
 

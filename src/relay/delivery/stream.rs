@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::Delivery;
 use super::resume::Continuity;
+use super::{Checkpoint, Delivery, Transaction};
 use crate::model::{Begin, Lsn, Timestamp};
 use crate::relay::error::Failure;
 use crate::source::postgres::SystemIdentity;
@@ -45,8 +45,14 @@ impl Delivery {
     }
 
     /// Starts a transaction.
-    pub(crate) fn begin(&mut self, begin: Begin) -> Result<(), Failure> {
-        self.begin_with_identity(begin, begin.commit_time)
+    pub(crate) fn begin(&mut self, transaction: Transaction) -> Result<(), Failure> {
+        self.begin_with_identity(transaction, transaction.commit_time)
+    }
+
+    /// Starts a series of rows that were read from a table, and that were written at about this
+    /// time. It ends with [`Checkpoint::None`], unless it is a snapshot.
+    pub(crate) fn begin_rows(&mut self, written: Timestamp) -> Result<(), Failure> {
+        self.begin(Transaction::new(Checkpoint::None, written))
     }
 
     /// Starts a non-transactional message, which is treated as its own transaction. Its timestamp
@@ -56,15 +62,19 @@ impl Delivery {
             commit_time: Timestamp(0),
             ..begin
         };
-        self.begin_with_identity(identity, begin.commit_time)
+        self.begin_with_identity(identity.into(), begin.commit_time)
     }
 
-    fn begin_with_identity(&mut self, begin: Begin, commit_time: Timestamp) -> Result<(), Failure> {
+    fn begin_with_identity(
+        &mut self,
+        identity: Transaction,
+        commit_time: Timestamp,
+    ) -> Result<(), Failure> {
         self.window.begin()?;
         self.batches.begin(commit_time);
-        self.resume.begin(begin);
+        self.resume.begin(identity);
         self.is_sent = false;
-        self.status.record_transaction(begin.xid.0);
+        self.status.record_transaction(identity.xid.0);
         Ok(())
     }
 
@@ -86,8 +96,12 @@ impl Delivery {
     }
 
     /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
-    pub(crate) fn commit(&mut self, end: Lsn) -> Result<(), Failure> {
-        let confirmable = if self.is_tentative() { Lsn::ZERO } else { end };
+    pub(crate) fn commit(&mut self, end: Checkpoint) -> Result<(), Failure> {
+        let confirmable = if self.is_tentative() {
+            Checkpoint::None
+        } else {
+            end
+        };
         self.window.commit(confirmable)?;
         if let Some(stuck) = &mut self.stuck {
             stuck.on_commit(end);
@@ -100,6 +114,7 @@ impl Delivery {
     /// Handles a keepalive, which guarantees that all relevant changes before `wal_end` have been
     /// received.
     pub(crate) fn on_keepalive(&mut self, wal_end: Lsn) {
+        let wal_end = Checkpoint::Wal(wal_end);
         if !self.is_tentative() {
             self.window.idle_position(wal_end);
         }

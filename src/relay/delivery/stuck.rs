@@ -1,6 +1,7 @@
 //! The rejected event that keeps a connector from being ready across retries.
 
-use crate::model::{Lsn, Problem};
+use super::Checkpoint;
+use crate::model::Problem;
 
 /// An event that was rejected and holds up its transaction.
 ///
@@ -10,13 +11,13 @@ use crate::model::{Lsn, Problem};
 pub(super) struct StuckEvent {
     pub(super) reason: Problem,
     /// The position of the transaction's commit.
-    commit: Lsn,
+    commit: Checkpoint,
     /// Whether the transaction has been received completely since the rejection.
     is_committed: bool,
 }
 
 impl StuckEvent {
-    pub(super) fn new(reason: Problem, commit: Lsn) -> Self {
+    pub(super) fn new(reason: Problem, commit: Checkpoint) -> Self {
         Self {
             reason,
             commit,
@@ -25,13 +26,13 @@ impl StuckEvent {
     }
 
     /// Records the end of a transaction.
-    pub(super) fn on_commit(&mut self, end: Lsn) {
+    pub(super) fn on_commit(&mut self, end: Checkpoint) {
         self.is_committed |= end == self.commit;
     }
 
     /// Returns whether the event has been delivered or skipped. A keepalive can confirm the commit
     /// position before the transaction is sent, so that position counts only if it ended there.
-    pub(super) fn is_resolved(&self, confirmed: Lsn) -> bool {
+    pub(super) fn is_resolved(&self, confirmed: Checkpoint) -> bool {
         confirmed > self.commit || (self.is_committed && confirmed == self.commit)
     }
 }
@@ -44,11 +45,17 @@ mod tests {
     #[test]
     fn event_is_stuck_until_its_transaction_is_confirmed() {
         let reason = Problem::new(Cause::EventRejected, "rejected");
-        let mut event = StuckEvent::new(reason, Lsn::new(100));
-        event.on_commit(Lsn::new(90));
-        assert!(!event.is_resolved(Lsn::new(90)) && !event.is_resolved(Lsn::new(100)));
-        assert!(event.is_resolved(Lsn::new(101)));
-        event.on_commit(Lsn::new(100));
-        assert!(!event.is_resolved(Lsn::new(90)) && event.is_resolved(Lsn::new(100)));
+        let mut event = StuckEvent::new(reason, Checkpoint::Numbered(100));
+        event.on_commit(Checkpoint::Numbered(90));
+        assert!(
+            !event.is_resolved(Checkpoint::Numbered(90))
+                && !event.is_resolved(Checkpoint::Numbered(100))
+        );
+        assert!(event.is_resolved(Checkpoint::Numbered(101)));
+        event.on_commit(Checkpoint::Numbered(100));
+        assert!(
+            !event.is_resolved(Checkpoint::Numbered(90))
+                && event.is_resolved(Checkpoint::Numbered(100))
+        );
     }
 }

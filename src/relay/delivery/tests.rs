@@ -51,10 +51,10 @@ fn with_one_event(mut delivery: Delivery, end: u64) -> Delivery {
         commit_time: Timestamp(0),
         xid: Xid(1),
     };
-    delivery.begin(begin).unwrap();
+    delivery.begin(begin.into()).unwrap();
     assert!(delivery.try_enqueue(RECORD.size(), &RECORD).unwrap());
     delivery.mark_handled();
-    delivery.commit(Lsn::new(end)).unwrap();
+    delivery.commit(Checkpoint::Wal(Lsn::new(end))).unwrap();
     delivery
 }
 
@@ -98,7 +98,7 @@ fn send_transaction(delivery: &mut Delivery) -> Vec<u64> {
         commit_time: Timestamp(0),
         xid: Xid(1),
     };
-    delivery.begin(begin).unwrap();
+    delivery.begin(begin.into()).unwrap();
     let mut sent = Vec::new();
     for row in 0..4 {
         if !delivery.is_handled() {
@@ -107,7 +107,7 @@ fn send_transaction(delivery: &mut Delivery) -> Vec<u64> {
         }
         delivery.mark_handled();
     }
-    delivery.commit(Lsn::new(100)).unwrap();
+    delivery.commit(Checkpoint::Wal(Lsn::new(100))).unwrap();
     sent
 }
 

@@ -19,7 +19,7 @@ use crate::model::{
 };
 use crate::ops;
 use crate::relay::delivery::ack::ProtocolViolation;
-use crate::relay::delivery::{Delivery, DeliveryHealth};
+use crate::relay::delivery::{Checkpoint, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::ids::IdHash;
@@ -237,7 +237,7 @@ impl Pipeline<'_> {
         match pgoutput::decode(change.data).map_err(SourceError::from)? {
             Message::Begin(begin) => {
                 self.begin(begin, &[])?;
-                self.delivery.begin(begin)
+                self.delivery.begin(begin.into())
             }
             Message::Commit(commit) => self.commit(commit.end_lsn),
             // Boxed because few messages need this future.
@@ -276,7 +276,7 @@ impl Pipeline<'_> {
         if let Some(journal) = self.delivery.wal_journal() {
             journal.commit(end);
         }
-        self.delivery.commit(end)?;
+        self.delivery.commit(Checkpoint::Wal(end))?;
         if let (Some(skip_state), Some(position)) = (&mut self.skip_state, transaction) {
             skip_state.on_commit(position.commit_lsn())?;
         }

@@ -134,8 +134,11 @@ impl InitialSnapshot<'_> {
                 status: self.status,
             },
         };
-        let scan_sender =
-            ScanSender::new(sender, EventLocation::Snapshot, snapshot.consistent_point());
+        let scan_sender = ScanSender::new(
+            sender,
+            EventLocation::Snapshot,
+            Some(snapshot.consistent_point()),
+        );
         let (mut last_logged_at, mut rows_read) = (Instant::now(), 0);
         let mut on_progress = |progress: ScanProgress<'_>| {
             *sent_rows = progress.rows_acknowledged;

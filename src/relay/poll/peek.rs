@@ -4,7 +4,6 @@ use std::ops::ControlFlow;
 
 use super::PolledOutboxes;
 use crate::config::{OnRefusal, PollConfig};
-use crate::model::Lsn;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{PeekedRecord, event_from_row};
 use crate::source::poll::{Batch, Cursor, ReadRequest, RowSet, Share};
@@ -54,7 +53,7 @@ pub(crate) async fn peek_pending_rows(
             for row in &rows {
                 visited_rows.insert(row.id());
                 let event = event_from_row(id, &row.values)?;
-                let position = Position::from_table_row(Lsn::ZERO, 0);
+                let position = Position::outside_wal();
                 if let Some(record) = PeekedRecord::from_event(
                     &mut translator,
                     &event,

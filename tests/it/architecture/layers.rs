@@ -69,7 +69,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 16] = [
 
 /// The layers of `relay`, highest first. A submodule may import only from lower layers.
 const RELAY_LAYERS: [&[&str]; 9] = [
-    &["run", "findings", "planned"],
+    &["run", "findings", "planned", "change_tables"],
     &["cleanup", "gaps"],
     &["audit"],
     &["replay"],
@@ -83,6 +83,7 @@ const RELAY_LAYERS: [&[&str]; 9] = [
         "offsets",
         "peers",
         "recovery_command",
+        "run_id",
     ],
     &["failpoint"],
 ];
@@ -90,7 +91,7 @@ const RELAY_LAYERS: [&[&str]; 9] = [
 /// The layers of the shared submodules of `source`, highest first. All other submodules are
 /// database backends, which form one layer above these.
 const SOURCE_LAYERS: [&[&str]; 4] = [
-    &["poll"],
+    &["poll", "changes"],
     &["table"],
     &["heartbeat"],
     &["error", "origin", "peer", "waiting"],
@@ -155,7 +156,9 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
             let is_below = layer_index(&SOURCE_LAYERS, from) < layer_index(&SOURCE_LAYERS, to);
             from == to || is_below || SOURCE_REEXPORTS.contains(to)
         }
-        (["relay", "poll", "tests"], ["source", "memory", ..]) => true,
+        (["relay", _, "tests"] | ["relay", "changes", "progress"], ["source", "memory", ..]) => {
+            true
+        }
         (["relay", from, ..], ["source", to, ..]) if is_database(to) => {
             let mut loops = LOOP_BACKENDS.iter();
             loops.all(|(name, database)| name != from || *database == Some(to))

@@ -1,7 +1,7 @@
 //! Tests of the history across lost connections and replaced producers.
 
 use super::*;
-use crate::model::{Timestamp, Xid};
+use crate::model::{Begin, Lsn, Timestamp, Xid};
 use crate::relay::delivery::ack::{AckWindow, Limits};
 use proptest::prelude::*;
 
@@ -15,12 +15,17 @@ fn system(timeline: u32, wal_end: u64) -> SystemIdentity {
     }
 }
 
-fn transaction(number: u64) -> Begin {
+fn wal(offset: u64) -> Checkpoint {
+    Checkpoint::Wal(Lsn::new(offset))
+}
+
+fn transaction(number: u64) -> Transaction {
     Begin {
         final_lsn: Lsn::new(number * 100),
         commit_time: Timestamp(0),
         xid: Xid(u32::try_from(number).unwrap()),
     }
+    .into()
 }
 
 /// Reads a transaction of `rows` rows up to `until`, and returns which rows were new.
@@ -84,13 +89,13 @@ fn interrupted_transaction_resumes_after_handled_rows() {
 fn interrupted_transaction_is_forgotten_if_server_skips_it() {
     let mut resume = ResumeHistory::new(100);
     read(&mut resume, 2, 5, 3);
-    resume.on_received(Lsn::new(150));
+    resume.on_received(wal(150));
     assert!(resume.has_interrupted());
-    resume.on_received(Lsn::new(250));
+    resume.on_received(wal(250));
     assert!(!resume.has_interrupted());
     read(&mut resume, 3, 5, 3);
     read(&mut resume, 4, 1, 99);
-    resume.on_received(Lsn::new(450));
+    resume.on_received(wal(450));
     assert!(!resume.has_interrupted());
 }
 
@@ -99,11 +104,11 @@ fn same_lsn_with_different_xid_or_time_is_new() {
     let mut resume = ResumeHistory::new(100);
     read(&mut resume, 1, 1, 99);
     for other in [
-        Begin {
+        Transaction {
             xid: Xid(9),
             ..transaction(1)
         },
-        Begin {
+        Transaction {
             commit_time: Timestamp(9),
             ..transaction(1)
         },
@@ -127,7 +132,7 @@ fn different_wal_clears_the_history() {
         let mut resume = ResumeHistory::new(100);
         resume.on_connected(system(1, 0));
         read(&mut resume, 1, 1, 99);
-        resume.on_received(Lsn::new(100));
+        resume.on_received(wal(100));
         assert!(resume.on_connected(other).break_reason().is_some());
         assert_eq!(read(&mut resume, 1, 1, 99), [0]);
     }
@@ -289,9 +294,10 @@ impl Simulation {
             return;
         };
         let Some(has_record) = rows.get(row as usize) else {
-            self.window.commit(begin.final_lsn.next()).unwrap();
+            self.window.commit(begin.commit.lsn().next()).unwrap();
             self.resume.commit();
-            self.resume.on_received(begin.final_lsn.next());
+            self.resume
+                .on_received(Checkpoint::Wal(begin.commit.lsn().next()));
             self.cursor = (number + 1, None);
             return;
         };

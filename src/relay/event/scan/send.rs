@@ -1,11 +1,12 @@
 //! Sends the rows of a scan, for a snapshot or a replay.
 
 use std::collections::VecDeque;
+use std::time::SystemTime;
 
 use super::{RowScan, ScannedRow};
 use crate::model::{ErrorClass, Lsn, Problem, TableName};
 use crate::relay::backoff::Backoff;
-use crate::relay::delivery::{BrokerWait, WaitStrategy};
+use crate::relay::delivery::{BrokerWait, Checkpoint, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::EventSender;
 use crate::sink::{RetryDelay, SinkError};
@@ -15,7 +16,8 @@ use crate::translate::Position;
 pub(crate) struct ScanSender<'s, 'c> {
     sender: EventSender<'s, BrokerWait<'s, 'c>>,
     location: EventLocation,
-    lsn: Lsn,
+    /// The WAL position of the snapshot that the rows come from, if any.
+    snapshot: Option<Lsn>,
     /// Rows whose records are unacknowledged, oldest first.
     in_flight: VecDeque<ScannedRow>,
     /// The total size of those rows.
@@ -38,16 +40,16 @@ pub(crate) struct ScanProgress<'r> {
 }
 
 impl<'s, 'c> ScanSender<'s, 'c> {
-    /// Creates a sender for rows read as of `lsn`. Errors report the given event location.
+    /// Creates a sender. Errors report the given event location.
     pub(crate) fn new(
         sender: EventSender<'s, BrokerWait<'s, 'c>>,
         location: EventLocation,
-        lsn: Lsn,
+        snapshot: Option<Lsn>,
     ) -> Self {
         Self {
             sender,
             location,
-            lsn,
+            snapshot,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             retry_queue: VecDeque::new(),
@@ -74,9 +76,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         mut on_rejected: Option<&mut dyn FnMut(&EventError)>,
     ) -> Result<(), Failure> {
         let mut skipped = 0;
-        // `lsn` is not needed here: rows are identified by their index alone.
-        let Position { begin, .. } = Position::from_table_row(Lsn::ZERO, 0);
-        self.sender.delivery.begin(begin)?;
+        self.sender.delivery.begin_rows(SystemTime::now().into())?;
         // The ack window bounds the records, but not their rows, which can be far larger. Rows and
         // records together get half the limit, because the driver also reads several rows ahead.
         let max_bytes = rows.limits.max_queue_bytes / 4;
@@ -111,7 +111,8 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 rows_acknowledged: rows.rows_read - pending as u64 - skipped,
             });
         }
-        self.sender.delivery.commit(self.lsn)
+        let end = self.snapshot.map_or(Checkpoint::None, Checkpoint::Wal);
+        self.sender.delivery.commit(end)
     }
 
     fn has_capacity(&self, row: &ScannedRow, max_bytes: usize) -> bool {
@@ -154,7 +155,10 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     }
 
     async fn send_event(&mut self, row: &ScannedRow) -> Result<(), Failure> {
-        let position = Position::from_table_row(self.lsn, row.number);
+        let position = match self.snapshot {
+            Some(lsn) => Position::in_snapshot(lsn, row.number),
+            None => Position::outside_wal(),
+        };
         let event = row.event()?;
         self.sender.send(&event, position, self.location).await
     }

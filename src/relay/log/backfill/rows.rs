@@ -44,11 +44,7 @@ impl Backfiller<'_> {
             },
         };
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
-        let sender = ScanSender::new(
-            sender,
-            EventLocation::Snapshot,
-            position.unwrap_or_default(),
-        );
+        let sender = ScanSender::new(sender, EventLocation::Snapshot, position);
         let (mut rows, mut is_complete) = (0, tables.len() == gap.tables.len());
         let mut on_progress = |progress: ScanProgress<'_>| rows = progress.rows_acknowledged;
         // The row stays in its table and the gap stays open, so the other outboxes need not stop.

@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use tracing::Level;
 
 use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
-use crate::model::{ErrorClass, Lsn, Problem, TopicName, quantity, scale_interval};
-use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, WaitStrategy};
+use crate::model::{ErrorClass, Problem, TopicName, quantity, scale_interval};
+use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
@@ -36,12 +36,11 @@ impl PollLoop<'_, '_> {
         let Some(first) = rows.first() else {
             return Ok(());
         };
-        let Position { mut begin, .. } = Position::from_table_row(Lsn::ZERO, 0);
         // Use the creation time of the first (oldest) row for the whole batch.
-        if let Some(created_at) = table.created_at(first)? {
-            begin.commit_time = created_at;
-        }
-        self.delivery.begin(begin)?;
+        let written = table
+            .created_at(first)?
+            .unwrap_or_else(|| SystemTime::now().into());
+        self.delivery.begin_rows(written)?;
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
         let mut committed = self.is_exactly_once.then(|| CommittedRows::new(table));
@@ -68,7 +67,7 @@ impl PollLoop<'_, '_> {
         if let Some(committed) = committed {
             self.on_batch_sent(&committed, table);
         }
-        self.delivery.commit(Lsn::ZERO)
+        self.delivery.commit(Checkpoint::None)
     }
 
     /// Returns the row's topic, unless the row is dropped or cannot be translated.
@@ -78,7 +77,7 @@ impl PollLoop<'_, '_> {
         row: &PolledRow,
     ) -> Result<Option<Arc<TopicName>>, Failure> {
         let event = event_from_row(table.id(), &row.values)?;
-        let position = Position::from_table_row(Lsn::ZERO, 0);
+        let position = Position::outside_wal();
         Ok(match self.translator.translate(&event, position) {
             Ok(Some(translated)) => Some(translated.topic),
             Err(TranslationFailure::Unresolved(schema)) => Some(schema.topic),
@@ -113,12 +112,12 @@ impl PollLoop<'_, '_> {
             false => self.delivery.end_isolation(),
         }
         let event = event_from_row(table.id(), &row.values)?;
-        let mut position = Position::from_table_row(Lsn::ZERO, 0);
+        let mut position = Position::outside_wal();
         // A span starts at the commit, and the row's creation time is the closest that is known.
         if self.translator.is_tracing()
             && let Some(created_at) = table.created_at(row)?
         {
-            position.begin.commit_time = created_at;
+            position = Position::outside_wal_at(created_at);
         }
         let wait = CheckedWait {
             wait: BrokerWait {
