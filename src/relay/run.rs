@@ -2,6 +2,7 @@
 
 mod all;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use all::run_all;
@@ -18,6 +19,7 @@ use super::supervisor::{ProcessMode, RunContext, supervise};
 use crate::config::{Connector, RelayMode};
 use crate::ops;
 use crate::relay::changes::ChangeConfig;
+use crate::source::postgres::NetworkServer;
 
 /// Runs one connector until a stop is requested, retrying transient errors and reporting its state
 /// to `status`.
@@ -41,7 +43,7 @@ pub(crate) async fn run(
         match config.mode() {
             RelayMode::Log(config) => {
                 let cleanup_progress = CleanupProgress::default();
-                let gaps = Gaps::new(config, status);
+                let gaps = Gaps::new(config, Arc::new(NetworkServer), status);
                 let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
                 let _resolver = gaps::start(config, status, &gaps);
                 let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);

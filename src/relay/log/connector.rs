@@ -23,6 +23,7 @@ use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::Producer;
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::error::Failure;
+use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::postgres::KnownOutboxes;
@@ -90,7 +91,7 @@ impl<'c> WalConnector<'c> {
             schema_guard,
             gaps,
             outboxes: KnownOutboxes::default(),
-            run_id: uuid::Uuid::now_v7().to_string(),
+            run_id: new_run_id().to_string(),
             producer: Producer::new(&config.sink)
                 .with_guarantee(Guarantee::requested(RelayMode::Log(config))),
             resumption: Resumption::default(),

@@ -33,8 +33,8 @@ use crate::model::{Begin, ErrorChain, Lsn, RelationId, TableName, Xid};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::source::postgres::{
-    Database, Observation, STATS_DELAY, SlotRecord, SourceError, SourceOptions, StreamFacts,
-    ignore_deferrable_error,
+    Observation, STATS_DELAY, SlotRecord, SlotServer, SlotSession, SourceError, SourceOptions,
+    StreamFacts, ignore_deferrable_error,
 };
 use store::Checkpoint;
 use tracker::{Settings, Tracker};
@@ -48,6 +48,7 @@ pub(in crate::relay) struct Gaps(Arc<Shared>);
 
 struct Shared {
     config: PostgresSettings,
+    servers: Arc<dyn SlotServer>,
     status: ConnectorStatus,
     tracker: Mutex<Tracker>,
     /// Incremented by every change that makes an observation in progress obsolete.
@@ -62,7 +63,11 @@ struct Shared {
 }
 
 impl Gaps {
-    pub(in crate::relay) fn new(config: &PostgresSettings, status: &ConnectorStatus) -> Self {
+    pub(in crate::relay) fn new(
+        config: &PostgresSettings,
+        servers: Arc<dyn SlotServer>,
+        status: &ConnectorStatus,
+    ) -> Self {
         let destination = format!("{} {}", config.sink, config.router.route);
         let mut tracker = Tracker::default();
         tracker.settings = Settings {
@@ -75,6 +80,7 @@ impl Gaps {
         };
         Self(Arc::new(Shared {
             config: config.clone(),
+            servers,
             status: status.clone(),
             tracker: Mutex::new(tracker),
             generation: AtomicU64::new(0),
@@ -87,6 +93,15 @@ impl Gaps {
 
     fn source(&self) -> &SourceOptions {
         &self.0.config.source
+    }
+
+    /// Returns the servers that are observed, which the stream and the monitor must use too.
+    pub(super) fn servers(&self) -> &dyn SlotServer {
+        &*self.0.servers
+    }
+
+    async fn connect(&self) -> Result<Box<dyn SlotSession>, SourceError> {
+        self.servers().connect(self.source(), None).await
     }
 
     fn tracker(&self) -> MutexGuard<'_, Tracker> {
@@ -174,7 +189,7 @@ impl Gaps {
     /// Observes the server, opens the gaps that this reveals, and stores what is due.
     pub(super) async fn check(
         &self,
-        database: &Database,
+        database: &dyn SlotSession,
         occasion: Occasion,
     ) -> Result<(), SourceError> {
         if self.retains_wal().is_none() {
@@ -235,7 +250,7 @@ impl Gaps {
         self.tracker().tables.iter().map(|(id, _)| *id).collect()
     }
 
-    async fn observe(&self, database: &Database) -> Result<Observation, SourceError> {
+    async fn observe(&self, database: &dyn SlotSession) -> Result<Observation, SourceError> {
         database.observe(self.source(), &self.table_ids()).await
     }
 
@@ -263,7 +278,7 @@ impl Gaps {
     /// Stores a checkpoint, and the gaps that are not stored yet.
     async fn save(
         &self,
-        database: &Database,
+        database: &dyn SlotSession,
         (checkpoint, record): (Checkpoint, SlotRecord),
     ) -> Result<(), SourceError> {
         let gaps = self.tracker().unstored.clone();
@@ -288,15 +303,15 @@ impl Gaps {
     /// Stores the position at which this process leaves the slot.
     pub(super) async fn save_final_position(&self) {
         let write = async {
-            let database = Database::connect(self.source()).await?;
-            let now = self.observe(&database).await?;
+            let database = self.connect().await?;
+            let now = self.observe(&*database).await?;
             let checkpoint = {
                 let mut tracker = self.tracker_for_change();
                 self.load(&mut tracker, &now);
                 tracker.final_checkpoint(&now)
             };
             match checkpoint {
-                Some(checkpoint) => self.save(&database, checkpoint).await,
+                Some(checkpoint) => self.save(&*database, checkpoint).await,
                 None => Ok(()),
             }
         };
@@ -424,9 +439,9 @@ impl Gaps {
             *unverified = Some(period.clone());
         };
         if self.can_store() {
-            let database = Database::connect(self.source()).await?;
+            let database = self.connect().await?;
             let change = |stored: &mut Stored| extend(&mut stored.gaps.unverified);
-            let stored = Stored::update(&database, self.source(), change).await?;
+            let stored = Stored::update(&*database, self.source(), change).await?;
             self.tracker_for_change().stored.gaps.unverified = stored.gaps.unverified;
         } else {
             extend(&mut self.tracker().unverified);
@@ -451,9 +466,9 @@ impl Gaps {
         if self.tracker().unstored.contains(old) {
             replace(&mut self.tracker_for_change().unstored);
         } else {
-            let database = Database::connect(self.source()).await?;
+            let database = self.connect().await?;
             let change = |stored: &mut Stored| replace(&mut stored.gaps.open);
-            let stored = Stored::update(&database, self.source(), change).await?;
+            let stored = Stored::update(&*database, self.source(), change).await?;
             self.tracker_for_change().stored.gaps.open = stored.gaps.open;
         }
         self.publish();
@@ -463,7 +478,7 @@ impl Gaps {
 
 /// Records that `outboxd skip` has moved the slot to this position, so that no gap opens.
 pub(super) async fn record_skip(
-    database: &Database,
+    database: &dyn SlotSession,
     source: &SourceOptions,
 ) -> Result<(), SourceError> {
     let slot = database.slot_facts(&source.slot).await?;

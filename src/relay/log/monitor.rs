@@ -23,9 +23,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Cause, ErrorChain, ErrorClass, Finding, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
-use crate::source::postgres::{
-    Database, SlotFacts, SourceError, check_accepts_connections, remember_external_slot,
-};
+use crate::source::postgres::{Server, SlotFacts, SlotSession, SourceError};
 
 /// The interval between full checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -146,7 +144,7 @@ impl ServerMonitor {
 struct MonitorTask {
     config: PostgresSettings,
     status: ConnectorStatus,
-    session: Option<Database>,
+    session: Option<Box<dyn SlotSession>>,
     connected_at: Instant,
     /// The stream number at the last check.
     stream: u64,
@@ -208,7 +206,7 @@ impl MonitorTask {
         };
         // Limit the reconnect rate, in case every new session is terminated immediately.
         sleep(STANDBY_POLL_INTERVAL.saturating_sub(self.connected_at.elapsed())).await;
-        match Database::connect_to(&self.config.source, old_session.server()).await {
+        match self.connect(Some(old_session.server())).await {
             Ok(database) => self.on_connected(database).await,
             // Any other response means that the server accepts connections, and a connection
             // failure alone may only be a network problem.
@@ -228,9 +226,16 @@ impl MonitorTask {
         }
     }
 
+    async fn connect(&self, server: Option<&Server>) -> Result<Box<dyn SlotSession>, SourceError> {
+        self.gaps
+            .servers()
+            .connect(&self.config.source, server)
+            .await
+    }
+
     /// Stores the session and sets a statement timeout, so that lock waits also time out on the
     /// server.
-    async fn on_connected(&mut self, database: Database) {
+    async fn on_connected(&mut self, database: Box<dyn SlotSession>) {
         self.connected_at = Instant::now();
         let result = database.limit_statements(CHECK_TIMEOUT / 2).await;
         self.session = result.is_ok().then_some(database);
@@ -326,13 +331,18 @@ impl MonitorTask {
             current_stream.number
         };
         match &self.session {
-            Some(database) => check_accepts_connections(source, database.server()).await?,
+            Some(database) => {
+                let servers = self.gaps.servers();
+                servers
+                    .check_accepts_connections(source, database.server())
+                    .await?;
+            }
             None => {
-                let database = Database::connect(source).await?;
+                let database = self.connect(None).await?;
                 self.on_connected(database).await;
             }
         }
-        let Some(database) = &self.session else {
+        let Some(database) = self.session.as_deref() else {
             return Ok(());
         };
         let source = &self.config.source;
@@ -365,7 +375,7 @@ impl MonitorTask {
         let observation = error.map(|value| StreamObservation { stream, value });
         self.preflight_error.send_replace(observation);
         if is_healthy {
-            remember_external_slot(database, source, &facts).await?;
+            database.remember_external_slot(source, &facts).await?;
         }
         self.gaps.check(database, Occasion::Check).await
     }

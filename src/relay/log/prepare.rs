@@ -15,10 +15,8 @@ use crate::model::{Cause, Finding, Lsn, Problem};
 use crate::ops;
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
-use crate::source::postgres::lock_wait::inspect_server;
 use crate::source::postgres::{
-    Database, OutboxFacts, PublicationFacts, Server, SlotHistory, SlotHolder, SourceError,
-    remember_external_slot,
+    OutboxFacts, PublicationFacts, Server, SlotHistory, SlotHolder, SlotSession, SourceError,
 };
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
@@ -35,8 +33,10 @@ pub(crate) struct PreparedStream {
     pub(crate) wal_sender_timeout: Duration,
     /// The timeout to set for the session, if the server has it disabled.
     pub(crate) wal_sender_timeout_override: Option<Duration>,
-    /// The slot's confirmed position.
+    /// The slot's confirmed position at the inspection, if the slot existed.
     pub(crate) confirmed: Option<Lsn>,
+    /// The position from which the server streams, also if the slot has just been created.
+    pub(crate) start: Lsn,
     /// The existing outbox tables.
     pub(crate) tables: Vec<OutboxFacts>,
     /// The publication, unless it had to be created.
@@ -66,14 +66,14 @@ pub(crate) async fn prepare(
     status: &ops::ConnectorStatus,
 ) -> Result<PreparedStream, Failure> {
     let options = &config.source;
-    let database = Database::connect(options).await?;
+    let database = gaps.servers().connect(options, None).await?;
     let report_wait = |reason: &str| {
         status.report_waiting(Problem::new(Cause::StartBlocked, reason));
         tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
     };
     let (mut has_waited_for_slot, mut is_takeover) = (false, false);
     let (facts, all_findings, owner) = loop {
-        let mut facts = inspect_server(options, &database, report_wait).await?;
+        let mut facts = database.inspect(options, &report_wait).await?;
         if facts.stream.slot.is_none() {
             database.claim_slot(&options.slot).await?;
             // The previous holder of the claim may have created everything.
@@ -87,7 +87,7 @@ pub(crate) async fn prepare(
         all_findings
             .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
         gaps.set_facts(stream, findings::exclusions(stream, config));
-        gaps.check(&database, Occasion::Check).await?;
+        gaps.check(&*database, Occasion::Check).await?;
         // Without a stored position, only the slot's age can show that it was recreated.
         if gaps.slot_position().is_none()
             && let Ok(history @ SlotHistory::Younger) = database.slot_history(options, stream).await
@@ -102,7 +102,7 @@ pub(crate) async fn prepare(
         let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref()) else {
             break (facts, all_findings, owner);
         };
-        stand_by(&database, config, holder, last_backend_pid, status).await?;
+        stand_by(&*database, config, holder, last_backend_pid, status).await?;
         (has_waited_for_slot, is_takeover) = (true, holder.is_relay());
     };
     let stream = &facts.stream;
@@ -110,32 +110,32 @@ pub(crate) async fn prepare(
     let start = Occasion::Start { is_takeover };
     let pending_snapshot = match &stream.slot {
         None => {
-            let pending_snapshot = run_first_start(config, database, stream, status).await?;
+            let pending_snapshot =
+                run_first_start(config, database.into_database()?, stream, status).await?;
             if pending_snapshot.is_none() {
                 gaps.on_slot_created();
-                let database = Database::connect_to(options, &server).await?;
-                gaps.check(&database, start).await?;
+                let database = gaps.servers().connect(options, Some(&server)).await?;
+                gaps.check(&*database, start).await?;
             }
             pending_snapshot
         }
         Some(_) => {
-            remember_external_slot(&database, options, stream).await?;
+            database.remember_external_slot(options, stream).await?;
             if stream.publication.as_ref().is_some_and(|it| it.may_alter) {
-                record_owner(&database, &owner, config).await?;
+                record_owner(&*database, &owner, config).await?;
             }
-            gaps.check(&database, start).await?;
+            gaps.check(&*database, start).await?;
             None
         }
     };
+    let confirmed = stream.slot.as_ref().and_then(|it| it.confirmed_flush_lsn);
     let configured_timeout = facts.server.wal_sender_timeout();
     Ok(PreparedStream {
         server,
         wal_sender_timeout: configured_timeout.unwrap_or(WAL_SENDER_TIMEOUT),
         wal_sender_timeout_override: configured_timeout.is_none().then_some(WAL_SENDER_TIMEOUT),
-        confirmed: stream
-            .slot
-            .as_ref()
-            .and_then(|slot| slot.confirmed_flush_lsn),
+        confirmed,
+        start: confirmed.or(gaps.slot_position()).unwrap_or_default(),
         tables: facts.stream.tables,
         publication: facts.stream.publication,
         pending_snapshot,
@@ -146,7 +146,7 @@ pub(crate) async fn prepare(
 
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.
 async fn stand_by(
-    database: &Database,
+    database: &dyn SlotSession,
     config: &PostgresSettings,
     holder: &SlotHolder,
     last_backend_pid: Option<i32>,

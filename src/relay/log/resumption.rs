@@ -12,7 +12,7 @@ use crate::relay::delivery::exactly_once::{Divergence, Journal, WalJournal, WalO
 use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::Failure;
 use crate::relay::supervisor::RunContext;
-use crate::source::postgres::{Database, Server, SourceOptions, timeline_history};
+use crate::source::postgres::{Server, SlotServer, SourceOptions};
 
 /// What earlier streams have found out about the stored position.
 #[derive(Default)]
@@ -25,13 +25,14 @@ impl Resumption {
     /// because the server may have no second replication connection.
     pub(super) async fn prepare(
         &mut self,
+        servers: &dyn SlotServer,
         source: &SourceOptions,
         server: &Server,
     ) -> Result<(), Failure> {
         let Some(divergence) = &mut self.divergence else {
             return Ok(());
         };
-        divergence.history = match timeline_history(source, server).await {
+        divergence.history = match servers.timeline_history(source, server).await {
             Ok(history) => history,
             Err(error) if error.class().is_transient() => return Err(error.into()),
             Err(error) => {
@@ -70,6 +71,7 @@ impl Resumption {
 /// Fences earlier producers while `upstream` holds the slot, which a standby therefore never does.
 pub(super) async fn fence(
     producer: &mut Producer,
+    servers: &dyn SlotServer,
     RunContext { status, stop, .. }: RunContext<'_>,
     (config, prepared): (&PostgresSettings, &PreparedStream),
     (upstream, disconnect): (&mut Upstream, &DisconnectSignal),
@@ -79,9 +81,11 @@ pub(super) async fn fence(
         producer.fence(&config.delivery, status).await?;
         let may_alter = prepared.publication.as_ref().is_none_or(|it| it.may_alter);
         if producer.is_exactly_once() && may_alter && !was_provided {
-            let database = Database::connect_to(&config.source, &prepared.server).await?;
+            let database = servers
+                .connect(&config.source, Some(&prepared.server))
+                .await?;
             let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
-            Stored::update(&database, &config.source, remember).await?;
+            Stored::update(&*database, &config.source, remember).await?;
         }
         Ok::<_, Failure>(())
     });

@@ -1,5 +1,6 @@
 //! `outboxd skip`: runs the connector until one event or transaction is skipped.
 
+use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::connector::WalConnector;
@@ -15,7 +16,7 @@ use crate::relay::error::{Failure, RunFailure, SkipError};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
 use crate::sink::RetryDelay;
-use crate::source::postgres::{Database, SourceError};
+use crate::source::postgres::{Database, NetworkServer, SourceError};
 use crate::translate::Position;
 
 /// The maximum number of attempts to acquire a slot that another process is reading.
@@ -47,7 +48,7 @@ pub(crate) async fn skip(
             stop,
             status,
         },
-        Gaps::new(config, status),
+        Gaps::new(config, Arc::new(NetworkServer), status),
         &JoinSet::new,
         skip_state,
     );

@@ -4,7 +4,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Finding, Severity, sql};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
-use crate::source::postgres::{Database, SlotOwner, owner_record_sql};
+use crate::source::postgres::{SlotOwner, SlotSession, owner_record_sql};
 
 const SEPARATION: &str = "give this connector its own name, slot.name and publication.name";
 
@@ -85,7 +85,7 @@ impl SlotGuard {
 /// # Errors
 /// Fails if another connector has created the first record since `owner` was read.
 pub(super) async fn record_owner(
-    database: &Database,
+    database: &dyn SlotSession,
     owner: &SlotOwner,
     config: &PostgresSettings,
 ) -> Result<(), Failure> {

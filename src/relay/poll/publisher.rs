@@ -14,6 +14,7 @@ use crate::relay::delivery::exactly_once::{Guarantee, Journal, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::Failure;
+use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::poll::PollSession;
@@ -44,7 +45,7 @@ impl<'c> Publisher<'c> {
         Self {
             config,
             context,
-            run_id: Uuid::now_v7(),
+            run_id: new_run_id(),
             producer: Producer::new(&config.common.sink)
                 .with_guarantee(Guarantee::requested(RelayMode::Poll(config))),
             tables: PolledTables::default(),

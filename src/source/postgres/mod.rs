@@ -18,6 +18,7 @@ mod pooler;
 mod queue;
 mod session;
 mod settings;
+mod slot_server;
 mod stream;
 
 #[allow(deprecated)]
@@ -83,6 +84,7 @@ pub use session::slot_record::{
 };
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
+pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};
 pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};
 #[doc(hidden)] // public for tests, benchmarks and fuzzers

@@ -174,7 +174,8 @@ impl ReplicationStream {
         let (io, inbound, server) = connection
             .into_copy_both("starting the replication stream", &command)
             .await?;
-        let window = ReceiveWindowLimit::new(io.tcp()).map_err(|source| SourceError::Io {
+        let window = io.tcp().map_or(Ok(None), ReceiveWindowLimit::new);
+        let window = window.map_err(|source| SourceError::Io {
             server: server.clone(),
             doing: "starting the replication stream",
             source,
@@ -189,6 +190,20 @@ impl ReplicationStream {
             publication: options.publication.clone(),
         };
         Ok((stream, inbound))
+    }
+
+    /// Creates a stream whose simulated server is already sending copy data.
+    #[cfg(test)]
+    pub(crate) fn over(io: tokio::io::DuplexStream, options: &SourceOptions, pid: i32) -> Self {
+        Self {
+            io: Box::new(io),
+            window: None,
+            outbound: BytesMut::new(),
+            server: "a simulated server".to_owned(),
+            backend_pid: pid,
+            slot: options.slot.clone(),
+            publication: options.publication.clone(),
+        }
     }
 
     /// Returns the walsender's process id.

@@ -18,7 +18,7 @@ use crate::relay::log::snapshot::InitialSnapshot;
 use crate::relay::log::upstream::{FeedbackTimeouts, Upstream};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
-use crate::source::postgres::{HeartbeatServer, ReplicationStream};
+use crate::source::postgres::HeartbeatServer;
 use crate::translate::EventTranslator;
 
 impl WalConnector<'_> {
@@ -51,11 +51,12 @@ impl WalConnector<'_> {
                 Some(rows) => self.snapshot(&prepared, rows, stop).await?,
             }
         };
+        let servers = self.gaps.servers();
         let start_stream = async {
             let (server, timeout) = (&prepared.server, prepared.wal_sender_timeout_override);
-            Box::pin(self.resumption.prepare(source, server)).await?;
+            Box::pin(self.resumption.prepare(servers, source, server)).await?;
             let identity = self.config.identity();
-            let start = ReplicationStream::start_as(Some(&identity), source, server, timeout);
+            let start = servers.start_stream(&identity, source, server, timeout);
             Ok::<_, Failure>(start.await?)
         };
         let (stream, inbound, system) = tokio::select! {
@@ -84,7 +85,14 @@ impl WalConnector<'_> {
                 ..self.context()
             };
             let (source, stream) = ((self.config, &prepared), (&mut upstream, &disconnect));
-            resumption::fence(&mut self.producer, context, source, stream).await?;
+            resumption::fence(
+                &mut self.producer,
+                self.gaps.servers(),
+                context,
+                source,
+                stream,
+            )
+            .await?;
         }
         let delivery = self.producer.open(limits, self.status).await?;
         let start_lsn = prepared.confirmed.unwrap_or(Lsn::ZERO);
@@ -103,8 +111,7 @@ impl WalConnector<'_> {
         let origin = WalOrigin {
             system,
             slot: source.slot.to_string(),
-            // A slot that has just been created was not part of the inspection.
-            start: (prepared.confirmed.or(self.gaps.slot_position())).unwrap_or(start_lsn),
+            start: prepared.start,
         };
         self.resumption.resume(delivery, origin)?;
         self.progress.on_stream_start(start_lsn);

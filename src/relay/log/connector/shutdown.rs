@@ -2,7 +2,6 @@
 
 use super::WalConnector;
 use crate::relay::log::shutdown_summary::ShutdownSummary;
-use crate::source::postgres::Database;
 
 impl WalConnector<'_> {
     /// Logs the final state, closes the producer, and records or drops the slot.
@@ -47,7 +46,7 @@ impl WalConnector<'_> {
         let source = &self.config.source;
         let slot = &source.slot;
         let drop_slot = async {
-            let database = Database::connect(source).await?;
+            let database = self.gaps.servers().connect(source, None).await?;
             database.drop_slot(slot).await
         };
         match drop_slot.await {

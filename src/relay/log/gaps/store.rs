@@ -16,8 +16,8 @@ use super::gap::{Gap, Mark};
 use super::known_tables::KnownTables;
 use crate::model::SlotName;
 use crate::source::postgres::{
-    Database, Fingerprint, PublicationFacts, SlotRecord, SourceError, SourceOptions, StreamFacts,
-    slot_mark,
+    Fingerprint, PublicationFacts, SlotRecord, SlotSession, SourceError, SourceOptions,
+    StreamFacts, slot_mark,
 };
 
 /// The number of gaps closed by an operator whose reasons are kept.
@@ -171,7 +171,7 @@ impl Stored {
     /// Applies a change to the stored state, and returns the result. `change` is called again if
     /// another process changes the comment in the meantime, so it must be idempotent.
     pub(crate) async fn update(
-        database: &Database,
+        database: &dyn SlotSession,
         source: &SourceOptions,
         mut change: impl FnMut(&mut Self),
     ) -> Result<Self, SourceError> {

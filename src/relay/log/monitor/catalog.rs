@@ -1,12 +1,13 @@
 //! Serves the stream's catalog queries over the monitor's session, to avoid an extra connection.
 
 use tokio::sync::oneshot;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
 use crate::model::{Begin, Relation, RelationId, TypeNames, Xid};
 use crate::relay::log::relations::Catalog;
-use crate::source::postgres::{Database, Server, SourceError, TableFacts, TableHistories};
+use crate::source::postgres::{Server, SlotSession, SourceError, TableFacts, TableHistories};
 
 /// A catalog query for a specific server.
 pub(super) struct CatalogRequest {
@@ -80,46 +81,45 @@ impl MonitorTask {
                     .filter(|(number, _)| *number == stream);
                 let mut cache = cache.map(|(_, cache)| cache).unwrap_or_default();
                 let (source, outboxes) = (self.config.source.clone(), self.gaps.table_ids());
-                let query = async |database: &Database| {
+                let query = async {
+                    let database = self.session_on(&server).await?;
                     let facts = cache.get((database, &source), &outboxes, relation.id, begin);
                     database
                         .add_former_types(facts.await?, &relation, &types)
                         .await
                 };
-                self.reply(&server, query, reply).await;
+                let result = timeout(CHECK_TIMEOUT, query).await;
+                self.reply(&server, result, reply).await;
                 self.facts_cache = Some((stream, cache));
             }
             CatalogQuery::Histories(tables, transaction, reply) => {
                 let slot = self.config.source.slot.clone();
-                let query = async move |database: &Database| {
+                let query = async {
+                    let database = self.session_on(&server).await?;
                     database.histories(&tables, &slot, transaction).await
                 };
-                self.reply(&server, query, reply).await;
+                let result = timeout(CHECK_TIMEOUT, query).await;
+                self.reply(&server, result, reply).await;
             }
         }
+    }
+
+    /// Returns the session, after moving it to this server if necessary.
+    async fn session_on(&mut self, server: &Server) -> Result<&dyn SlotSession, SourceError> {
+        if self.session.as_ref().map(|it| it.server()) != Some(server) {
+            let database = self.connect(Some(server)).await?;
+            self.on_connected(database).await;
+        }
+        self.session.as_deref().ok_or_else(|| no_response(server))
     }
 
     async fn reply<T>(
         &mut self,
         server: &Server,
-        query: impl AsyncFnOnce(&Database) -> Result<T, SourceError>,
+        result: Result<Result<T, SourceError>, Elapsed>,
         sender: Reply<T>,
     ) {
-        let no_response_error = || {
-            SourceError::NotYet(format!(
-                "PostgreSQL at {server} is not responding to catalog queries"
-            ))
-        };
-        let run_query = async {
-            if self.session.as_ref().map(Database::server) != Some(server) {
-                let database = Database::connect_to(&self.config.source, server).await?;
-                self.on_connected(database).await;
-            }
-            query(self.session.as_ref().ok_or_else(no_response_error)?).await
-        };
-        let result = timeout(CHECK_TIMEOUT, run_query)
-            .await
-            .unwrap_or_else(|_| Err(no_response_error()));
+        let result = result.unwrap_or_else(|_| Err(no_response(server)));
         let is_shutdown = result.as_ref().is_err_and(SourceError::is_shutdown);
         if result.is_err() && !is_shutdown {
             self.session = None;
@@ -130,4 +130,10 @@ impl MonitorTask {
             self.on_session_ended(true).await;
         }
     }
+}
+
+fn no_response(server: &Server) -> SourceError {
+    SourceError::NotYet(format!(
+        "PostgreSQL at {server} is not responding to catalog queries"
+    ))
 }

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use crate::model::{Begin, Lsn, RelationId, Xid};
-use crate::source::postgres::{Database, SourceError, SourceOptions, TableFacts};
+use crate::source::postgres::{SlotSession, SourceError, SourceOptions, TableFacts};
 
 /// The number of queries for single tables after which all are read.
 const MAX_MISSES: usize = 20;
@@ -25,7 +25,7 @@ impl FactsCache {
     /// Returns metadata that is at least as new as the stream's transaction.
     pub(super) async fn get(
         &mut self,
-        (database, source): (&Database, &SourceOptions),
+        (database, source): (&dyn SlotSession, &SourceOptions),
         outboxes: &[RelationId],
         table: RelationId,
         transaction: Option<Begin>,
@@ -49,7 +49,7 @@ impl FactsCache {
     }
 
     async fn read(
-        database: &Database,
+        database: &dyn SlotSession,
         source: &SourceOptions,
         outboxes: &[RelationId],
     ) -> Result<Self, SourceError> {

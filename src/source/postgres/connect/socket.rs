@@ -19,19 +19,26 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + Sync {
-    /// Returns the underlying TCP socket.
-    fn tcp(&self) -> &TcpStream;
+    /// Returns the underlying TCP socket, if there is one.
+    fn tcp(&self) -> Option<&TcpStream>;
 }
 
 impl Duplex for TcpStream {
-    fn tcp(&self) -> &TcpStream {
-        self
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
     }
 }
 
 impl Duplex for SslStream<BufReader<TcpStream>> {
-    fn tcp(&self) -> &TcpStream {
-        self.get_ref().get_ref()
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self.get_ref().get_ref())
+    }
+}
+
+#[cfg(test)]
+impl Duplex for tokio::io::DuplexStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
     }
 }
 
