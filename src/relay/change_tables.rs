@@ -1,18 +1,43 @@
-//! The commands that report on SQL Server's change tables in the server's own terms.
+//! SQL Server's change tables as a connector's source, and the commands that report on them in the
+//! server's own terms.
 //!
 //! Delivery and the other commands are in `changes`, which serves every change log.
 
 mod adopt;
 mod status;
 
+use std::sync::Arc;
+
 pub use adopt::{ChangeOffset, ChangesAdoption};
 pub use status::ChangeTableStatus;
 
-use super::changes::Preflight;
+use super::changes::{ChangeConfig, Preflight};
 use super::error::Failure;
-use crate::config::SqlServerSettings;
+use crate::config::{FirstChange, Settings, SqlServerSettings};
 use crate::source::changes::ChangeSource;
-use crate::source::sqlserver::ChangeTableSession;
+use crate::source::sqlserver::{ChangeTableSession, ChangeTableSource};
+
+impl ChangeConfig for SqlServerSettings {
+    fn settings(&self) -> &Settings {
+        self
+    }
+
+    fn change_source(&self) -> Arc<dyn ChangeSource> {
+        Arc::new(self.change_tables())
+    }
+}
+
+impl SqlServerSettings {
+    fn change_tables(&self) -> ChangeTableSource {
+        ChangeTableSource {
+            options: self.source.clone(),
+            connector: self.name.clone(),
+            position_table: self.changes.kept_in.clone(),
+            starts_at_oldest: self.changes.first == FirstChange::Oldest,
+            poll_interval: self.changes.pause,
+        }
+    }
+}
 
 /// Connects and runs the checks, without changing anything.
 async fn inspect(

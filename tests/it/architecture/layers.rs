@@ -130,11 +130,8 @@ const CONFIG_LAYERS: [&[&str]; 16] = [
 ];
 
 /// The only database backend that each relay loop may reference.
-const LOOP_BACKENDS: [(&str, Option<&str>); 3] = [
-    ("log", Some("postgres")),
-    ("changes", Some("sqlserver")),
-    ("poll", None),
-];
+const LOOP_BACKENDS: [(&str, Option<&str>); 3] =
+    [("log", Some("postgres")), ("changes", None), ("poll", None)];
 
 fn layer_index(layers: &[&[&str]], submodule: &str) -> Option<usize> {
     layers.iter().position(|layer| layer.contains(&submodule))
@@ -253,8 +250,8 @@ fn forbidden_imports_are_reported() {
         ("relay/error.rs", "super::delivery::ack"),
         ("relay/poll/check.rs", "crate::source::postgres::Database"),
         (
-            "relay/changes/window.rs",
-            "crate::source::postgres::FetchSize",
+            "relay/changes/reader.rs",
+            "crate::source::sqlserver::ChangeLog",
         ),
         ("source/cosmos/dead.rs", "crate::source::postgres::DeadRow"),
         ("source/mysql/mod.rs", "super::sqlserver::quoted"),
