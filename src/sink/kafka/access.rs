@@ -14,6 +14,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use secrecy::ExposeSecret;
 
 use super::settings;
+use crate::model::ExponentialBackoff;
 use crate::sink::KafkaOptions;
 use crate::token::{Token, Tokens};
 
@@ -116,14 +117,14 @@ struct AuthState {
     failure: Mutex<Option<AuthFailure>>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct AuthFailure {
     last_failed_at: Instant,
     /// The time of the next check for new credentials.
     next_check: Instant,
-    /// The time of the next token request. `backoff` is the delay after that request.
+    /// The time of the next token request. `backoff` has the delay after that request.
     next_token_request: Instant,
-    backoff: Duration,
+    backoff: ExponentialBackoff,
 }
 
 impl KafkaAuth {
@@ -162,7 +163,8 @@ impl KafkaAuth {
             last_failed_at: now,
             next_check: now,
             next_token_request: now,
-            backoff: Self::CHECK_INTERVAL,
+            backoff: ExponentialBackoff::new(Self::CHECK_INTERVAL, Self::MAX_TOKEN_BACKOFF)
+                .after(1),
         };
         lock(&self.0.failure)
             .get_or_insert(initial_state)
@@ -208,8 +210,7 @@ impl KafkaAuth {
             && now >= state.next_token_request
         {
             tokens.replace(&current);
-            state.backoff = Self::MAX_TOKEN_BACKOFF.min(state.backoff * 2);
-            state.next_token_request = now + state.backoff;
+            state.next_token_request = now + state.backoff.next_delay();
         }
         false
     }

@@ -19,6 +19,7 @@ use rdkafka::producer::{BaseProducer, Producer, ProducerContext};
 
 use super::KafkaProducer;
 use super::access::{KafkaClientSettings, QuietContext};
+use crate::model::ExponentialBackoff;
 
 /// The delay before the first check, by which the producer has usually found an existing topic.
 const FIRST_DELAY: Duration = Duration::from_millis(20);
@@ -95,8 +96,8 @@ struct Worker {
 
 impl Worker {
     fn run(mut self) {
-        let mut delay = FIRST_DELAY;
-        while self.stop.recv_timeout(delay) == Err(RecvTimeoutError::Timeout)
+        let mut delays = ExponentialBackoff::new(FIRST_DELAY, MAX_DELAY);
+        while self.stop.recv_timeout(delays.next_delay()) == Err(RecvTimeoutError::Timeout)
             && let Some(producer) = self.producer.upgrade()
         {
             let partitions = &producer.context().partitions;
@@ -116,7 +117,6 @@ impl Worker {
                     producer.context().creation_errors.set(&topic, code);
                 }
             }
-            delay = MAX_DELAY.min(delay * 2);
         }
     }
 
