@@ -14,5 +14,6 @@ pub(crate) mod postgres;
 mod reasons;
 pub(crate) mod relay;
 mod renamed;
+pub(crate) mod sink;
 mod tables;
 pub(crate) mod token;

@@ -12,7 +12,7 @@ use super::{
     PoisonPolicy,
 };
 use crate::model::{AvroConverter, AvroConverters};
-use crate::sink::{SinkOptions, TransactionOptions};
+use crate::sink::{SinkDriver, TransactionOptions};
 use crate::source::cosmos::CosmosOptions;
 use crate::source::poll::Polling;
 use crate::source::postgres::SourceOptions;
@@ -96,7 +96,9 @@ pub(crate) struct Settings {
     /// The logical name of the source (`topic.prefix`).
     pub(crate) topic_prefix: String,
     /// The destination of records.
-    pub(crate) sink: SinkOptions,
+    pub(crate) sink: Arc<dyn SinkDriver>,
+    /// The settings for transactions, if events are to be delivered exactly once.
+    pub(crate) transactions: Option<TransactionOptions>,
     /// The limits on events in flight.
     pub(crate) delivery: DeliveryOptions,
     /// The action taken on a failure that needs manual intervention (`outboxd.on.fatal`; rule R9).
@@ -204,17 +206,10 @@ impl Settings {
         value.is_some_and(|value| !value.trim().is_empty())
     }
 
-    /// Returns the settings for transactions if events are to be delivered exactly once.
-    pub(crate) fn transactions(&self) -> Option<TransactionOptions> {
-        match &self.sink {
-            SinkOptions::Kafka(options) => options.transactions(),
-            SinkOptions::ServiceBus(_) | SinkOptions::Stdout | SinkOptions::Null => None,
-        }
-    }
-
     /// Returns how long the transaction of a killed instance can hide records from readers.
     pub(crate) fn open_transaction_time(&self) -> Duration {
-        self.transactions().map_or(Duration::ZERO, |it| it.timeout)
+        let transactions = self.transactions.as_ref();
+        transactions.map_or(Duration::ZERO, |it| it.timeout)
     }
 
     /// Returns a one-line description of the sink and its topics.

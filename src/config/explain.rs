@@ -125,9 +125,7 @@ fn explain_raw(
     for (key, entry) in raw.iter() {
         let mut property = explain_entry(&raw, key, entry, &transforms, &report);
         if property.status == PropertyStatus::Honoured
-            && config
-                .as_ref()
-                .is_some_and(|it| it.transactions().is_none())
+            && config.as_ref().is_some_and(|it| it.transactions.is_none())
             && needs_transactions(key, entry)
         {
             property.status = PropertyStatus::NoEffect;

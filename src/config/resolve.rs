@@ -45,7 +45,6 @@ use super::{
 };
 use crate::model::{HostPort, Naming};
 use crate::router::TopicMap;
-use crate::sink::SinkOptions;
 use naming::naming;
 
 use read::ResolvedSource;
@@ -175,7 +174,8 @@ pub(super) fn resolve(
         position_headers: position_headers? && reader.is_applicable(POSITION_HEADERS),
         heartbeat: heartbeat?,
         topic_prefix,
-        sink: SinkOptions::from_driver(&*driver, None)?,
+        sink: driver,
+        transactions: None,
         delivery: delivery?,
         on_fatal: on_fatal?,
         poison: poison?,

@@ -41,7 +41,7 @@ use super::*;
 use crate::convert::{Converter, DecimalFormat, Role};
 use crate::model::TableName;
 use crate::router::{MissingColumn, OnUpdate, Place};
-use crate::sink::SinkOptions;
+use crate::sink::KafkaOptions;
 use crate::source::postgres::{
     Authorities, Password, PublicationAutocreate, SnapshotMode, SslMode,
 };
@@ -220,10 +220,14 @@ impl ConfigFixture {
     }
 }
 
+/// Returns the options of the sink, which must be of this type.
+fn sink_options<T: 'static>(config: &Settings) -> &T {
+    let driver: &dyn std::any::Any = &*config.sink;
+    driver.downcast_ref().expect("another type of sink")
+}
+
 fn kafka_settings(config: &Settings) -> (&str, BTreeMap<&str, &str>) {
-    let SinkOptions::Kafka(kafka_settings) = &config.sink else {
-        panic!("not Kafka")
-    };
+    let kafka_settings: &KafkaOptions = sink_options(config);
     let properties = kafka_settings
         .properties
         .iter()
@@ -456,9 +460,7 @@ fn credentials_are_reloaded_with_related_settings() {
     assert_eq!(source.servers.to_string(), "db2:5432");
     assert_eq!(source.user, "u2");
     assert_eq!(password(&source.password), "secret2");
-    let SinkOptions::Kafka(mut original_options) = config.sink.clone() else {
-        panic!("not Kafka")
-    };
+    let mut original_options = sink_options::<KafkaOptions>(&config).clone();
     // Simulate a value derived from a topic's configuration.
     original_options
         .properties

@@ -48,7 +48,7 @@ use super::error::Failure;
 use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, ConfirmedLsn, Problem, Sequence};
 use crate::ops::ConnectorStatus;
-use crate::sink::{DeliveryReport, Reports, Sink, SinkOptions, SizeLimits};
+use crate::sink::{DeliveryReport, Reports, SinkDriver, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
 use ack::AckWindow;
 use batches::Batches;
@@ -62,7 +62,6 @@ use stuck::StuckEvent;
 pub(super) use checkpoint::{Checkpoint, Transaction};
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
-pub(super) use lifecycle::close;
 pub(super) use producer::{DeliveryOutcome, Producer};
 pub(super) use send::WaitStrategy;
 pub(super) use spans::Spans;
@@ -80,9 +79,9 @@ struct DeferredRecord {
 /// acknowledged part of the history survives the producer (rule R3).
 pub(super) struct Delivery {
     /// The options for opening a replacement producer.
-    options: SinkOptions,
+    options: Arc<dyn SinkDriver>,
     limits: DeliveryOptions,
-    sink: Sink,
+    sink: Box<dyn SinkProducer>,
     /// Present if the sink writes in transactions.
     pub(super) exactly_once: Option<Box<ExactlyOnce>>,
     size_limits: SizeLimits,
@@ -213,7 +212,7 @@ impl Delivery {
             .map(|(topic, since)| (&**topic, since))
     }
 
-    /// See [`Sink::is_topic_unavailable`].
+    /// See [`SinkProducer::is_topic_unavailable`].
     pub(super) fn is_topic_unavailable(&self, topic: &str) -> bool {
         self.sink.is_topic_unavailable(topic)
     }

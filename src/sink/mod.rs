@@ -15,7 +15,6 @@ mod probe;
 mod producer;
 mod queued;
 mod records;
-mod released;
 mod reports;
 pub(crate) mod servicebus;
 mod size_limits;
@@ -50,9 +49,9 @@ pub(crate) use transactions::{
     TransactionSetupError, TransactionalProducer, TransactionalSink,
 };
 
-pub use released::options::SinkOptions;
-pub use released::producer::{Probe, Sink};
-pub use released::topics::{TopicExtent, last_values, read_topic};
+pub use crate::compat::sink::options::SinkOptions;
+pub use crate::compat::sink::producer::{Probe, Sink};
+pub use crate::compat::sink::topics::{TopicExtent, last_values, read_topic};
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{DeliveryFailure, Sink, SinkOptions};
+use super::{DeliveryFailure, SinkProducer};
 use crate::model::OutgoingRecord;
 
 /// The time for which a limit is trusted. It is short because an operator can raise the limit.
@@ -26,8 +26,8 @@ struct SizeLimit {
 
 impl SizeLimits {
     /// Learns the limit that caused the sink's failure, if it applies to a record's plain size.
-    pub(crate) async fn learn(&mut self, sink: &Sink, _: &SinkOptions, failure: &DeliveryFailure) {
-        if let Some((topic, producer)) = failure.size_limited_topic().zip(sink.producer()) {
+    pub(crate) async fn learn(&mut self, producer: &dyn SinkProducer, failure: &DeliveryFailure) {
+        if let Some(topic) = failure.size_limited_topic() {
             self.insert(producer.size_limit(topic).await, failure, Instant::now());
         }
     }

@@ -5,6 +5,7 @@ use crate::config::{
     ConfigErrors, Connector, CosmosSettings, PostgresSettings, Settings, SqlServerSettings,
     refuse_connector,
 };
+use crate::sink::SinkOptions;
 
 /// Converts a connector, unless it uses a source or sink that the released types cannot name.
 pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigErrors> {
@@ -42,6 +43,8 @@ fn refuse(settings: &Settings, key: &str) -> ConfigErrors {
 }
 
 fn to_common(settings: Settings) -> Result<Common, ConfigErrors> {
+    let sink = SinkOptions::from_driver(&*settings.sink, settings.transactions.as_ref());
+    let sink = sink.ok_or_else(|| refuse(&settings, "outboxd.sink.type"))?;
     Ok(Common {
         name: settings.name,
         file: settings.file,
@@ -53,7 +56,7 @@ fn to_common(settings: Settings) -> Result<Common, ConfigErrors> {
         convert: settings.convert,
         context_headers: settings.context_headers,
         topic_prefix: settings.topic_prefix,
-        sink: settings.sink,
+        sink,
         delivery: settings.delivery,
         on_fatal: settings.on_fatal,
         null_headers: settings.null_headers,
@@ -70,6 +73,7 @@ fn to_common(settings: Settings) -> Result<Common, ConfigErrors> {
 
 impl From<&Common> for Settings {
     fn from(common: &Common) -> Self {
+        let (sink, transactions) = common.sink.to_driver();
         let common = common.clone();
         Self {
             name: common.name,
@@ -82,7 +86,8 @@ impl From<&Common> for Settings {
             convert: common.convert,
             context_headers: common.context_headers,
             topic_prefix: common.topic_prefix,
-            sink: common.sink,
+            sink,
+            transactions,
             delivery: common.delivery,
             on_fatal: common.on_fatal,
             null_headers: common.null_headers,

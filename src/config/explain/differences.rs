@@ -109,11 +109,11 @@ fn postgres_differences(config: &PostgresSettings, raw: &RawConfig) -> Vec<Strin
             "The slot advances as soon as the broker acknowledges events, and also while the outbox is idle; Debezium lags one transaction behind and needs heartbeats.",
         ),
         (
-            config.transactions().is_none(),
+            config.transactions.is_none(),
             "Kafka Connect and Debezium Server offsets are neither read nor written.",
         ),
         (
-            config.transactions().is_some(),
+            config.transactions.is_some(),
             "Events are delivered exactly once, and the position is stored as Debezium's offset with additional fields. The first snapshot and heartbeats are sent without transactions.",
         ),
         (

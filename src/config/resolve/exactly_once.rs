@@ -11,7 +11,7 @@ use crate::config::options::exactly_once::{
 };
 use crate::config::{Connector, Instances, Source};
 use crate::model::TopicName;
-use crate::sink::{SinkOptions, TransactionOptions};
+use crate::sink::TransactionOptions;
 
 const FALLBACK: &str = TransactionOptions::FALLBACK;
 /// The first part of the transactional ID if no worker specifies `group.id`.
@@ -68,13 +68,11 @@ pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut Connector) {
     warn_about_name(reader, &id);
     warn_about_boundary(reader);
     limit_polled_rows(reader, config);
-    if let SinkOptions::Kafka(options) = &mut config.common_mut().sink {
-        options.set_transactions(TransactionOptions {
-            id,
-            timeout,
-            may_fall_back,
-        });
-    }
+    config.common_mut().transactions = Some(TransactionOptions {
+        id,
+        timeout,
+        may_fall_back,
+    });
 }
 
 /// Returns the option that requests exactly-once delivery, if any. An option whose value is unusable
@@ -114,25 +112,18 @@ fn known_value<'a>(reader: &ConfigReader<'a>, key: &str) -> Result<Option<&'a st
 /// Returns what prevents this combination of source and sink from delivering exactly once.
 fn find_obstacle(config: &Connector) -> Option<Obstacle> {
     const DEDUPLICATE: &str = "have consumers discard duplicates by event ID";
-    match (config.source(), &config.sink) {
+    match (config.source(), config.sink.transactions()) {
         (Source::SqlServerCdc(_) | Source::SqlServerPoll(..) | Source::Cosmos(_), _) => Some(
             Obstacle::new("only PostgreSQL sources use transactions", DEDUPLICATE),
         ),
-        (_, SinkOptions::ServiceBus(_)) => Some(Obstacle::new(
-            "Service Bus has no Kafka transactions",
-            "enable duplicate detection on the queue or topic",
-        )),
-        (_, SinkOptions::Stdout | SinkOptions::Null) => Some(Obstacle::new(
-            "the sink has no transactions",
-            "set outboxd.sink.type=kafka",
-        )),
+        (_, Err(lack)) => Some(Obstacle::new(lack.reason, lack.fix)),
         (Source::PostgresPoll(_, polling), _) if polling.instances != Instances::Single => {
             Some(Obstacle::new(
                 "several instances publish at the same time",
                 "set outboxd.poll.instances=single",
             ))
         }
-        (Source::PostgresLog(_) | Source::PostgresPoll(..), SinkOptions::Kafka(_)) => None,
+        (Source::PostgresLog(_) | Source::PostgresPoll(..), Ok(_)) => None,
     }
 }
 

@@ -97,9 +97,7 @@ fn topic_creation_uses_first_matching_group_or_default() {
         ("topic.creation.rest.replication.factor", "1"),
     ];
     let config = ConfigFixture::minimal(&connector).config();
-    let SinkOptions::Kafka(kafka) = &config.sink else {
-        panic!("not Kafka")
-    };
+    let kafka: &KafkaOptions = sink_options(&config);
     let topic_creation = kafka.creation.as_ref().unwrap();
     for (topic, partitions, replication_factor) in [
         ("audit.a", 7, 3),
@@ -120,9 +118,8 @@ fn topic_creation_uses_first_matching_group_or_default() {
 
     let disabled_fixture =
         ConfigFixture::minimal(&connector).worker("topic.creation.enable=false\n");
-    let SinkOptions::Kafka(kafka) = disabled_fixture.config().common.sink else {
-        panic!("not Kafka")
-    };
+    let config = disabled_fixture.config();
+    let kafka: &KafkaOptions = sink_options(&config);
     assert!(kafka.creation.is_none());
 }
 

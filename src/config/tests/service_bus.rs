@@ -10,10 +10,7 @@ const CONNECTION_STRING: &str =
 
 fn service_bus(extra: &[(&str, &str)]) -> ServiceBusOptions {
     let config = ConfigFixture::minimal(&[&[SINK], extra].concat()).config();
-    match config.common.sink {
-        SinkOptions::ServiceBus(options) => options,
-        other => panic!("{other}"),
-    }
+    sink_options::<ServiceBusOptions>(&config).clone()
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Periodic probing of the brokers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
@@ -7,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 use super::broker_health::BrokerHealth;
 use crate::model::{Cause, ExponentialBackoff, Problem, scale_interval};
 use crate::relay::error::cause::of_sink_message;
-use crate::sink::{Probe, Silence};
+use crate::sink::{Silence, SinkProbe};
 
 /// The interval between broker probes.
 pub(super) const INTERVAL: Duration = Duration::from_secs(4);
@@ -35,18 +36,14 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client can lose its brokers permanently: if a broker that has just restarted or was briefly
 /// fenced returns an empty broker list, the client discards all known brokers (librdkafka 2.10 to
 /// 2.13, issue 5301).
-pub(crate) async fn watch_brokers(probe: Probe, health: BrokerHealth) {
+pub(crate) async fn watch_brokers(probe: Arc<dyn SinkProbe>, health: BrokerHealth) {
     let mut schedule = ProbeSchedule::new(health.ack_timeout());
     loop {
         let started = Instant::now();
-        let task_probe = probe.clone();
-        // The client's requests are blocking.
-        let result = tokio::task::spawn_blocking(move || observe(&task_probe)).await;
-        let observation = result
-            .unwrap_or_else(|_| Observation::Unresponsive("the broker probe failed".to_owned()));
+        let observation = observe(&*probe).await;
         let is_lost = matches!(observation, Observation::Lost(_));
         match observation {
-            Observation::Responsive => diagnose_stall(&probe, &health).await,
+            Observation::Responsive => diagnose_stall(&*probe, &health).await,
             // Throttling is a problem only once it makes an event overdue.
             Observation::Throttled(reason) => match health.overdue() {
                 Some(event) => {
@@ -80,14 +77,15 @@ enum Observation {
     Lost(String),
 }
 
-/// Probes the brokers. Blocks the calling thread.
-fn observe(probe: &Probe) -> Observation {
-    match probe.check_reachable(PROBE_TIMEOUT) {
-        Ok(()) => Observation::Responsive,
-        Err(reason) => interpret_silence(reason, probe.explain_silence(), || {
-            probe.is_reachable_with_new_client(PROBE_TIMEOUT)
-        }),
-    }
+async fn observe(probe: &dyn SinkProbe) -> Observation {
+    let Err(reason) = probe.check_reachable(PROBE_TIMEOUT).await else {
+        return Observation::Responsive;
+    };
+    let silence = probe.explain_silence();
+    // A broker that has announced a throttle is running, so no new client is needed.
+    let is_reachable = matches!(silence, Silence::Throttled(_))
+        || probe.is_reachable_with_new_client(PROBE_TIMEOUT).await;
+    interpret_silence(reason, silence, is_reachable)
 }
 
 /// Interprets a failed probe. A throttled connection is as silent as a broken one, and in both
@@ -95,11 +93,11 @@ fn observe(probe: &Probe) -> Observation {
 fn interpret_silence(
     reason: String,
     silence: Silence,
-    is_reachable_with_new_client: impl FnOnce() -> bool,
+    is_reachable_with_new_client: bool,
 ) -> Observation {
     match silence {
         Silence::Throttled(throttle) => Observation::Throttled(throttle),
-        _ if !is_reachable_with_new_client() => Observation::Unresponsive(reason),
+        _ if !is_reachable_with_new_client => Observation::Unresponsive(reason),
         Silence::ProbablyThrottled(throttle) => Observation::Throttled(throttle),
         Silence::Undetermined => Observation::Undetermined,
         Silence::AwaitingResponse => Observation::Unresponsive(format!(
@@ -147,7 +145,7 @@ impl ProbeSchedule {
 }
 
 /// Determines why an overdue event is stalled although the brokers respond.
-async fn diagnose_stall(probe: &Probe, health: &BrokerHealth) {
+async fn diagnose_stall(probe: &dyn SinkProbe, health: &BrokerHealth) {
     let Some(event) = health.overdue() else {
         health.on_reachable();
         return;
@@ -211,8 +209,7 @@ mod tests {
     fn producer_is_lost_only_if_its_silence_is_unexplained() {
         use Observation::{Lost, Throttled, Undetermined, Unresponsive};
         let (silent, quota) = (|| "silent".to_owned(), || "quota".to_owned());
-        let interpret =
-            |silence, is_reachable| interpret_silence(silent(), silence, || is_reachable);
+        let interpret = |silence, is_reachable| interpret_silence(silent(), silence, is_reachable);
         for (silence, is_reachable, expected) in [
             (Silence::Throttled(quota()), false, Throttled(quota())),
             (

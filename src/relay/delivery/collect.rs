@@ -111,7 +111,7 @@ impl Delivery {
             self.empty_waits = 0;
         }
         if let Some(exactly_once) = &mut self.exactly_once
-            && exactly_once.advance((&mut self.sink, &self.reports), &mut self.report_buffer)
+            && exactly_once.advance((&mut *self.sink, &self.reports), &mut self.report_buffer)
         {
             self.status.metrics().kafka_transactions.increment(1);
             self.empty_waits = 0;

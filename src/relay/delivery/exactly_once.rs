@@ -1,4 +1,4 @@
-//! Exactly-once delivery into Kafka: records and their position are written in one transaction.
+//! Exactly-once delivery: records and their position are written in one transaction.
 //!
 //! A record counts as acknowledged only once its transaction is committed, so rules R1 and R13 need
 //! nothing else. After any failure, a new producer fences the old one and reads the position.
@@ -18,6 +18,7 @@ mod wal_position;
 mod writer;
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 pub(crate) use rows::{RowHistory, RowJournal};
 pub(super) use start::FencedSink;
@@ -28,9 +29,8 @@ pub(crate) use writer::{Writer, namesake_warning};
 use super::Delivery;
 use crate::model::{ErrorClass, OutgoingRecord, Sequence};
 use crate::relay::error::Failure;
-use crate::sink::kafka::transactions::KafkaTransactions;
 use crate::sink::{
-    DeliveryFailure, DeliveryReport, Reports, Sink, SinkError, SinkOptions, StoredValue,
+    DeliveryFailure, DeliveryReport, Reports, SinkDriver, SinkError, SinkProducer, StoredValue,
     TransactionControl,
 };
 use transactions::{Client, POSITION, Transactions};
@@ -56,7 +56,7 @@ impl Journal {
 /// The transactional side of a [`Delivery`].
 pub(crate) struct ExactlyOnce {
     transactions: Transactions,
-    kafka: KafkaTransactions,
+    control: Box<dyn TransactionControl>,
     /// The request, from which a replacement of this producer starts.
     guarantee: Guarantee,
     /// The last position that is known to be committed.
@@ -66,17 +66,17 @@ pub(crate) struct ExactlyOnce {
     pub(crate) journal: Journal,
 }
 
-struct KafkaClient<'c> {
-    sink: &'c mut Sink,
+struct SinkClient<'c> {
+    sink: &'c mut dyn SinkProducer,
     reports: &'c Reports,
-    kafka: &'c mut KafkaTransactions,
+    control: &'c mut dyn TransactionControl,
     guarantee: &'c Guarantee,
     stored: &'c mut StoredValue,
     sealed: &'c mut Vec<u8>,
     journal: &'c mut Journal,
 }
 
-impl Client for KafkaClient<'_> {
+impl Client for SinkClient<'_> {
     fn enqueue(
         &mut self,
         sequence: Sequence,
@@ -123,11 +123,11 @@ impl Client for KafkaClient<'_> {
     }
 
     fn start_commit(&mut self) {
-        self.kafka.start_commit();
+        self.control.start_commit();
     }
 
     fn poll_commit(&mut self) -> bool {
-        let is_committed = self.kafka.poll_commit();
+        let is_committed = self.control.poll_commit();
         if is_committed {
             self.stored.value = Some(std::mem::take(self.sealed));
         }
@@ -138,13 +138,13 @@ impl Client for KafkaClient<'_> {
 impl ExactlyOnce {
     fn split<'c>(
         &'c mut self,
-        sink: &'c mut Sink,
+        sink: &'c mut dyn SinkProducer,
         reports: &'c Reports,
-    ) -> (&'c mut Transactions, KafkaClient<'c>) {
-        let client = KafkaClient {
+    ) -> (&'c mut Transactions, SinkClient<'c>) {
+        let client = SinkClient {
             sink,
             reports,
-            kafka: &mut self.kafka,
+            control: &mut *self.control,
             guarantee: &self.guarantee,
             stored: &mut self.stored,
             sealed: &mut self.sealed,
@@ -156,7 +156,7 @@ impl ExactlyOnce {
     /// See [`Transactions::enqueue`].
     pub(super) fn enqueue(
         &mut self,
-        (sink, reports): (&mut Sink, &Reports),
+        (sink, reports): (&mut dyn SinkProducer, &Reports),
         sequence: Sequence,
         record: &OutgoingRecord<'_>,
         is_suspect: bool,
@@ -174,19 +174,19 @@ impl ExactlyOnce {
     /// See [`Transactions::advance`].
     pub(super) fn advance(
         &mut self,
-        (sink, reports): (&mut Sink, &Reports),
+        (sink, reports): (&mut dyn SinkProducer, &Reports),
         buffer: &mut Vec<DeliveryReport>,
     ) -> bool {
         if !buffer.is_empty() {
-            self.kafka.on_reports();
+            self.control.on_reports();
         }
         let (transactions, mut client) = self.split(sink, reports);
         let is_committed = transactions.advance(&mut client, buffer);
         if is_committed && self.transactions.awaited_reports().is_some() {
-            self.kafka.on_resumed();
+            self.control.on_resumed();
         }
         if reports.is_finished() {
-            self.kafka.diagnose();
+            self.control.diagnose();
         }
         is_committed
     }
@@ -218,7 +218,10 @@ impl ExactlyOnce {
     ///
     /// # Errors
     /// Fails if it cannot start, or another instance has stored a position since the last commit.
-    pub(super) async fn replace(&mut self, options: &SinkOptions) -> Result<FencedSink, Failure> {
+    pub(super) async fn replace(
+        &mut self,
+        options: &Arc<dyn SinkDriver>,
+    ) -> Result<FencedSink, Failure> {
         let fenced = self.guarantee.start(options).await?;
         let Some(mut fenced) = fenced.filter(|it| it.exactly_once.stored == self.stored) else {
             let reason = "the stored position has changed".to_owned();
@@ -232,9 +235,9 @@ impl ExactlyOnce {
         Ok(fenced)
     }
 
-    /// Aborts the open transaction, if possible. Blocks.
-    pub(super) fn abort(self) {
-        self.kafka.abort_blocking();
+    /// Aborts the open transaction, if possible.
+    pub(super) async fn abort(self) {
+        self.control.abort().await;
     }
 }
 

@@ -10,9 +10,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::{self, Settings};
 use crate::model::{ErrorChain, Header, OutgoingRecord, RepeatLimiter, Sequence};
-use crate::relay::delivery;
 use crate::relay::error::Failure;
-use crate::sink::{Reports, Sink, SinkError, SinkOptions};
+use crate::sink::{Reports, SinkDriver, SinkError, SinkProducer};
 use crate::source::HeartbeatTarget;
 use record::HeartbeatRecord;
 
@@ -34,7 +33,7 @@ impl Heartbeats {
     pub(crate) fn start(
         heartbeat: &config::Heartbeat,
         config: &Settings,
-        sink: &SinkOptions,
+        sink: &Arc<dyn SinkDriver>,
         database: Box<dyn HeartbeatTarget>,
     ) -> Result<Self, Failure> {
         let record = HeartbeatRecord::new(heartbeat, config)?;
@@ -61,7 +60,7 @@ struct HeartbeatTask {
     record: Option<HeartbeatRecord>,
     action: Option<String>,
     database: Box<dyn HeartbeatTarget>,
-    sink: SinkOptions,
+    sink: Arc<dyn SinkDriver>,
     producer: Option<HeartbeatProducer>,
 }
 
@@ -92,7 +91,7 @@ impl HeartbeatTask {
             () = heartbeat_loop => {}
         }
         if let Some(producer) = self.producer {
-            delivery::close(producer.sink).await;
+            producer.sink.close().await;
         }
     }
 
@@ -104,7 +103,7 @@ impl HeartbeatTask {
         if send_result.is_err()
             && let Some(producer) = self.producer.take()
         {
-            delivery::close(producer.sink).await;
+            producer.sink.close().await;
         }
         action_result.and(send_result)
     }
@@ -145,7 +144,7 @@ impl HeartbeatTask {
 
 /// A sink that sends one record at a time.
 struct HeartbeatProducer {
-    sink: Sink,
+    sink: Box<dyn SinkProducer>,
     reports: Arc<Reports>,
 }
 
@@ -153,10 +152,10 @@ impl HeartbeatProducer {
     /// The interval between polls for the delivery report.
     const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-    fn open(options: &SinkOptions) -> Result<Self, SinkError> {
+    fn open(options: &Arc<dyn SinkDriver>) -> Result<Self, SinkError> {
         let reports = Arc::new(Reports::default());
         Ok(Self {
-            sink: Sink::open(options, Arc::clone(&reports))?,
+            sink: options.open(Arc::clone(&reports))?,
             reports,
         })
     }

@@ -17,19 +17,19 @@ use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, Problem};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{Failure, cause};
-use crate::sink::{DeliveryFailure, Reports, Sink, SinkError, SinkOptions, SizeLimits};
+use crate::sink::{DeliveryFailure, Reports, SinkDriver, SinkError, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
 
 impl Delivery {
     pub(crate) async fn open(
-        options: &SinkOptions,
+        options: &Arc<dyn SinkDriver>,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
         previous_error: Option<Problem>,
     ) -> Result<Self, SinkError> {
         options.ready().await?;
         let reports = Arc::new(Reports::default());
-        let sink = Sink::open(options, Arc::clone(&reports))?;
+        let sink = options.open(Arc::clone(&reports))?;
         Ok(Self::new(
             (sink, reports),
             options,
@@ -42,7 +42,7 @@ impl Delivery {
     /// Creates a delivery whose records are acknowledged when their transaction is committed.
     pub(super) fn transactional(
         fenced: FencedSink,
-        options: &SinkOptions,
+        options: &Arc<dyn SinkDriver>,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
         previous_error: Option<Problem>,
@@ -60,8 +60,8 @@ impl Delivery {
     }
 
     fn new(
-        (sink, reports): (Sink, Arc<Reports>),
-        options: &SinkOptions,
+        (sink, reports): (Box<dyn SinkProducer>, Arc<Reports>),
+        options: &Arc<dyn SinkDriver>,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
         previous_error: Option<Problem>,
@@ -110,9 +110,7 @@ impl Delivery {
         failure: &DeliveryFailure,
     ) -> Result<(), Failure> {
         limit_batch_size(&mut self.options, failure).await;
-        self.size_limits
-            .learn(&self.sink, &self.options, failure)
-            .await;
+        self.size_limits.learn(&*self.sink, failure).await;
         let reason = Problem::new(cause::of_delivery(failure), failure.to_string());
         self.reopen(reason).await
     }
@@ -153,25 +151,18 @@ impl Delivery {
     pub(crate) async fn close(self) {
         self.status.set_in_flight(0, 0, None);
         if let Some(exactly_once) = self.exactly_once {
-            // The next producer aborts the transaction if this fails.
-            let _ = tokio::task::spawn_blocking(move || exactly_once.abort()).await;
+            exactly_once.abort().await;
         }
-        close(self.sink).await;
-    }
-}
-
-/// Stops the client's threads, which can take a while if a broker is not responding.
-pub(crate) async fn close(sink: Sink) {
-    let close_task = tokio::task::spawn_blocking(move || sink.close());
-    if close_task.await.is_err() {
-        tracing::error!("Could not close the sink.");
+        self.sink.close().await;
     }
 }
 
 /// Limits the batch size of subsequent producers to the topic's maximum if a batch was rejected as
 /// too large.
-pub(super) async fn limit_batch_size(options: &mut SinkOptions, failure: &DeliveryFailure) {
-    if let Some((topic, bytes)) = options.reduce_batch_size(failure).await {
+pub(super) async fn limit_batch_size(options: &mut Arc<dyn SinkDriver>, failure: &DeliveryFailure) {
+    if let Some(smaller) = options.with_smaller_batches(failure).await {
+        let (topic, bytes) = (smaller.topic, smaller.max_bytes);
+        *options = smaller.driver;
         tracing::warn!(
             "Topic {topic} accepts batches of at most {bytes} bytes (max.message.bytes); subsequent batches \
              will be kept below this limit."

@@ -1,6 +1,7 @@
 //! The lifecycle of a connector's producer, which is kept across attempts and replaced on failure.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -12,14 +13,14 @@ use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
-use crate::sink::{SinkError, SinkOptions};
+use crate::sink::{SinkDriver, SinkError};
 use crate::translate::avro::SchemaCache;
 
 /// The owner of the current [`Delivery`] and of the state that its replacement inherits.
 pub(crate) struct Producer {
     delivery: Option<Delivery>,
     /// The configured options, plus the batch size limits learned from rejections.
-    options: SinkOptions,
+    options: Arc<dyn SinkDriver>,
     /// The reason the last delivery was discarded. Its replacement reports this reason until the
     /// broker acknowledges a record.
     rewind_reason: Option<Problem>,
@@ -63,7 +64,7 @@ impl Producer {
     /// interval at which other instances try to take over.
     const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-    pub(crate) fn new(options: &SinkOptions) -> Self {
+    pub(crate) fn new(options: &Arc<dyn SinkDriver>) -> Self {
         Self {
             delivery: None,
             options: options.clone(),
@@ -162,7 +163,7 @@ impl Producer {
         delivery.stuck = self.stuck.take().or(stuck);
     }
 
-    pub(crate) fn options(&self) -> &SinkOptions {
+    pub(crate) fn options(&self) -> &Arc<dyn SinkDriver> {
         &self.options
     }
 

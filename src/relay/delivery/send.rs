@@ -85,10 +85,12 @@ impl Delivery {
         let is_suspect = self.is_isolating();
         let outcome = match &mut self.exactly_once {
             None => self.sink.enqueue(sequence, record),
-            Some(exactly_once) => {
-                let sink = (&mut self.sink, &*self.reports);
-                exactly_once.enqueue(sink, sequence, record, is_suspect)
-            }
+            Some(exactly_once) => exactly_once.enqueue(
+                (&mut *self.sink, &self.reports),
+                sequence,
+                record,
+                is_suspect,
+            ),
         };
         match outcome {
             Ok(()) => {

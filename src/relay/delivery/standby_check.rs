@@ -10,7 +10,7 @@ use super::broker_watch::{INTERVAL, PROBE_TIMEOUT};
 use crate::model::{Cause, ErrorChain, Problem, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::cause::of_sink;
-use crate::sink::{Reports, Sink, SinkError, SinkOptions};
+use crate::sink::{Reports, SinkDriver, SinkError, SinkProducer};
 
 /// The interval at which the client is polled during a probe.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -20,7 +20,7 @@ const PROBES_PER_CLIENT: usize = 8;
 
 /// Probes the brokers until they have responded once, or until the returned guard is dropped. The
 /// probe runs in its own task, so that it never delays a takeover.
-pub(crate) fn start(options: &SinkOptions, status: &ConnectorStatus) -> DropGuard {
+pub(crate) fn start(options: &Arc<dyn SinkDriver>, status: &ConnectorStatus) -> DropGuard {
     let detail = "the brokers have not responded yet";
     status.set_standby_problem(Some(Problem::new(Cause::BrokerUnavailable, detail)));
     let (options, status) = (options.clone(), status.clone());
@@ -31,7 +31,7 @@ pub(crate) fn start(options: &SinkOptions, status: &ConnectorStatus) -> DropGuar
         let check = probe_until_reachable(&options, &status, &mut sink);
         cancellation.run_until_cancelled(check).await;
         if let Some(sink) = sink {
-            super::close(sink).await;
+            sink.close().await;
         }
     });
     guard
@@ -40,16 +40,16 @@ pub(crate) fn start(options: &SinkOptions, status: &ConnectorStatus) -> DropGuar
 /// Reports each probe's result until one succeeds. The sink is left in `slot` for the caller to
 /// close.
 async fn probe_until_reachable(
-    options: &SinkOptions,
+    options: &Arc<dyn SinkDriver>,
     status: &ConnectorStatus,
-    slot: &mut Option<Sink>,
+    slot: &mut Option<Box<dyn SinkProducer>>,
 ) {
     loop {
         match open(options).await {
             Ok(sink) => {
                 let sink = slot.insert(sink);
                 for _ in 0..PROBES_PER_CLIENT {
-                    let Err(reason) = probe(sink).await else {
+                    let Err(reason) = probe(&mut **sink).await else {
                         return status.set_standby_problem(None);
                     };
                     status
@@ -66,27 +66,26 @@ async fn probe_until_reachable(
             }
         }
         if let Some(sink) = slot.take() {
-            super::close(sink).await;
+            sink.close().await;
         }
     }
 }
 
-async fn probe(sink: &mut Sink) -> Result<(), String> {
+async fn probe(sink: &mut dyn SinkProducer) -> Result<(), String> {
     let Some(probe) = sink.probe() else {
         return Ok(());
     };
-    // The client's requests are blocking.
-    let mut request = tokio::task::spawn_blocking(move || probe.check_reachable(PROBE_TIMEOUT));
+    let mut request = probe.check_reachable(PROBE_TIMEOUT);
     let mut polls = interval(POLL_INTERVAL);
     loop {
         tokio::select! {
-            result = &mut request => return result.map_err(|error| error.to_string())?,
+            result = &mut request => return result,
             _ = polls.tick() => sink.poll(),
         }
     }
 }
 
-async fn open(options: &SinkOptions) -> Result<Sink, SinkError> {
+async fn open(options: &Arc<dyn SinkDriver>) -> Result<Box<dyn SinkProducer>, SinkError> {
     options.ready().await?;
-    Sink::open(options, Arc::new(Reports::default()))
+    options.open(Arc::new(Reports::default()))
 }

@@ -26,8 +26,8 @@ const RECORD: OutgoingRecord<'static> = OutgoingRecord {
 };
 
 /// Returns options for an unreachable broker, so that only the test can acknowledge records.
-fn options() -> SinkOptions {
-    SinkOptions::Kafka(KafkaOptions {
+fn options() -> Arc<dyn SinkDriver> {
+    Arc::new(KafkaOptions {
         bootstrap_servers: "127.0.0.1:1".to_owned(),
         properties: Vec::new(),
         creation: None,

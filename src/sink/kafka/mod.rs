@@ -23,7 +23,7 @@ mod settings;
 mod tests;
 mod throttle;
 mod topics;
-pub(crate) mod transactions;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;

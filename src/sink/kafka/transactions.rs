@@ -37,7 +37,7 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(200);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The control over a Kafka producer's transactions. An empty one does not exist on the brokers.
-pub(crate) struct KafkaTransactions {
+pub(super) struct KafkaTransactions {
     producer: Arc<KafkaProducer>,
     reports: Arc<Reports>,
     client_settings: KafkaClientSettings,
@@ -56,7 +56,7 @@ impl KafkaTransactions {
     ///
     /// # Errors
     /// Fails if the settings are invalid.
-    pub(crate) fn open(
+    pub(super) fn open(
         kafka: &KafkaOptions,
         options: &TransactionOptions,
         reports: Arc<Reports>,
@@ -76,7 +76,7 @@ impl KafkaTransactions {
         Ok((sink, transactions))
     }
 
-    pub(crate) fn abort_blocking(self) {
+    fn abort_blocking(self) {
         if !self.has_fenced || self.commit.is_some() {
             return;
         }

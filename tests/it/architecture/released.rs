@@ -55,7 +55,14 @@ fn core_never_uses_released_adapters() {
         .iter()
         .flat_map(|(file, text)| released_paths(file, text));
     let released = BTreeSet::from_iter(paths);
-    for aggregate in ["config::AnyConfig", "config::Common", "relay::RelayError"] {
+    for aggregate in [
+        "config::AnyConfig",
+        "config::Common",
+        "relay::RelayError",
+        "sink::SinkOptions",
+        "sink::Sink",
+        "sink::Probe",
+    ] {
         assert!(released.contains(aggregate), "{aggregate} is not in compat");
     }
     let uses = sources.iter().flat_map(|(file, text)| {
@@ -63,6 +70,34 @@ fn core_never_uses_released_adapters() {
         items.map(move |item| format!("{file} uses {item}"))
     });
     assert_eq!(Vec::from_iter(uses), [""; 0]);
+}
+
+/// Only the table of sinks and the adapters may know which sink a connector has.
+#[test]
+fn callers_do_not_name_a_sink() {
+    let is_specific = |path: &String| {
+        let item = path.strip_prefix("sink::").unwrap_or_default();
+        let item = item.to_lowercase().replace('_', "");
+        ["kafka", "servicebus", "stdout", "null"]
+            .iter()
+            .any(|it| item.contains(it))
+    };
+    let mut uses = Vec::new();
+    for (file, text) in read_sources() {
+        let module = module_path(&file);
+        let is_exempt = matches!(
+            module[..],
+            ["sink" | "compat", ..] | ["config", "resolve", ..]
+        );
+        if !is_exempt && !module.contains(&"tests") {
+            let text = Regex::new(REEXPORT).unwrap().replace_all(&text, "");
+            let paths = referenced_paths(&file, &text)
+                .into_iter()
+                .filter(is_specific);
+            uses.extend(paths.map(|path| format!("{file} uses {path}")));
+        }
+    }
+    assert_eq!(uses, [""; 0]);
 }
 
 #[test]

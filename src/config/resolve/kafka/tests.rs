@@ -7,10 +7,10 @@ use crate::config::environment::Environment;
 use crate::config::raw::load_raw;
 use crate::config::report::ConfigReport;
 use crate::config::tests::upstream::UpstreamOption;
-use crate::sink::{Reports, Sink, SinkOptions};
+use crate::sink::{Reports, SinkDriver, SinkProducer};
 
 /// Creates a producer with the given settings, or returns the error text.
-fn producer(settings: &[(&str, &str)]) -> Result<Sink, String> {
+fn producer(settings: &[(&str, &str)]) -> Result<Box<dyn SinkProducer>, String> {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("c.properties");
     let line = |(name, text): &(&str, &str)| format!("producer.override.{name}={text}\n");
@@ -19,10 +19,7 @@ fn producer(settings: &[(&str, &str)]) -> Result<Sink, String> {
     let raw = load_raw(&file, None, &[], &Environment::default(), &mut report).unwrap();
     let kafka_options = options(&mut ConfigReader::new(&raw, &mut report), None);
     let kafka_options = kafka_options.ok_or_else(|| format!("{:?}", report.problems()))?;
-    let sink = Sink::open(
-        &SinkOptions::Kafka(kafka_options),
-        Arc::new(Reports::default()),
-    );
+    let sink = kafka_options.open(Arc::new(Reports::default()));
     sink.map_err(|error| error.to_string())
 }
 

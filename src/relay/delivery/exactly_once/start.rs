@@ -10,10 +10,9 @@ use super::{ExactlyOnce, Journal, Writer, is_own_position, namesake_warning, ref
 use crate::config::RelayMode;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
-use crate::sink::kafka::transactions::KafkaTransactions;
 use crate::sink::{
-    KafkaOptions, PositionTopic, Reports, Sink, SinkError, SinkOptions, StoredValue,
-    TransactionControl, TransactionOptions, TransactionSetupError, TransactionalSink,
+    PositionTopic, Reports, SinkDriver, SinkError, SinkProducer, StoredValue, TransactionControl,
+    TransactionOptions, TransactionSetupError, TransactionalSink,
 };
 
 /// A connector's request for exactly-once delivery, with the state that outlives its producers.
@@ -32,7 +31,7 @@ pub(crate) struct Guarantee {
 
 /// A sink whose producer has fenced its predecessors.
 pub(in crate::relay::delivery) struct FencedSink {
-    pub(in crate::relay::delivery) sink: Sink,
+    pub(in crate::relay::delivery) sink: Box<dyn SinkProducer>,
     pub(in crate::relay::delivery) reports: Arc<Reports>,
     pub(in crate::relay::delivery) exactly_once: Box<ExactlyOnce>,
 }
@@ -40,8 +39,9 @@ pub(in crate::relay::delivery) struct FencedSink {
 impl FencedSink {
     /// Closes the sink unused.
     pub(in crate::relay::delivery) async fn close(self) {
-        // The client's threads are stopped when its last owner is dropped, which blocks.
-        let _ = tokio::task::spawn_blocking(move || drop(self)).await;
+        // The sink is the last owner of the client, whose threads are stopped when it is closed.
+        drop(self.exactly_once);
+        self.sink.close().await;
     }
 }
 
@@ -49,7 +49,7 @@ impl Guarantee {
     /// Returns the connector's request, if it has one.
     pub(crate) fn requested(mode: RelayMode<'_>) -> Option<Self> {
         let (config, location) = (mode.common(), mode.location());
-        let options = config.transactions()?;
+        let options = config.transactions.clone()?;
         // For the WAL, the key is Debezium's.
         let (field, writer) = match mode {
             RelayMode::Log(config) => {
@@ -84,16 +84,16 @@ impl Guarantee {
     /// Fails on a transient error, and on a refusal that permits no fallback.
     pub(in crate::relay::delivery) async fn start(
         &mut self,
-        options: &SinkOptions,
+        options: &Arc<dyn SinkDriver>,
     ) -> Result<Option<FencedSink>, Failure> {
-        let SinkOptions::Kafka(kafka) = options else {
+        let Ok(broker) = options.transactions() else {
             return Ok(None);
         };
         options.ready().await?;
-        let mut outcome = self.open(kafka).await?;
+        let mut outcome = self.open(broker).await?;
         if outcome.as_ref().is_err_and(|error| !is_transient(error)) {
             // The client also reports a missing feature if it loses a connection at the wrong time.
-            outcome = self.open(kafka).await?;
+            outcome = self.open(broker).await?;
         }
         match outcome {
             Ok(sink) => {
@@ -116,23 +116,21 @@ impl Guarantee {
                 Ok(Some(sink))
             }
             Err(error) if is_transient(&error) => Err(transient(&error)),
-            Err(error) => self.fall_back(kafka, &error).await.map(|()| None),
+            Err(error) => self.fall_back(broker, &error).await.map(|()| None),
         }
     }
 
     async fn open(
         &self,
-        kafka: &KafkaOptions,
+        broker: &dyn TransactionalSink,
     ) -> Result<Result<FencedSink, TransactionSetupError>, SinkError> {
         let reports = Arc::new(Reports::default());
-        let (sink, mut client) = KafkaTransactions::open(kafka, &self.options, reports.clone())?;
-        let sink = Sink::Kafka(sink);
-        let (mut topics, stored) = match self.prepare(&mut client).await {
+        let (sink, mut client) = broker.open_transactional(&self.options, reports.clone())?;
+        let (mut topics, stored) = match self.prepare(&mut *client).await {
             Ok(prepared) => prepared,
             Err(error) => {
-                let _ =
-                    tokio::task::spawn_blocking(move || (client.abort_blocking(), sink.close()))
-                        .await;
+                client.abort().await;
+                sink.close().await;
                 return Ok(Err(error));
             }
         };
@@ -141,7 +139,7 @@ impl Guarantee {
         }
         let exactly_once = Box::new(ExactlyOnce {
             transactions: Transactions::new(topics, client.max_record_bytes()),
-            kafka: client,
+            control: client,
             guarantee: Self {
                 has_started: true,
                 ..self.clone()
@@ -159,7 +157,7 @@ impl Guarantee {
 
     async fn prepare(
         &self,
-        client: &mut KafkaTransactions,
+        client: &mut dyn TransactionControl,
     ) -> Result<(HashSet<String>, StoredValue), TransactionSetupError> {
         let topics = client.fence().await?;
         failpoint::maybe_crash(CrashPoint::AfterFence);
@@ -173,14 +171,14 @@ impl Guarantee {
     /// Warns that the guarantee is not provided, or fails if it has to be.
     async fn fall_back(
         &self,
-        kafka: &KafkaOptions,
+        broker: &dyn TransactionalSink,
         cause: &TransactionSetupError,
     ) -> Result<(), Failure> {
         let (option, topic) = (TransactionOptions::FALLBACK, &self.topic.name);
         if !self.options.may_fall_back {
             return Err(refusal(format!("{cause}; {option} is none")));
         }
-        let (has_position, doubt) = match kafka.read_position(&self.topic).await {
+        let (has_position, doubt) = match broker.read_position(&self.topic).await {
             _ if self.has_started => (true, String::new()),
             Ok(stored) => (stored.as_ref().is_some_and(has_own_position), String::new()),
             Err(error) if is_transient(&error) => return Err(transient(&error)),

@@ -106,49 +106,6 @@ impl SinkOptions {
     }
 }
 
-impl SinkOptions {
-    pub(crate) fn capabilities(&self) -> &'static crate::sink::Capabilities {
-        self.driver().capabilities()
-    }
-
-    pub(crate) fn signature(&self) -> String {
-        self.driver().signature()
-    }
-
-    pub(crate) fn records(&self) -> Result<&dyn crate::sink::RecordStore, &'static str> {
-        self.driver().records()
-    }
-
-    pub(crate) fn transactions(
-        &self,
-    ) -> Result<&dyn crate::sink::TransactionalSink, crate::sink::NoTransactions> {
-        self.driver().transactions()
-    }
-
-    pub(crate) fn endpoint(&self) -> crate::sink::Endpoint {
-        self.driver().endpoint()
-    }
-
-    pub(crate) async fn check(
-        &self,
-        scope: futures_util::future::BoxFuture<'_, crate::sink::CheckScope>,
-    ) -> Vec<crate::model::Finding> {
-        self.driver().check(scope).await
-    }
-}
-
-impl KafkaOptions {
-    pub(crate) fn transactions(&self) -> Option<TransactionOptions> {
-        take_transactions(&mut self.properties.clone())
-    }
-
-    pub(crate) fn set_transactions(&mut self, options: TransactionOptions) {
-        if let Some(SinkOptions::Kafka(kafka)) = SinkOptions::from_driver(self, Some(&options)) {
-            *self = kafka;
-        }
-    }
-}
-
 /// Removes the transaction settings from a producer's properties.
 fn take_transactions(properties: &mut Vec<(String, String)>) -> Option<TransactionOptions> {
     let [id, timeout, fallback] = TRANSACTION_PROPERTIES.map(|wanted| {
@@ -167,5 +124,36 @@ fn take_transactions(properties: &mut Vec<(String, String)>) -> Option<Transacti
 impl std::fmt::Display for SinkOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.driver().endpoint().description)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{self, AnyConfig, Connector, Environment};
+
+    #[test]
+    fn edited_configuration_keeps_its_transactions() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("shop.properties");
+        let text = "name=shop\ndatabase.hostname=db\ndatabase.user=u\ndatabase.dbname=d\n\
+            table.include.list=public.outbox\noutboxd.source.mode=log\nbootstrap.servers=old:9092\n\
+            exactly.once.support=required\noutboxd.exactly.once.fallback=none\n\
+            producer.override.transaction.timeout.ms=7000\n";
+        std::fs::write(&file, text).unwrap();
+        let loaded = config::load(&file, None, &[], &Environment::default()).unwrap();
+        let mut config = loaded.config.into_postgres().unwrap();
+        let SinkOptions::Kafka(kafka) = &mut config.sink else {
+            panic!("not Kafka")
+        };
+        kafka.bootstrap_servers = "new:9092".to_owned();
+        let connector = Connector::from(&AnyConfig::from(config));
+        assert_eq!(connector.sink.signature(), "new:9092");
+        let expected = TransactionOptions {
+            id: "outboxd-shop-0".to_owned(),
+            timeout: Duration::from_secs(7),
+            may_fall_back: false,
+        };
+        assert_eq!(connector.transactions, Some(expected));
     }
 }

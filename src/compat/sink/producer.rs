@@ -173,27 +173,3 @@ impl ServiceBusProbe {
         futures_util::FutureExt::now_or_never(diagnosis).flatten()
     }
 }
-
-impl Sink {
-    pub(crate) fn producer(&self) -> Option<&dyn SinkProducer> {
-        match self {
-            Self::Kafka(sink) => Some(sink),
-            Self::ServiceBus(sink) => Some(&*sink.0),
-            Self::Stdout(_) | Self::Null(_) => None,
-        }
-    }
-
-    pub(crate) fn is_topic_unavailable(&self, topic: &str) -> bool {
-        self.producer()
-            .is_some_and(|it| it.is_topic_unavailable(topic))
-    }
-}
-
-impl Probe {
-    pub(crate) fn explain_silence(&self) -> crate::sink::Silence {
-        match self {
-            Self::Kafka(probe) => probe.explain_silence(),
-            Self::ServiceBus(probe) => probe.0.explain_silence(),
-        }
-    }
-}
