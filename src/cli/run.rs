@@ -12,6 +12,7 @@ use super::config_args::{ConfigArgs, LoadedConnectors};
 use super::{Exit, connector_info, events, new_monitor, print_error, traces, version};
 use crate::config::ConfigErrors;
 use crate::convert::STACK_BYTES;
+use crate::driver;
 use crate::model::{Cause, Problem};
 use crate::ops::{
     self, AccessSettings, ConnectorInfo, ListenError, LogFormat, Monitor, Server, SpanExporter,
@@ -80,7 +81,7 @@ fn run(
     exporter: Option<&SpanExporter>,
 ) -> anyhow::Result<()> {
     let _failpoints = relay::failpoint::arm();
-    // Each relay has its own thread (see `relay::run::run_all`). A lone relay runs on this thread
+    // Each relay has its own thread (see `driver::run_all`). A lone relay runs on this thread
     // instead, because the other tasks on this thread do very little work.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -137,9 +138,9 @@ fn run(
             && let Some((config, connector)) = connectors.pop()
         {
             let stop = Stop::new(shutdown, config.delivery.shutdown_timeout);
-            return Ok(relay::run::run(&config, &stop, &connector, process_mode).await?);
+            return Ok(driver::run(&config, &stop, &connector, process_mode).await?);
         }
-        Ok(relay::run::run_all(connectors, shutdown).await?)
+        Ok(driver::run_all(connectors, shutdown).await?)
     })
 }
 

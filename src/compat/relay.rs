@@ -7,13 +7,14 @@ use tokio_util::sync::CancellationToken;
 use super::config::{AnyConfig, Common, Config, SqlServerConfig};
 use super::error::{RelayError, RunError};
 use crate::config::{Connector, Polling, SqlServerSettings};
+use crate::driver;
 use crate::model::{Finding, TopicName};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::SlotUse;
 use crate::relay::{
-    self, Adoption, Audit, ChangeTableStatus, ChangesAdoption, EventError, MissingEvent,
-    PeekedEvent, PeekedRecord, PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop,
-    Whereabouts, changes, cleanup, log,
+    Adoption, Audit, ChangeTableStatus, ChangesAdoption, EventError, MissingEvent, PeekedEvent,
+    PeekedRecord, PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop, Whereabouts,
+    changes, cleanup, log,
 };
 use crate::source::changes::SourcePosition;
 use crate::source::postgres::{Database, Facts, SlotHistory, SourceError, StreamFacts};
@@ -31,7 +32,7 @@ pub async fn run(
     status: &ConnectorStatus,
     process_mode: ProcessMode,
 ) -> Result<(), RunError> {
-    Ok(relay::run::run(&config.into(), stop, status, process_mode).await?)
+    Ok(driver::run(&config.into(), stop, status, process_mode).await?)
 }
 
 /// Runs connectors concurrently until a stop is requested.
@@ -45,7 +46,7 @@ pub async fn run_all(
     let connectors = connectors
         .into_iter()
         .map(|(config, status)| (Connector::from(&config), status));
-    Ok(relay::run::run_all(connectors.collect(), shutdown_token).await?)
+    Ok(driver::run_all(connectors.collect(), shutdown_token).await?)
 }
 
 /// Skips an event or transaction in the slot. Returns whether it was skipped.
@@ -180,7 +181,10 @@ impl Audit {
         selection: &Selection,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, RelayError> {
-        Ok(Self::perform(&config.into(), selection, on_missing).await?)
+        let connector = Connector::from(config);
+        let driver = driver::select(&connector);
+        let events = driver.stored_events();
+        Ok(Self::perform(&events, selection, on_missing).await?)
     }
 }
 
@@ -194,7 +198,10 @@ impl Whereabouts {
         selection: &Selection,
         topics: &[String],
     ) -> Result<Vec<Self>, RelayError> {
-        Ok(Self::locate(&config.into(), selection, topics).await?)
+        let connector = Connector::from(config);
+        let driver = driver::select(&connector);
+        let events = driver.stored_events();
+        Ok(Self::locate(&events, selection, topics).await?)
     }
 
     /// Returns the latest events in the topics.
@@ -220,7 +227,10 @@ impl Replay {
         selection: &Selection,
         to_topic: Option<&TopicName>,
     ) -> Result<Self, RelayError> {
-        Ok(Self::prepare(&config.into(), selection, to_topic).await?)
+        let connector = Connector::from(config);
+        let driver = driver::select(&connector);
+        let events = driver.stored_events();
+        Ok(Self::prepare(&events, selection, to_topic).await?)
     }
 
     /// Finds the selected events of a PostgreSQL connector.

@@ -13,7 +13,7 @@ use super::takeover::Takeover;
 use crate::model::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{self, ChangeConfig};
-use crate::relay::{Failure, Stop};
+use crate::relay::{self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents};
 
 /// The words for a change log in messages.
 pub(super) struct LogName {
@@ -78,6 +78,10 @@ impl SourceDriver for ChangeDriver<'_> {
         }
     }
 
+    async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {
+        relay::run::run_changes(self.0, context, mode).await
+    }
+
     async fn check(&self, _: &dyn Output) -> (Vec<Finding>, Vec<String>) {
         (changes::check_changes(self.0).await, Vec::new())
     }
@@ -111,6 +115,10 @@ impl SourceDriver for ChangeDriver<'_> {
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
         changes::peek_pending_changes(self.0, &mut |record, commit| visit(&record, Some(commit)))
             .await
+    }
+
+    fn stored_events(&self) -> StoredEvents<'_> {
+        StoredEvents::Changes(self.0)
     }
 
     async fn skip(

@@ -13,12 +13,17 @@ use super::takeover::Takeover;
 use super::wal::StoredGaps;
 use crate::model::{Finding, SlotName};
 use crate::ops::ConnectorStatus;
-use crate::relay::{Failure, PeekedRecord, RunFailure, Stop};
+use crate::relay::{
+    Failure, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+};
 
 /// The operations of one source. A provided method stands for a feature that the source lacks.
 #[async_trait(?Send)]
-pub(crate) trait SourceDriver {
+pub(crate) trait SourceDriver: Send + Sync {
     fn wording(&self) -> Wording;
+
+    /// Runs the relay loop until a stop is requested.
+    async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure>;
 
     /// Returns the findings about the database, and a sample of the route column's values.
     async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>);
@@ -36,6 +41,9 @@ pub(crate) trait SourceDriver {
 
     /// Passes each pending event to `visit`, until it breaks. Changes nothing.
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure>;
+
+    /// Returns the rows that `replay`, `audit` and `find` read.
+    fn stored_events(&self) -> StoredEvents<'_>;
 
     /// Returns the values that the source contributes to the commands in runbooks.
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {

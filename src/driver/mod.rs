@@ -6,7 +6,7 @@
 //! - `interface` defines [`SourceDriver`].
 //! - `wal`, `polled` and `changes` implement it, one for each relay loop.
 //! - `postgres`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
-//! - `check`, `setup`, `status` and `takeover` have the parts of those commands that all share.
+//! - `run`, `check`, `setup`, `status` and `takeover` have the parts of those commands that all share.
 
 mod changes;
 mod check;
@@ -14,6 +14,7 @@ mod cosmos;
 mod interface;
 mod polled;
 mod postgres;
+mod run;
 mod setup;
 mod sqlserver;
 mod status;
@@ -23,6 +24,7 @@ mod wal;
 pub(crate) use check::check_connector;
 pub(crate) use interface::{CommandError, Output, SkipTarget, SourceDriver};
 pub(crate) use polled::DeadRows;
+pub(crate) use run::{run, run_all};
 pub(crate) use setup::{SetupRequest, set_up};
 pub(crate) use takeover::Takeover;
 pub(crate) use wal::StoredGaps;

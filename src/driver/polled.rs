@@ -14,11 +14,13 @@ use super::takeover::Takeover;
 use crate::config::PollConfig;
 use crate::model::Finding;
 use crate::ops::ConnectorStatus;
-use crate::relay::{self, Failure, PolledOutboxes, Stop};
+use crate::relay::{
+    self, Failure, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+};
 
 /// What the commands need from a polled database beyond the polling interface.
 #[async_trait(?Send)]
-pub(super) trait PolledDatabase {
+pub(super) trait PolledDatabase: Sync {
     /// See [`SourceDriver::set_up`].
     async fn set_up(
         &self,
@@ -60,6 +62,10 @@ impl SourceDriver for PolledDriver<'_> {
         }
     }
 
+    async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {
+        relay::run::run_polling(self.config, context, mode).await
+    }
+
     async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
         let check = relay::check_polled_tables(self.config, |it| output.notice(&it));
         let (mut findings, routes) = check.await;
@@ -89,6 +95,10 @@ impl SourceDriver for PolledDriver<'_> {
 
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {
         self.database.runbook_variables()
+    }
+
+    fn stored_events(&self) -> StoredEvents<'_> {
+        StoredEvents::Polled(self.config)
     }
 
     async fn skip(

@@ -21,7 +21,9 @@ use super::takeover::Takeover;
 use crate::config::PostgresSettings;
 use crate::model::{Finding, SlotName};
 use crate::ops::ConnectorStatus;
-use crate::relay::{self, Failure, PeekedEvent, Stop};
+use crate::relay::{
+    self, Failure, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+};
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
 
@@ -32,6 +34,10 @@ impl SourceDriver for WalDriver<'_> {
             status_heading: "Replication slot",
             nothing_pending: "the slot has no pending events".to_owned(),
         }
+    }
+
+    async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {
+        relay::run::run_wal(self.0, context, mode).await
     }
 
     async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
@@ -71,6 +77,10 @@ impl SourceDriver for WalDriver<'_> {
 
     fn cleanup_after(&self) -> Option<Duration> {
         self.0.cleanup_after
+    }
+
+    fn stored_events(&self) -> StoredEvents<'_> {
+        StoredEvents::Wal(self.0)
     }
 
     async fn skip(

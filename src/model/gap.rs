@@ -2,6 +2,8 @@
 
 use super::Cause;
 
+use serde::{Serialize, Serializer};
+
 /// The settings of the audits that `run` starts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GapAuditOptions {
@@ -20,7 +22,9 @@ impl Default for GapAuditOptions {
 }
 
 /// A period in which events may have been written without reaching the stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
+///
+/// Scripts depend on the JSON form, which `outboxd status` and the HTTP API share.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct GapView {
     pub(crate) id: u64,
     pub(crate) state: GapState,
@@ -64,5 +68,11 @@ impl GapState {
             Self::Unknown => "unknown",
             Self::Unverified => "unverified",
         }
+    }
+}
+
+impl Serialize for GapState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
     }
 }

@@ -88,7 +88,7 @@ pub(super) struct Overview {
     slot: Option<SlotOverview>,
     slot_missing: bool,
     /// The open gaps in the stream. An unverified period is only a note.
-    gaps: Vec<GapOverview>,
+    gaps: Vec<GapView>,
     /// Whether gaps survive a restart; null until they have been read, and for other sources.
     gaps_stored: Option<bool>,
     /// The polled tables. A polling connector has no slot.
@@ -108,14 +108,6 @@ pub(super) struct Overview {
     /// Recent interruptions, newest first.
     interruptions: Vec<InterruptionSummary>,
     trend: Vec<Point>,
-}
-
-#[derive(Debug, Serialize)]
-struct GapOverview {
-    id: u64,
-    state: &'static str,
-    missing: u64,
-    description: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -246,7 +238,6 @@ impl ConnectorStatus {
                 .gaps
                 .into_iter()
                 .filter(|gap| gap.state != GapState::Unverified)
-                .map(GapOverview::from)
                 .collect(),
             gaps_stored: watch.is_stored,
             tables: self
@@ -280,17 +271,6 @@ impl ConnectorStatus {
             last_error: self.recent_errors().all().pop(),
             interruptions: self.interruptions().all(),
             trend: self.trend().points(),
-        }
-    }
-}
-
-impl From<GapView> for GapOverview {
-    fn from(gap: GapView) -> Self {
-        Self {
-            id: gap.id,
-            state: gap.state.name(),
-            missing: gap.missing,
-            description: gap.description,
         }
     }
 }

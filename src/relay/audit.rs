@@ -32,8 +32,8 @@ pub use trace::Place;
 pub(super) use verdict::Assumptions;
 
 use super::error::Failure;
-use super::replay::{Replay, Selection};
-use crate::config::{Connector, Settings};
+use super::replay::{Replay, Selection, StoredEvents};
+use crate::config::Settings;
 use crate::model::TableName;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::sink::{BrokerError, BrokerErrorKind, RecordStore, TopicReader};
@@ -141,7 +141,7 @@ impl Audit {
     /// # Errors
     /// Fails if the tables or topics cannot be read, or cannot be compared.
     pub(crate) async fn perform(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         selection: &Selection,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, Failure> {
@@ -152,7 +152,7 @@ impl Audit {
 
     /// Like [`Self::perform`], for rows about which more is known.
     pub(super) async fn perform_with(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         rows: Replay,
         assumptions: &Assumptions,
         on_missing: &mut dyn FnMut(MissingEvent),
@@ -161,7 +161,7 @@ impl Audit {
     }
 
     async fn compare(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         mut rows: Replay,
         assumptions: &Assumptions,
         trace: Option<Trace>,
@@ -205,7 +205,7 @@ impl Audit {
     /// Reads the absent rows again, in order, and judges each of them.
     async fn judge(
         &mut self,
-        config: &Connector,
+        config: &StoredEvents<'_>,
         search: &Search,
         assumptions: &Assumptions,
         on_missing: &mut dyn FnMut(MissingEvent),

@@ -67,9 +67,11 @@ pub(crate) use poll::{
     BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables,
     diagnose_polled_tables, expired_rows_finding, peek_pending_rows, preview_retention,
 };
+pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};
 pub use stop::Stop;
 pub use supervisor::ProcessMode;
+pub(crate) use supervisor::RunContext;
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

@@ -14,12 +14,15 @@ mod logged;
 mod polled;
 mod selection;
 
+use std::ops::Deref;
+
 pub use selection::Selection;
 pub(super) use selection::sole_timestamp_column;
 
-use crate::config::{Connector, PoisonPolicy, RelayMode, Settings};
+use crate::config::{PoisonPolicy, PollConfig, PostgresSettings, Settings};
 use crate::model::{KeySource, TopicName};
 use crate::ops;
+use crate::relay::changes::ChangeConfig;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
@@ -29,6 +32,36 @@ use crate::relay::stop::Stop;
 use crate::source::SourceOrigin;
 use crate::source::table::{RowCondition, RowSelection, Table, TableReader};
 use crate::translate::{EventTranslator, Position};
+
+/// The events in a connector's tables. The relay loop that delivers them determines how they are
+/// found, and which are pending. A source's driver selects the variant.
+pub(crate) enum StoredEvents<'c> {
+    Wal(&'c PostgresSettings),
+    Changes(&'c dyn ChangeConfig),
+    Polled(PollConfig<'c>),
+}
+
+impl StoredEvents<'_> {
+    async fn find_tables(&self, selection: &Selection) -> Result<Replay, Failure> {
+        match *self {
+            Self::Wal(config) => Box::pin(logged::find(config, selection)).await,
+            Self::Changes(config) => Box::pin(captured::find(config, selection)).await,
+            Self::Polled(config) => Box::pin(polled::find(config, selection)).await,
+        }
+    }
+}
+
+impl Deref for StoredEvents<'_> {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        match self {
+            Self::Wal(config) => config,
+            Self::Changes(config) => config.settings(),
+            Self::Polled(config) => config.common,
+        }
+    }
+}
 
 /// A set of events to resend unchanged from their tables. Replay affects neither the slot nor its
 /// reader.
@@ -60,7 +93,7 @@ impl Replay {
     /// # Errors
     /// Fails if the database cannot be read, or a table has no column to filter or order by.
     pub(crate) async fn prepare(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         selection: &Selection,
         to_topic: Option<&TopicName>,
     ) -> Result<Self, Failure> {
@@ -74,7 +107,7 @@ impl Replay {
 
     /// Finds the tables of the selected events, without counting the events.
     pub(in crate::relay) async fn open(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         selection: &Selection,
     ) -> Result<Self, Failure> {
         let (message, keys) = (config.router.message(), &selection.aggregates);
@@ -84,23 +117,15 @@ impl Replay {
             return Err(Failure::Unusable(message.to_owned()));
         }
         let Some(selector) = message.key_field().filter(|_| !keys.is_empty()) else {
-            return Self::find_tables(config, selection).await;
+            return config.find_tables(selection).await;
         };
         let any_key = Selection {
             aggregates: Vec::new(),
             ..selection.clone()
         };
-        let mut replay = Self::find_tables(config, &any_key).await?;
+        let mut replay = config.find_tables(&any_key).await?;
         Box::pin(key_field::restrict_to_keys(&mut replay, selector, keys)).await?;
         Ok(replay)
-    }
-
-    async fn find_tables(config: &Connector, selection: &Selection) -> Result<Self, Failure> {
-        match config.mode() {
-            RelayMode::Log(config) => Box::pin(logged::find(config, selection)).await,
-            RelayMode::Cdc(config) => Box::pin(captured::find(config, selection)).await,
-            RelayMode::Poll(config) => Box::pin(polled::find(config, selection)).await,
-        }
     }
 
     /// Creates a replay of these tables.

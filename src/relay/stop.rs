@@ -36,12 +36,12 @@ impl Stop {
     }
 
     /// Returns whether the stop was requested.
-    pub(super) fn is_requested(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         self.requested.is_cancelled()
     }
 
     /// Waits for the request. Cancel-safe.
-    pub(super) async fn requested(&self) {
+    pub(crate) async fn requested(&self) {
         self.requested.cancelled().await;
     }
 

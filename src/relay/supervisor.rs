@@ -24,10 +24,10 @@ pub enum ProcessMode {
 
 /// The configuration, stop signal and status of a running connector.
 #[derive(Clone, Copy)]
-pub(super) struct RunContext<'c> {
-    pub(super) config: &'c Settings,
-    pub(super) stop: &'c Stop,
-    pub(super) status: &'c ops::ConnectorStatus,
+pub(crate) struct RunContext<'c> {
+    pub(crate) config: &'c Settings,
+    pub(crate) stop: &'c Stop,
+    pub(crate) status: &'c ops::ConnectorStatus,
 }
 
 /// A relay from a source to the sink, which the supervisor runs in repeated attempts.

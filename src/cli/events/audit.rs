@@ -70,7 +70,8 @@ impl AuditArgs {
         }
         let selection = self.filter.selection(&self.filter_options);
         let mut on_missing = |event| missing.push(event);
-        let audit = Box::pin(Audit::perform(config, &selection, &mut on_missing)).await?;
+        let events = driver.stored_events();
+        let audit = Box::pin(Audit::perform(&events, &selection, &mut on_missing)).await?;
         if audit.counts.is_empty() {
             missing.finish()?;
             let message = "no outbox row matches, so nothing is proven. Check table.include.list and the filters; \

@@ -9,6 +9,7 @@ use super::timestamp::{self, timestamp_parser};
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::Connector;
+use crate::driver;
 use crate::model::quantity;
 use crate::relay::{Absence, AvroValues, Failure, Selection, Whereabouts, WrittenRow};
 
@@ -62,7 +63,9 @@ impl FindArgs {
             ..Selection::default()
         };
         let values = Some(AvroValues::new());
-        let found = Whereabouts::locate_with_values(config, &selection, &self.topics, values);
+        let driver = driver::select(config);
+        let stored = driver.stored_events();
+        let found = Whereabouts::locate_with_values(&stored, &selection, &self.topics, values);
         let (events, values) = Box::pin(found).await?;
         if events.is_empty() {
             let message = "no matching row or record found (rows excluded by the publication's row filter are \

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::cli::block_on;
 use crate::config::Connector;
+use crate::driver;
 use crate::ops::{EventFinder, EventQuery, FoundEvent};
 use crate::relay::{Absence, Failure, Selection, Whereabouts};
 
@@ -36,7 +37,9 @@ async fn find(
             return Whereabouts::list_latest(config, topics, LATEST_EVENT_COUNT).await;
         }
     }
-    Box::pin(Whereabouts::locate(config, &selection, topics)).await
+    let driver = driver::select(config);
+    let stored = driver.stored_events();
+    Box::pin(Whereabouts::locate(&stored, &selection, topics)).await
 }
 
 /// Returns one entry per record of the event, or a single entry if it has no record.

@@ -12,6 +12,7 @@ use crate::cli::{
     Exit, connector_info, new_monitor, print_error, print_line, stop_on_ctrl_c, try_block_on,
 };
 use crate::config::Connector;
+use crate::driver;
 use crate::model::{Naming, TopicName, quantity};
 use crate::relay::{self, EventError, Failure, PeekedRecord};
 
@@ -74,7 +75,10 @@ impl ReplayArgs {
 
     async fn replay(&self, config: &Connector) -> Result<Exit, Failure> {
         let selection = self.filter.selection(&self.filter_options);
-        let mut replay = relay::Replay::prepare(config, &selection, self.to_topic.as_ref()).await?;
+        let driver = driver::select(config);
+        let stored = driver.stored_events();
+        let mut replay =
+            relay::Replay::prepare(&stored, &selection, self.to_topic.as_ref()).await?;
         let total = replay.total();
         if total == 0 {
             let message = "no matching outbox rows; deleted rows cannot be sent again";

@@ -93,30 +93,11 @@ struct SlotStatus {
     /// Problems with the slot.
     problems: Vec<String>,
     /// The open gaps that are stored.
-    gaps: Vec<GapStatus>,
+    gaps: Vec<GapView>,
     /// The period that was left to a manual audit, if any. It does not affect the exit code.
-    unverified: Option<GapStatus>,
+    unverified: Option<GapView>,
     /// Whether the role can store gaps.
     gaps_stored: bool,
-}
-
-#[derive(Debug, Serialize)]
-struct GapStatus {
-    id: u64,
-    state: &'static str,
-    missing: u64,
-    description: String,
-}
-
-impl From<GapView> for GapStatus {
-    fn from(gap: GapView) -> Self {
-        Self {
-            id: gap.id,
-            state: gap.state.name(),
-            missing: gap.missing,
-            description: gap.description,
-        }
-    }
 }
 
 impl SlotStatus {
@@ -134,8 +115,7 @@ impl SlotStatus {
         };
         let problems = collect_problems(facts, config);
         let gap_list = GapList::from_facts(config, &facts.stream);
-        let gaps = gap_list.views(config).into_iter().map(GapStatus::from);
-        let gaps: Vec<GapStatus> = gaps.collect();
+        let gaps = gap_list.views(config);
         let ServerFacts { version, .. } = facts.server;
         Self {
             slot: config.source.slot.to_string(),
@@ -170,7 +150,7 @@ impl SlotStatus {
             server_version: version,
             problems,
             gaps,
-            unverified: gap_list.unverified_view(config).map(GapStatus::from),
+            unverified: gap_list.unverified_view(config),
             gaps_stored: gap_list.is_stored,
         }
     }

@@ -12,10 +12,9 @@ use super::proof::{Digest, Evidence, hash};
 use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
 use super::verdict::Judge;
 use super::{read_error, unix_millis};
-use crate::config::Connector;
 use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
-use crate::relay::replay::{Replay, Selection};
+use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
 
 /// The time for which Kafka keeps a tombstone by default (`delete.retention.ms`).
@@ -41,7 +40,7 @@ struct LatestRecord {
 /// Returns the absent rows that are not known to be newer than the latest record of their key,
 /// and the limit that kept some of them from being compared.
 pub(super) async fn find_superseded(
-    config: &Connector,
+    config: &StoredEvents<'_>,
     rows: &mut Replay,
     absent: &HashMap<Digest, NearMatch>,
     reader: &TopicReader,
@@ -57,7 +56,7 @@ pub(super) async fn find_superseded(
         .limits
         .map_or(usize::MAX, Limits::compacted_rows);
     let mut superseded = HashSet::new();
-    for_all_rows(config, rows, |row| {
+    for_all_rows(rows, |row| {
         if let Output::Record(record) = &row.output
             && record.key.is_some()
             && absent.contains_key(&row.digest)

@@ -9,11 +9,11 @@ use super::proof::Digest;
 use super::rows::{AuditedRow, Order, Output, for_each_row};
 use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
 use super::verdict::{Assumptions, Verdict};
-use crate::config::{Connector, Settings};
+use crate::config::Settings;
 use crate::model::{TableName, canonical_uuid};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
-use crate::relay::replay::{Replay, Selection};
+use crate::relay::replay::{Replay, Selection, StoredEvents};
 
 /// The number of rows per table whose topics are searched for an event that has no row.
 const SAMPLE_ROWS: usize = 2000;
@@ -58,7 +58,7 @@ impl Whereabouts {
     /// # Errors
     /// Fails if the tables or topics cannot be read, or too many events are selected.
     pub(crate) async fn locate(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         selection: &Selection,
         topics: &[String],
     ) -> Result<Vec<Self>, Failure> {
@@ -68,7 +68,7 @@ impl Whereabouts {
 
     /// Like [`Self::locate`], and adds the records' Avro keys and values to `values`.
     pub(crate) async fn locate_with_values(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         selection: &Selection,
         topics: &[String],
         values: Option<AvroValues>,
@@ -158,10 +158,11 @@ impl Trace {
     }
 
     /// Adds the topics of the first rows, which avoids reading a large table.
-    async fn add_sampled_topics(&mut self, config: &Connector) -> Result<(), Failure> {
+    async fn add_sampled_topics(&mut self, config: &StoredEvents<'_>) -> Result<(), Failure> {
         let mut rows = Replay::open(config, &Selection::default()).await?;
         let mut count = 0;
-        for_each_row(&mut rows, Order::cheapest(config), |row| {
+        let order = Order::cheapest(&rows);
+        for_each_row(&mut rows, order, |row| {
             self.add_topic(&row);
             count = (count + 1) % SAMPLE_ROWS;
             match count {

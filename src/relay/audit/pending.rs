@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::ledger::Ledger;
 use super::proof::Digest;
 use super::rows::id_column;
-use crate::config::{Connector, PostgresSettings, RelayMode};
+use crate::config::PostgresSettings;
 use crate::convert;
 use crate::model::{ErrorChain, Lsn};
 use crate::relay::changes::ChangeConfig;
@@ -17,7 +17,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::log::{PeekedEvent, peek_copy};
 use crate::relay::poll::PolledOutboxes;
-use crate::relay::replay::Replay;
+use crate::relay::replay::{Replay, StoredEvents};
 use crate::source::poll::{Backlog, DeadSelection};
 use crate::source::postgres::{Database, SlotCopy};
 use crate::source::table::StoredRow;
@@ -40,12 +40,12 @@ pub(super) enum Bookmark<'c> {
 }
 
 impl<'c> Bookmark<'c> {
-    pub(super) async fn take(config: &'c Connector) -> Result<Self, Failure> {
-        match config.mode() {
-            RelayMode::Log(config) => Box::pin(Self::of_slot(config)).await,
-            RelayMode::Cdc(config) => Box::pin(Self::of_change_log(config)).await,
+    pub(super) async fn take(config: &StoredEvents<'c>) -> Result<Self, Failure> {
+        match *config {
+            StoredEvents::Wal(config) => Box::pin(Self::of_slot(config)).await,
+            StoredEvents::Changes(config) => Box::pin(Self::of_change_log(config)).await,
             // `exclude_unmarked` has removed the pending rows.
-            RelayMode::Poll(_) => Ok(Self::Passed),
+            StoredEvents::Polled(_) => Ok(Self::Passed),
         }
     }
 
@@ -189,8 +189,11 @@ pub(super) async fn exclude_unmarked(rows: &mut Replay) -> Result<u64, Failure> 
 }
 
 /// Returns the selected rows that are dead. They are unmarked, but not pending.
-pub(super) async fn dead_rows(config: &Connector, rows: &mut Replay) -> Result<IdSet, Failure> {
-    let RelayMode::Poll(polled) = config.mode() else {
+pub(super) async fn dead_rows(
+    config: &StoredEvents<'_>,
+    rows: &mut Replay,
+) -> Result<IdSet, Failure> {
+    let StoredEvents::Polled(polled) = *config else {
         return Ok(IdSet::default());
     };
     // The second session must not queue behind DDL that waits for the first.

@@ -8,7 +8,6 @@ use super::ledger::{Entry, Ledger, Shard};
 use super::proof::Digest;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
-use crate::config::Connector;
 use crate::convert;
 use crate::model::{OutgoingRecord, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, Failure};
@@ -67,11 +66,11 @@ pub(super) enum Order {
 }
 
 impl Order {
-    /// Returns the cheapest order. Only PostgreSQL can page through rows without sorting them.
-    pub(super) fn cheapest(config: &Connector) -> Self {
-        match config {
-            Connector::Postgres(_) => Self::Any,
-            _ => Self::Written,
+    /// Returns the cheapest order.
+    pub(super) fn cheapest(rows: &Replay) -> Self {
+        match rows.reader.can_page_unordered() {
+            true => Self::Any,
+            false => Self::Written,
         }
     }
 }
@@ -102,11 +101,10 @@ pub(super) async fn for_each_row(
 
 /// Passes every selected row to `visit`, in any order. On PostgreSQL the rows are not buffered.
 pub(super) async fn for_all_rows(
-    config: &Connector,
     rows: &mut Replay,
     mut visit: impl FnMut(AuditedRow<'_>) + Send,
 ) -> Result<(), Failure> {
-    if Order::cheapest(config) == Order::Written {
+    if Order::cheapest(rows) == Order::Written {
         let visit_all = |row: AuditedRow<'_>| {
             visit(row);
             ControlFlow::Continue(())
@@ -240,14 +238,13 @@ pub(super) struct Survey {
 
 /// Reads the rows into a ledger. The first shard is split for as long as it is too large.
 pub(super) async fn survey(
-    config: &Connector,
     rows: &mut Replay,
     assumptions: &Assumptions,
     shard: &mut Shard,
 ) -> Result<(Survey, Ledger), Failure> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
     let now = unix_millis(SystemTime::now());
-    for_all_rows(config, rows, |row| {
+    for_all_rows(rows, |row| {
         survey.rows += 1;
         match &row.output {
             Output::Excluded => {

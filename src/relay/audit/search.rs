@@ -11,11 +11,11 @@ use super::rows::{AuditedRow, Survey, for_all_rows, survey};
 use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
-use crate::config::{Connector, PoisonPolicy};
+use crate::config::PoisonPolicy;
 use crate::model::{AvroConverters, ErrorChain};
 use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
-use crate::relay::replay::{Replay, Selection};
+use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader, TopicState};
 
 /// The result of a search.
@@ -66,7 +66,7 @@ impl Matcher {
 
 impl Search {
     pub(super) async fn run(
-        config: &Connector,
+        config: &StoredEvents<'_>,
         rows: &mut Replay,
         assumptions: &Assumptions,
         trace: Option<Trace>,
@@ -79,7 +79,7 @@ impl Search {
         let mut shard = Shard::ALL;
         while shard.index < shard.count {
             let ledger;
-            (search.survey, ledger) = survey(config, rows, assumptions, &mut shard).await?;
+            (search.survey, ledger) = survey(rows, assumptions, &mut shard).await?;
             if shard.count > 1 {
                 tracing::info!("Comparing part {} of {}.", shard.index + 1, shard.count);
             }
@@ -99,7 +99,7 @@ impl Search {
 
     async fn match_shard(
         &mut self,
-        config: &Connector,
+        config: &StoredEvents<'_>,
         rows: &mut Replay,
         assumptions: &Assumptions,
         mut ledger: Ledger,
@@ -173,7 +173,7 @@ impl Search {
     /// Opens the reader, and checks that it can read the topics.
     async fn connect(
         &mut self,
-        config: &Connector,
+        config: &StoredEvents<'_>,
         assumptions: &Assumptions,
     ) -> Result<(), Failure> {
         if let Some(topic) = &self.survey.topic_without_ids {
@@ -205,7 +205,7 @@ impl Search {
     /// Returns a timestamp that no record of the selected rows should precede.
     fn window_start(
         &self,
-        config: &Connector,
+        config: &StoredEvents<'_>,
         rows: &Replay,
         assumptions: &Assumptions,
     ) -> Option<i64> {
@@ -228,7 +228,7 @@ impl Search {
 
     async fn read(
         &mut self,
-        config: &Connector,
+        config: &StoredEvents<'_>,
         ledger: Ledger,
         window: TimeWindow,
     ) -> Result<Ledger, Failure> {
@@ -261,7 +261,7 @@ impl Search {
 
 /// Returns the digests of the rows with these ids, in all outbox tables, that own a stray record.
 async fn find_owners(
-    config: &Connector,
+    config: &StoredEvents<'_>,
     ids: Vec<String>,
     ledger: &Ledger,
 ) -> Result<HashSet<Digest>, Failure> {
@@ -273,6 +273,6 @@ async fn find_owners(
     let collect = |row: AuditedRow<'_>| {
         digests.extend(ledger.is_stray(row.digest).then_some(row.digest));
     };
-    for_all_rows(config, &mut rows, collect).await?;
+    for_all_rows(&mut rows, collect).await?;
     Ok(digests)
 }

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
-use crate::config::{Connector, PostgresSettings};
+use crate::config::PostgresSettings;
 use crate::model::{Lsn, RelationId, Xid, quantity, scale_interval};
 use crate::relay::audit::{Assumptions, Audit, Limits, MissingEvent, Omission, id_column};
 use crate::relay::delivery::exactly_once::is_own_position;
@@ -15,7 +15,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
-use crate::relay::replay::{Replay, Selection};
+use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
     Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, written_before,
 };
@@ -77,7 +77,7 @@ impl GapAudit {
         if gap.system != now.reads.system {
             (gap.since.xid, gap.scope) = (None, None);
         }
-        let any_config = Connector::Postgres(config.clone());
+        let events = StoredEvents::Wal(config);
         let mut rows = open_rows(config, &gap, stream.is_none()).await?;
         let (may_be_older, doubt, range) = match &gap.scope {
             Some(scope) => {
@@ -120,8 +120,7 @@ impl GapAudit {
             *missing.entry(event.table.to_string()).or_default() += 1;
             on_missing(event);
         };
-        let audit =
-            Audit::perform_with(&any_config, rows, &assumptions, &mut count_missing).await?;
+        let audit = Audit::perform_with(&events, rows, &assumptions, &mut count_missing).await?;
         let mut result = Self {
             audit,
             doubt,
@@ -323,7 +322,7 @@ async fn open_rows(
         // Without a configured order, choosing one can scan every table.
         config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
     }
-    let mut rows = Replay::open(&config.into(), &selection).await?;
+    let mut rows = Replay::open(&StoredEvents::Wal(&config), &selection).await?;
     for table in rows.tables.iter_mut().filter(|_| !is_ordered) {
         table.selection.order_by.clear();
     }

@@ -14,6 +14,11 @@ pub trait TableReader: Send + Sync {
     /// Returns the maximum number of IDs that a selection should list.
     fn max_listed_ids(&self) -> usize;
 
+    /// Returns whether [`open`](Self::open) can page through rows without sorting them.
+    fn can_page_unordered(&self) -> bool {
+        false
+    }
+
     /// Counts the selected rows.
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError>;
 

@@ -276,6 +276,10 @@ fn select_sql<'c>(
 
 #[async_trait]
 impl TableReader for RowReader {
+    fn can_page_unordered(&self) -> bool {
+        true
+    }
+
     fn max_listed_ids(&self) -> usize {
         10_000
     }

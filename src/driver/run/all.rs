@@ -4,12 +4,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
+use super::run;
 use crate::config::{Connector, OnFatal};
 use crate::ops::{self, DesiredState};
-use crate::relay::error::{Failure, RunFailure};
-use crate::relay::run::run;
-use crate::relay::stop::Stop;
-use crate::relay::supervisor::ProcessMode;
+use crate::relay::{Failure, ProcessMode, RunFailure, Stop};
 
 /// Runs connectors concurrently until a stop is requested. Log lines include the connector name.
 ///

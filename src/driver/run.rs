@@ -1,0 +1,48 @@
+//! Runs one connector, or several in one process.
+
+mod all;
+
+use std::time::Duration;
+
+pub(crate) use all::run_all;
+
+use super::select;
+use crate::config::Connector;
+use crate::ops;
+use crate::relay::{ProcessMode, RunContext, RunFailure, Stop};
+
+/// Runs one connector until a stop is requested, retrying transient errors and reporting its state
+/// to `status`.
+///
+/// # Errors
+/// Fails on an error that requires manual intervention if `outboxd.on.fatal=exit` is set, or if the
+/// connector runs alone and has never streamed. Always fails if a snapshot row cannot be sent. The
+/// slot keeps its position.
+pub(crate) async fn run(
+    config: &Connector,
+    stop: &Stop,
+    status: &ops::ConnectorStatus,
+    process_mode: ProcessMode,
+) -> Result<(), RunFailure> {
+    let context = RunContext {
+        config,
+        stop,
+        status,
+    };
+    let driver = select(config);
+    tokio::select! {
+        result = driver.run(context, process_mode) => result,
+        never = report_token_expiries(config, status) => never,
+    }
+}
+
+/// Keeps the token expiry metric up to date, regardless of the relay's state.
+async fn report_token_expiries<T>(config: &Connector, status: &ops::ConnectorStatus) -> T {
+    const INTERVAL: Duration = Duration::from_secs(1);
+    loop {
+        for (purpose, expiry) in config.token_expiries() {
+            status.record_token_expiry(purpose, expiry);
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
