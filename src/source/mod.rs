@@ -1,6 +1,6 @@
 //! The databases that events are read from.
 //!
-//! No database module imports another. Shared code is in `table`, `poll` and `changes`.
+//! No database module imports another. Shared code is in `table`, `poll`, `sql` and `changes`.
 
 pub(crate) mod changes;
 pub mod cosmos;

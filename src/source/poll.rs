@@ -32,12 +32,13 @@ pub use cursor::Cursor;
 pub(crate) use digest::{RowDigest, RowHasher};
 pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
-pub(in crate::source) use held::{NullOrder, sorts_up_to};
 pub use interface::{EventPlanner, Inspection, PollSession, PollSource, RequestCharge};
 pub(crate) use mapping::DoubtfulRow;
+#[cfg(test)]
+pub(in crate::source) use mapping::tests;
 pub(in crate::source) use mapping::{
-    ColumnProperties, ColumnZone, GuardSyntax, ProcessedColumn, ProcessedKind, RowStates,
-    TimeColumn, Transition, ZoneBasis, state_columns,
+    ColumnProperties, ColumnZone, Condition, ProcessedKind, TimeColumn, Transition, Value,
+    ZoneBasis, fit_reason, state_columns,
 };
 pub use mapping::{EventColumns, TableMapping};
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};

@@ -1,4 +1,4 @@
-"""Checks that a PostgreSQL server's log shows each statement in src/source/postgres; see dev/test."""
+"""Checks that a PostgreSQL server's log shows each statement in src/source/{postgres,sql}; see dev/test."""
 
 import re
 import sys
@@ -7,7 +7,7 @@ from pathlib import Path
 from templates import Template, collapse_whitespace, find_templates
 
 ROOT = Path(__file__).resolve().parents[2]
-SOURCES = ["source/postgres/**/*.rs"]
+SOURCES = ["source/postgres/**/*.rs", "source/sql/**/*.rs"]
 KEYWORDS = "ALTER|BEGIN|CLOSE|COMMENT|CREATE|DECLARE|DELETE|DO|DROP|FETCH|GRANT|INSERT|LISTEN|LOCK|SELECT|SET|UPDATE|WITH"
 # The further lines of a log entry start with a tab.
 COMPLETED = re.compile(r"LOG:  duration: \S+ ms  (?:statement|execute [^:]+): (.*(?:\n\t.*)*)")

@@ -110,17 +110,6 @@ pub(in crate::source) fn unmappable_table(
     Finding::error(message, fix)
 }
 
-/// Reports the SQL of an option that the database rejects.
-pub(in crate::source) fn invalid_sql(table: &TableMapping, option: &str, reason: &str) -> Finding {
-    Finding::error(
-        format!(
-            "{option} is not valid for table {}: {reason}.",
-            table.name()
-        ),
-        advice("correct the SQL; quote a column name that contains capital letters"),
-    )
-}
-
 pub(in crate::source) fn pollable_table(table: &TableMapping) -> Finding {
     let retention = match table.keep() {
         Keep::NotAtAll => "deleted after delivery".to_owned(),

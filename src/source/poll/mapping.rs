@@ -1,6 +1,7 @@
 //! The mapping of a polled table: its identity, order, row states and event columns.
 
 mod accounting;
+mod condition;
 mod detect;
 mod guards;
 mod keys;
@@ -8,13 +9,14 @@ mod state_columns;
 mod state_values;
 mod states;
 #[cfg(test)]
-pub(super) mod tests;
+pub(in crate::source) mod tests;
+mod transition;
 mod zones;
 
+pub(in crate::source) use condition::Condition;
 pub(crate) use guards::DoubtfulRow;
-pub(in crate::source) use guards::GuardSyntax;
 pub(in crate::source) use state_columns::state_columns;
-pub(in crate::source) use states::{RowStates, Transition};
+pub(in crate::source) use transition::{Transition, Value, fit_reason};
 pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
 
 use super::Keep;
@@ -22,35 +24,36 @@ use crate::model::{Column, KeySource, MappingOptions, Predicate, Relation, Table
 use crate::source::table::Table;
 use guards::StateGuards;
 use keys::RowKeys;
+use states::RowStates;
 use zones::TimeZones;
 
-/// The roles of a polled table's columns. Names are standard SQL delimited identifiers, except in
-/// `events`.
+/// The roles of a polled table's columns. Names are unquoted.
 #[derive(Debug, Clone)]
 pub struct TableMapping {
     pub(in crate::source) table: Table,
     pub(in crate::source) events: EventColumns,
     pub(in crate::source) keys: RowKeys,
-    /// The first order column. `order_index` is its index.
-    pub(in crate::source) order: String,
+    /// The index of the first order column.
     pub(in crate::source) order_index: usize,
     /// The column that becomes an event's key.
     pub(in crate::source) key: String,
-    /// The row states, if they are configured as SQL. `processed` and `lease_column` are then
-    /// unset, and `attempts` and `error` are only displayed.
-    pub(in crate::source) states: Option<RowStates>,
+    pub(in crate::source) states: RowStates,
     pub(in crate::source) due: Option<Predicate>,
     pub(in crate::source) ignored: Option<Predicate>,
+    /// The conventional mark, by which indexes are recognised and its default is judged.
     pub(in crate::source) processed: Option<ProcessedColumn>,
     /// See [`TableMapping::has_default_mark`].
     pub(in crate::source) has_default_mark: bool,
     pub(in crate::source) guards: StateGuards,
     pub(in crate::source) created: Option<TimeColumn>,
     /// The column with the time until which a third-party worker has leased the row.
-    pub(in crate::source) lease_column: Option<TimeColumn>,
+    pub(in crate::source) lease_column: Option<String>,
     pub(in crate::source) zones: TimeZones,
+    /// The columns that show how often and why a row was rejected.
     pub(in crate::source) attempts: Option<String>,
-    pub(in crate::source) error: Option<ErrorColumn>,
+    pub(in crate::source) error: Option<Column>,
+    /// Each column's name as a delimited identifier, which the public accessors return.
+    pub(in crate::source) quoted_names: Vec<String>,
     pub(in crate::source) keep: Keep,
     pub(in crate::source) max_attempts: i32,
     /// The indexes of the columns that no event uses. They are not read.
@@ -101,39 +104,6 @@ pub(in crate::source) struct TimeColumn {
     pub(in crate::source) index: usize,
 }
 
-impl TimeColumn {
-    fn new(table: &Table, column: &Column) -> Self {
-        Self {
-            name: quote_identifier(&column.name),
-            index: table.column_index(&column.name).unwrap_or_default(),
-        }
-    }
-}
-
-/// A column that stores the reason for a rejection.
-#[derive(Debug, Clone)]
-pub(in crate::source) struct ErrorColumn {
-    pub(in crate::source) name: String,
-    /// The maximum length in characters.
-    pub(in crate::source) length: usize,
-}
-
-impl ErrorColumn {
-    const MAX_LENGTH: usize = 500;
-
-    fn new(column: &Column) -> Self {
-        let length = usize::try_from(column.type_modifier - 4).unwrap_or(Self::MAX_LENGTH);
-        Self {
-            name: quote_identifier(&column.name),
-            length: length.min(Self::MAX_LENGTH),
-        }
-    }
-
-    pub(in crate::source) fn truncate(&self, text: &str) -> String {
-        text.chars().take(self.length).collect()
-    }
-}
-
 /// The columns from which events are built, as selected by the event router's options.
 #[derive(Debug, Clone, Default)]
 pub struct EventColumns {
@@ -147,11 +117,6 @@ pub struct EventColumns {
     pub route: String,
     /// The indexes of all columns that a record needs.
     pub used: Vec<usize>,
-}
-
-/// Quotes a name as a standard SQL delimited identifier.
-fn quote_identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 pub(super) fn is_integer(column: &Column) -> bool {
@@ -172,10 +137,9 @@ impl TableMapping {
             table,
             events: EventColumns::default(),
             keys: RowKeys::default(),
-            order: String::new(),
             order_index: 0,
             key: key.to_owned(),
-            states: None,
+            states: RowStates::from_columns(None, None, None, max_attempts),
             due: None,
             ignored: None,
             processed: None,
@@ -186,6 +150,7 @@ impl TableMapping {
             zones: TimeZones::default(),
             attempts: None,
             error: None,
+            quoted_names: Vec::new(),
             keep: Keep::Forever,
             max_attempts,
             unused_columns: Vec::new(),
@@ -239,7 +204,7 @@ impl TableMapping {
 
     /// Returns the column that counts rejections, if any. Without it, no row can be dead.
     pub fn attempts(&self) -> Option<&str> {
-        self.attempts.as_deref()
+        Some(self.quoted_name(self.attempts.as_ref()?))
     }
 
     /// Returns the index of the creation time column, if any.
@@ -275,25 +240,20 @@ impl TableMapping {
         column.map_or("", |column| &column.name)
     }
 
-    /// Returns the unquoted name of the processed column, if any.
     pub(super) fn processed_column(&self) -> Option<&str> {
-        let processed = &self.processed.as_ref()?.name;
-        let mut names = self
-            .table
-            .relation
-            .columns
-            .iter()
-            .map(|it| it.name.as_str());
-        names.find(|name| quote_identifier(name) == *processed)
+        Some(&self.processed.as_ref()?.name)
+    }
+
+    /// Returns the processed column, unless delivered rows are deleted instead.
+    pub(in crate::source) fn mark_column(&self) -> Option<&ProcessedColumn> {
+        self.mark_transition().and(self.processed.as_ref())
     }
 
     /// Returns each configured predicate with the name of its option.
     pub(in crate::source) fn predicates(&self) -> impl Iterator<Item = (&'static str, &Predicate)> {
         let due = self.due.iter().map(|due| (MappingOptions::DUE, due));
-        self.states
-            .iter()
-            .flat_map(RowStates::predicates)
-            .chain(due)
+        let states = self.states.predicates.iter();
+        states.map(|(option, it)| (*option, it)).chain(due)
     }
 
     /// Like [`Self::predicates`], but includes the one that has no effect on delivery.
@@ -327,7 +287,24 @@ impl TableMapping {
 
     /// Returns the column that stores the reason for the last rejection, if any.
     pub fn error(&self) -> Option<&str> {
-        self.error.as_ref().map(|column| column.name.as_str())
+        Some(self.quoted_name(&self.error.as_ref()?.name))
+    }
+
+    /// Returns the conventional state columns that outboxd updates.
+    pub fn updated_columns(&self) -> Vec<&str> {
+        let mark = self.mark_column().map(|it| self.quoted_name(&it.name));
+        [mark, self.attempts(), self.error()]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    fn quoted_name<'m>(&'m self, name: &'m str) -> &'m str {
+        let quoted = self
+            .table
+            .column_index(name)
+            .and_then(|it| self.quoted_names.get(it));
+        quoted.map_or(name, String::as_str)
     }
 
     /// Returns whether the age of a pending row can be determined.
@@ -343,11 +320,8 @@ impl TableMapping {
 
     /// Returns whether a row's delivery time, or at least its creation time, is recorded.
     pub fn has_retention_time(&self) -> bool {
-        match (&self.states, &self.processed) {
-            (Some(states), _) => self.has_creation_time() || states.delivered_at.is_some(),
-            (None, Some(column)) => self.has_creation_time() || column.kind == ProcessedKind::Time,
-            (None, None) => false,
-        }
+        let has_delivered_rows = self.has_sql_states() || self.processed.is_some();
+        has_delivered_rows && self.retention_column().is_some()
     }
 
     pub(crate) const fn is_known_usable(&self) -> bool {
@@ -364,12 +338,12 @@ impl TableMapping {
 
     /// Returns whether a row can be abandoned or not yet due.
     pub(in crate::source) const fn has_unsendable_rows(&self) -> bool {
-        self.states.is_some() || self.due.is_some() || self.has_guards()
+        self.has_sql_states() || self.due.is_some() || self.has_guards()
     }
 
     /// Returns whether the row states are configured as SQL.
     pub(crate) const fn has_sql_states(&self) -> bool {
-        self.states.is_some()
+        !self.states.predicates.is_empty()
     }
 
     /// Returns whether delivered rows are eventually deleted.

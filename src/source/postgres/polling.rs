@@ -30,6 +30,7 @@ use crate::source::poll::{
     OpenTransaction, Peer, PollSession, PollSource, Polling, Purge, PurgedPage, QueueProblem,
     ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
 };
+use crate::source::sql::backlog::count_rejected;
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 use coordination::{Coordination, TAKEOVER_TIMEOUT};
@@ -364,7 +365,7 @@ impl PollSession for Session {
     }
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
-        Ok(table.rejected_rows(&self.database).await?)
+        Ok(count_rejected(&self.database, table).await?)
     }
 
     async fn find_stranded_rows(
@@ -456,7 +457,7 @@ impl PollSession for Session {
     }
 
     fn sendable_condition(&self, table: &TableMapping) -> Option<RowCondition> {
-        table.has_unsendable_rows().then(|| table.sendable())
+        table.sql().sendable_rows()
     }
 
     fn in_column_zone(&self, table: &TableMapping, condition: RowCondition) -> RowCondition {

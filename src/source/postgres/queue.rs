@@ -4,7 +4,7 @@
 //!
 //! - `columns` reads the catalog data for a table's mapping.
 //! - `time_zones` resolves the zones of `timestamp` columns.
-//! - `conditions` renders the mapping as SQL.
+//! - `dialect` and `shared` connect `source::sql`, which has the conditions, counts and dead rows.
 //! - `assignment` assigns rows to instances with advisory locks, and `lease` with a table.
 //! - `rows` and `ordered_rows` read pending rows, and `byte_limit` bounds their size.
 //! - `targets` selects the row versions that were sent.
@@ -17,20 +17,17 @@
 //!
 //! - `inspect` reads a table's privileges, indexes and triggers.
 //! - `validation` checks the mapping's SQL, and `indexes` the indexes that it needs.
-//! - `backlog` counts pending rows, and `open_transactions` finds what slows reading them.
+//! - `open_transactions` finds what slows the reading of pending rows.
 //! - `instances` lists the instances that poll a table, and `lease_table` inspects their leases.
-//! - `dead_rows` lists, retries and discards dead rows.
 //! - `schema_plan` and `schema_fixes` describe the required schema changes.
 
 mod assignment;
-mod backlog;
 mod byte_limit;
 mod catalog_version;
 mod cleanup;
 mod columns;
-mod conditions;
-mod dead_rows;
 mod default_mark;
+mod dialect;
 mod indexes;
 mod inspect;
 mod instances;
@@ -44,6 +41,7 @@ mod rows;
 mod schema_fixes;
 mod schema_plan;
 mod sequence_guard;
+mod shared;
 mod stranded;
 mod targets;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use async_trait::async_trait;
 
-use super::queue::{in_column_zone, sendable};
+use super::queue::in_column_zone;
 use super::{
     Database, RowReader, SqlServerError, SqlServerLogin, SqlServerOptions, TableUse, delivered,
 };
@@ -20,6 +20,9 @@ use crate::source::poll::{
     PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
     Sharing, StrandedPage, TableMapping,
 };
+use crate::source::sql::SqlDatabase;
+use crate::source::sql::backlog::count_rejected;
+use crate::source::sql::validation::sample_statuses;
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
 
@@ -97,7 +100,7 @@ impl Database {
                         findings.extend(restrictions);
                         continue;
                     }
-                    self.sample_statuses(&mut mapping).await?;
+                    sample_statuses(self, &mut mapping).await?;
                     let zone_findings = self.check_zones(&mut mapping).await?;
                     let report = self.report_table(&mapping).await?;
                     let mut results = findings::check(&mapping, report, polling);
@@ -230,7 +233,7 @@ impl PollSession for Session {
     }
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
-        Ok(self.database.rejected_rows(table).await?)
+        Ok(count_rejected(&self.database, table).await?)
     }
 
     async fn find_stranded_rows(
@@ -300,7 +303,7 @@ impl PollSession for Session {
     }
 
     fn sendable_condition(&self, table: &TableMapping) -> Option<RowCondition> {
-        table.has_unsendable_rows().then(|| sendable(table))
+        Database::sql(table).sendable_rows()
     }
 
     fn in_column_zone(&self, table: &TableMapping, condition: RowCondition) -> RowCondition {

@@ -4,11 +4,11 @@
 //!
 //! - `catalog`, `columns` and `indexes` read the catalog, and `survey` samples tables for `init`.
 //! - `inspect` builds a table's mapping, and `validation` checks its SQL.
-//! - `conditions` and `identity` build SQL fragments.
+//! - `dialect` and `shared` connect `source::sql`, which has the conditions, counts and dead rows.
+//! - `identity` selects rows by their key.
 //! - `rows` and `ordered_rows` read pending rows, by number and in any order.
 //! - `row_status` marks rows as delivered and records rejections.
-//! - `maintenance` counts pending rows and deletes old ones, and `stranded` counts stranded rows.
-//! - `dead_rows` lists, retries and discards dead rows.
+//! - `cleanup` deletes old rows, and `stranded` counts stranded rows.
 //! - `assignment` assigns rows to instances, `liveness` finds frozen ones, and both use `locks`.
 //! - `migrations` detects changes to tables, and `held_rows` excludes rows that must wait.
 //! - `restrictions` detects masked, encrypted and hidden data, and `table_uses` checks reads for it.
@@ -18,16 +18,15 @@
 
 mod assignment;
 mod catalog;
+mod cleanup;
 mod columns;
-mod conditions;
-mod dead_rows;
+mod dialect;
 mod held_rows;
 mod identity;
 mod indexes;
 mod inspect;
 mod liveness;
 mod locks;
-mod maintenance;
 mod migrations;
 mod ordered_rows;
 mod parameters;
@@ -36,6 +35,7 @@ mod restrictions;
 mod row_reader;
 mod row_status;
 mod rows;
+mod shared;
 mod stranded;
 mod survey;
 mod table_uses;
@@ -53,8 +53,7 @@ use liveness::Liveness;
 
 pub use catalog::{Locking, OutboxTables, ServerState};
 pub(super) use columns::describe_change_table;
-pub(super) use conditions::sendable;
-pub use conditions::{bracketed, delivered, literal, quoted};
+pub use dialect::{bracketed, delivered, literal, quoted};
 pub use indexes::pending_index_sql;
 pub(super) use inspect::TableReport;
 pub(crate) use restrictions::TableUse;

@@ -36,6 +36,35 @@ pub(crate) trait Fixture: Sized {
     async fn set_payload(&self, id: &str, payload: &str);
 }
 
+/// A table with conventional columns in a SQL database, whose states can also be configured.
+pub(crate) trait SqlFixture: Fixture {
+    /// Names of the processed, attempts and error columns.
+    const STATE_COLUMNS: [&str; 3];
+
+    fn connector(&self) -> Setup;
+
+    fn load_settings(setup: Setup) -> (Box<dyn PollSource>, Polling);
+}
+
+/// Inspects the table with these `outboxd.poll.*` options.
+async fn inspect_with<F: SqlFixture>(
+    fixture: &F,
+    options: &[(&str, String)],
+) -> (Box<dyn PollSession>, TableMapping, Vec<Finding>) {
+    let mut setup = fixture.connector();
+    for (option, value) in options {
+        setup.set(&format!("outboxd.poll.{option}"), value);
+    }
+    let (source, polling) = F::load_settings(setup);
+    let session = source.connect().await.unwrap();
+    let inspection = session
+        .inspect(&polling, &mut AllColumnsPlanner(F::COLUMNS))
+        .await
+        .unwrap();
+    let [table] = inspection.tables.try_into().expect("one table");
+    (session, table, inspection.findings)
+}
+
 /// Declares each case as a test of this fixture.
 macro_rules! contract_tests {
     ($fixture:ty) => {

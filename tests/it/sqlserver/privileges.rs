@@ -30,6 +30,15 @@ async fn check_names_each_privilege_that_polling_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn counting_attempts_needs_update_even_if_delivered_rows_are_deleted() {
+    let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
+    let mut setup = polling_setup(&mock);
+    setup.set("outboxd.poll.keep.days", "0");
+    assert_fix_restores(&mock, &setup, "UPDATE ON [dbo].[OutboxMessages]", 3);
+    mock.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn check_names_each_privilege_that_cdc_lacks() {
     let CdcFixture {
         mock, mut setup, ..

@@ -1,17 +1,17 @@
 //! Findings about a mapping that need no query.
 
-use crate::model::{Finding, Fix, MappingOptions, Severity, TypeOid, advice};
-use crate::source::poll::{Keep, OnRefusal, Polling, RowStates, TableMapping};
+use crate::model::{Finding, Fix, MappingOptions, Predicate, Severity, TypeOid, advice};
+use crate::source::poll::{Keep, OnRefusal, Polling, TableMapping};
 
 /// Checks what the mapping says about order and row states.
 pub(in crate::source) fn mapping_findings(table: &TableMapping, polling: &Polling) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_order(table));
     findings.extend(check_unmapped_states(table, true));
     findings.extend(check_unmapped_states(table, false));
-    if let Some(states) = &table.states {
-        findings.extend(check_mark(table, states));
-        findings.extend(check_dead_rows(table, states, polling));
-        findings.extend(check_rescheduling(table, states, polling));
+    if let Some(pending) = table.states.predicate(MappingOptions::PENDING) {
+        findings.extend(check_mark(table, pending));
+        findings.extend(check_dead_rows(table, pending, polling));
+        findings.extend(check_rescheduling(table, polling));
     }
     findings
 }
@@ -137,11 +137,8 @@ fn default_mark_advice(table: &TableMapping) -> Fix {
     ))
 }
 
-fn check_mark(table: &TableMapping, states: &RowStates) -> Option<Finding> {
-    let is_unrelated = states
-        .on_delivered
-        .column_used_by(&states.pending)
-        .is_none();
+fn check_mark(table: &TableMapping, pending: &Predicate) -> Option<Finding> {
+    let is_unrelated = table.states.on_delivered.column_used_by(pending).is_none();
     (is_unrelated && table.keep() != Keep::NotAtAll).then(|| Finding {
         severity: Severity::Warning,
         what: format!(
@@ -170,8 +167,12 @@ pub(in crate::source) fn ineffective_mark(table: &TableMapping) -> Finding {
 }
 
 /// Reports a mapping that cannot tell the rows that outboxd gave up from other undelivered rows.
-fn check_dead_rows(table: &TableMapping, states: &RowStates, polling: &Polling) -> Option<Finding> {
-    let name = table.name();
+fn check_dead_rows(
+    table: &TableMapping,
+    pending: &Predicate,
+    polling: &Polling,
+) -> Option<Finding> {
+    let (name, states) = (table.name(), &table.states);
     let is_holding = polling.on_refusal == OnRefusal::Hold && table.has_shared_keys();
     let cause = format!(
         "The mapping of table {name} cannot tell rows that outboxd gave up from rows that the application abandoned"
@@ -181,10 +182,10 @@ fn check_dead_rows(table: &TableMapping, states: &RowStates, polling: &Polling) 
         MappingOptions::ON_DEAD,
         MappingOptions::DEAD
     ));
-    let Some(dead) = &states.dead else {
+    let Some(dead) = states.predicate(MappingOptions::DEAD) else {
         let can_give_up = [&states.on_dead, &states.on_failure]
             .iter()
-            .any(|transition| transition.column_used_by(&states.pending).is_some());
+            .any(|transition| transition.column_used_by(pending).is_some());
         return Some(match (can_give_up, is_holding) {
             (true, true) => Finding::warning(
                 format!("{cause}, so later rows with the key of such a row are sent without it."),
@@ -211,12 +212,11 @@ fn check_dead_rows(table: &TableMapping, states: &RowStates, polling: &Polling) 
 }
 
 /// Refuses assignments that hide a rejected row from the next read, while later rows are visible.
-fn check_rescheduling(
-    table: &TableMapping,
-    states: &RowStates,
-    polling: &Polling,
-) -> Option<Finding> {
-    let column = states.on_failure.column_used_by(table.due.as_ref()?)?;
+fn check_rescheduling(table: &TableMapping, polling: &Polling) -> Option<Finding> {
+    let column = table
+        .states
+        .on_failure
+        .column_used_by(table.due.as_ref()?)?;
     (polling.on_refusal == OnRefusal::Hold && table.has_shared_keys()).then(|| {
         Finding::error(
             format!(

@@ -4,16 +4,17 @@
 
 use super::state_columns::{StateKind, state_kind};
 use super::state_values::{CLAIMED_VALUES, DELIVERED_VALUES, PENDING_VALUES, is_listed};
-use super::{GuardSyntax, RowStates, TableMapping, is_timestamp};
-use crate::model::{Assignment, Column, Predicate, ValueKind};
+use super::states::match_mark;
+use super::{Condition, TableMapping, is_timestamp};
+use crate::model::{Assignment, Column, MappingOptions, Predicate, ValueKind};
 use crate::source::poll::{Instances, StrandedRows};
 
 /// Returns the condition that a predicate is true, or that the passing of time will make it so.
-fn now_or_later(predicate: &Predicate) -> String {
-    match predicate.to_string() {
+fn now_or_later(predicate: &Predicate) -> Condition {
+    Condition::Sql(match predicate.to_string() {
         now if now == predicate.future.sql => now,
         now => format!("({now} OR {})", predicate.future.sql),
-    }
+    })
 }
 
 /// Returns whether the value is a constant, which may be cast to a type such as an enum.
@@ -25,70 +26,49 @@ fn is_constant(column: &Column, assignment: &Assignment) -> bool {
 
 impl TableMapping {
     /// Returns the condition for rows that are not stranded, or `None` if every row meets it.
-    /// `pending` and `dead` are the database's conditions for those states.
-    pub(in crate::source) fn accounted_condition(
-        &self,
-        syntax: &GuardSyntax,
-        pending: String,
-        dead: Option<String>,
-    ) -> Option<String> {
-        let (delivered, mut waiting) = match &self.states {
-            Some(states) => (
-                self.marked_condition(states, syntax),
-                now_or_later(&states.pending),
-            ),
-            None if self.due.is_some() => (format!("NOT ({pending})"), pending),
+    pub(in crate::source) fn accounted_condition(&self) -> Option<Condition> {
+        let states = &self.states;
+        let (delivered, waiting) = match states.predicate(MappingOptions::PENDING) {
+            Some(pending) => (self.marked_condition(pending), now_or_later(pending)),
+            None if self.due.is_some() => (states.delivered.clone(), states.pending.clone()),
             None => return None,
         };
-        if let Some(due) = &self.due {
-            waiting += &match due.future.is_certain {
-                true => format!(" AND {}", now_or_later(due)),
-                // It may become true for any reason, unless it compares with NULL.
-                false => format!(" AND ({due} OR NOT {due})"),
-            };
-        }
-        let ignored = self.ignored.as_ref().map(ToString::to_string);
-        let terms: Vec<_> = [delivered, waiting]
-            .into_iter()
-            .chain(dead)
-            .chain(ignored)
-            .collect();
-        Some(terms.join(" OR "))
+        let will_be_due = self.due.as_ref().map(|due| match due.future.is_certain {
+            true => now_or_later(due),
+            // It may become true for any reason, unless it compares with NULL.
+            false => Condition::Sql(format!("({due} OR NOT {due})")),
+        });
+        let mut terms = vec![delivered, waiting.and(will_be_due)];
+        terms.extend(states.dead.clone());
+        terms.extend(self.ignored.as_ref().map(Condition::from));
+        Some(Condition::Any(terms))
     }
 
     /// Returns the condition for rows that outboxd or an earlier worker has marked. Such a worker
     /// may not have made the assignments that have no bearing on the state.
-    fn marked_condition(&self, states: &RowStates, syntax: &GuardSyntax) -> String {
+    fn marked_condition(&self, pending: &Predicate) -> Condition {
+        let on_delivered = &self.states.on_delivered;
+        let delivered = self.states.predicate(MappingOptions::DELIVERED);
+        let is_described = delivered.is_some() || on_delivered.is_configured();
         let mut marks = Vec::new();
-        for column in self.columns_of(&states.pending) {
-            let (name, kind) = (
-                (syntax.quote)(&column.name),
-                state_kind(&self.table, column),
-            );
-            let is_described =
-                states.delivered.is_some() || !states.on_delivered.assignments.is_empty();
+        for column in self.columns_of(pending) {
+            let (name, kind) = (&column.name, state_kind(&self.table, column));
             let is_mark = matches!(kind, Some(StateKind::Status | StateKind::Delivered));
-            let mark = match states.on_delivered.assignment_of(column) {
-                Some(it) if is_constant(column, it) => format!("{name} = {}", it.value("")),
-                Some(it) if it.kind == ValueKind::Null => format!("{name} IS NULL"),
+            let mark = match on_delivered.assignment_of(column) {
+                Some(it) if is_constant(column, it) => {
+                    Condition::test(name, format!("= {}", it.value("")))
+                }
+                Some(it) if it.kind == ValueKind::Null => Condition::test(name, "IS NULL"),
                 Some(_) if kind != Some(StateKind::Status) && self.table.is_nullable(column) => {
-                    format!("{name} IS NOT NULL")
+                    Condition::test(name, "IS NOT NULL")
                 }
                 _ if is_described || !is_mark => continue,
                 // outboxd deletes its rows, so only names can identify an earlier worker's.
-                _ if is_timestamp(column) => format!("{name} IS NOT NULL"),
+                _ if is_timestamp(column) => Condition::test(name, "IS NOT NULL"),
                 _ => {
                     let flag = (kind == Some(StateKind::Delivered)).then_some("1");
-                    let values: Vec<_> = DELIVERED_VALUES
-                        .split(' ')
-                        .chain(flag)
-                        .map(syntax.literal)
-                        .collect();
-                    format!(
-                        "{} IN ({})",
-                        (syntax.lower_text)(&column.name),
-                        values.join(", ")
-                    )
+                    let values = DELIVERED_VALUES.split(' ').chain(flag).map(str::to_owned);
+                    Condition::Text(name.clone(), "IN", values.collect())
                 }
             };
             marks.push((kind, mark));
@@ -98,10 +78,10 @@ impl TableMapping {
             marks.retain(|(kind, _)| *kind == deciding);
         }
         let marks: Vec<_> = marks.into_iter().map(|(_, mark)| mark).collect();
-        match &states.delivered {
-            _ if marks.is_empty() => states.delivered_condition(syntax.quote),
-            Some(delivered) => format!("{delivered} OR {}", marks.join(" AND ")),
-            None => marks.join(" AND "),
+        match delivered {
+            _ if marks.is_empty() => match_mark(delivered, on_delivered),
+            Some(delivered) => Condition::Any(vec![delivered.into(), Condition::All(marks)]),
+            None => Condition::All(marks),
         }
     }
 
@@ -112,11 +92,14 @@ impl TableMapping {
 
     /// Returns the column by which stranded rows are counted. It is never part of an event.
     pub(in crate::source) fn status_column(&self) -> Option<&str> {
-        let states = self.states.as_ref()?;
+        let (states, pending) = (
+            &self.states,
+            self.states.predicate(MappingOptions::PENDING)?,
+        );
         let is_private =
             |index| self.events.used.contains(&index) || self.keys.identity.contains(&index);
         let candidates = || {
-            let columns = self.columns_of(&states.pending);
+            let columns = self.columns_of(pending);
             columns.filter(|it| !self.table.column_index(&it.name).is_some_and(is_private))
         };
         let is_named = |it: &&Column| state_kind(&self.table, it) == Some(StateKind::Status);
@@ -135,8 +118,8 @@ impl TableMapping {
     pub(crate) fn should_send_any(&self, rows: &StrandedRows, instances: Instances) -> bool {
         // A value that the condition names was excluded for another reason, such as its tenant.
         let is_named = |value: &str| {
-            let mut states = self.states.iter();
-            states.any(|it| it.pending.text().contains(&format!("'{value}'")))
+            let pending = self.states.predicate(MappingOptions::PENDING);
+            pending.is_some_and(|it| it.text().contains(&format!("'{value}'")))
         };
         let is_waiting = |value: &String| {
             value == StrandedRows::NULL
@@ -151,59 +134,11 @@ impl TableMapping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::poll::mapping::guards::tests::SYNTAX;
     use crate::source::poll::mapping::tests::map_table;
 
     fn table(settings: &[&str]) -> TableMapping {
         let columns = "id int key, status text, phase text, tries int, sent_at time null";
         map_table(columns, settings).unwrap()
-    }
-
-    #[test]
-    fn deciding_assignment_identifies_marked_rows() {
-        for (settings, expected) in [
-            (
-                [
-                    "pending=status = 'a' AND tries < 5",
-                    "on.delivered=status = 'b', tries = 0",
-                ],
-                "status = 'b' OR",
-            ),
-            (
-                ["pending=status = 'a'", "on.delivered=status = 'b'::kind"],
-                "status = 'b'::kind OR",
-            ),
-            (
-                [
-                    "pending=sent_at IS NULL",
-                    "on.delivered=sent_at = now(), phase = 'b'",
-                ],
-                "sent_at IS NOT NULL OR",
-            ),
-            (
-                ["pending=sent_at IS NULL", "keep.days=0"],
-                "sent_at IS NOT NULL OR",
-            ),
-            (
-                ["pending=status = 'a'", "keep.days=0"],
-                "status IN ('sent',",
-            ),
-            (
-                ["due=tries = 0", "ignored=tries = 9"],
-                "NOT (p) OR p AND (tries = 0) OR (tries = 9)",
-            ),
-            (
-                ["due=f(id)", ""],
-                "NOT (p) OR p AND ((f(id)) OR NOT (f(id)))",
-            ),
-        ] {
-            let sql = table(&settings).accounted_condition(&SYNTAX, "p".into(), None);
-            assert!(sql.as_ref().unwrap().starts_with(expected), "{sql:?}");
-        }
-        assert_eq!(
-            table(&[]).accounted_condition(&SYNTAX, "p".into(), None),
-            None
-        );
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use super::keys::RowKeys;
 use super::{
-    ColumnProperties, ErrorColumn, EventColumns, ProcessedColumn, ProcessedKind, RowStates,
-    TableMapping, TimeColumn, is_integer, is_timestamp, quote_identifier,
+    ColumnProperties, EventColumns, ProcessedColumn, ProcessedKind, RowStates, TableMapping,
+    TimeColumn, is_integer, is_timestamp,
 };
 use crate::model::{Column, MappingOptions, TypeOid, find_common_name};
 use crate::source::poll::{Keep, MappingProblem, QueueOptions, QueueProblem};
@@ -228,7 +228,7 @@ impl TableMapping {
             Some(states) => {
                 let option = (PROCESSED_OPTION, &configured.processed);
                 let delivered_at = finder.find(option, &[], "a timestamp", is_timestamp);
-                let states = RowStates::resolve(table, states, delivered_at);
+                let states = RowStates::from_options(table, states, delivered_at);
                 (None, states.map_err(|it| finder.problems.push(it)).ok())
             }
         };
@@ -237,31 +237,37 @@ impl TableMapping {
         };
         let columns = &table.relation.columns;
         let lease = find_common_name(columns, state_names(LEASE_NAMES));
-        let attempts = attempts.or_else(|| states.as_ref()?.attempts_column());
-        let error = error.or_else(|| states.as_ref()?.error_column());
-        let order_index = keys.order.first().copied().unwrap_or_default();
         let is_detected = states.is_none() && configured.processed.is_none();
         let has_default_mark =
             is_detected && processed.is_some_and(|it| properties.with_default.contains(&it.name));
+        let processed = processed.map(|column| {
+            let is_nullable = table.is_nullable(column);
+            match column.type_oid {
+                TypeOid::BOOL => (column, ProcessedKind::Flag { is_nullable }),
+                _ => (column, ProcessedKind::Time),
+            }
+        });
+        let states = states.unwrap_or_else(|| {
+            RowStates::from_columns(processed, attempts, error, options.max_attempts)
+        });
+        let name = |column: &Column| column.name.clone();
+        let quote = |column: &Column| format!("\"{}\"", column.name.replace('"', "\"\""));
         let mut resolved = Self {
-            order: quote_identifier(columns.get(order_index).map_or("", |it| &it.name)),
-            order_index,
-            key: quote_identifier(key),
-            processed: processed.map(|column| ProcessedColumn {
-                name: quote_identifier(&column.name),
-                kind: match column.type_oid {
-                    TypeOid::BOOL => ProcessedKind::Flag {
-                        is_nullable: table.is_nullable(column),
-                    },
-                    _ => ProcessedKind::Time,
-                },
+            order_index: keys.order.first().copied().unwrap_or_default(),
+            processed: processed.map(|(column, kind)| ProcessedColumn {
+                name: name(column),
+                kind,
             }),
-            created: created.map(|column| TimeColumn::new(table, column)),
+            created: created.map(|column| TimeColumn {
+                name: name(column),
+                index: table.column_index(&column.name).unwrap_or_default(),
+            }),
             lease_column: lease
                 .filter(|column| is_timestamp(column) && mapping.due.is_none())
-                .map(|column| TimeColumn::new(table, column)),
-            attempts: attempts.map(|column| quote_identifier(&column.name)),
-            error: error.map(ErrorColumn::new),
+                .map(name),
+            attempts: attempts.or(states.attempts_column()).map(name),
+            error: error.or(states.error_column()).cloned(),
+            quoted_names: columns.iter().map(quote).collect(),
             has_default_mark,
             keep: match options.keep {
                 // A row with the mark may never have been sent.

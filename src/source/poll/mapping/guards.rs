@@ -7,7 +7,7 @@ use super::state_columns::{StateKind, is_business_date, state_kind};
 use super::state_values::{
     DELIVERED_VALUES, NEUTRAL_VALUES, PENDING_VALUES, WITHHELD_VALUES, forbids_sending,
 };
-use super::{TableMapping, is_timestamp, quote_identifier};
+use super::{Condition, TableMapping, is_timestamp};
 use crate::model::{Column, Finding, Severity, TypeOid};
 use crate::source::poll::findings::state_advice;
 use crate::source::poll::{PolledRow, RowId};
@@ -30,16 +30,6 @@ struct Guard {
     values: Vec<String>,
 }
 
-/// The SQL of a guard that differs between databases. Each function takes an unquoted name or text.
-pub(in crate::source) struct GuardSyntax {
-    pub(in crate::source) quote: fn(&str) -> String,
-    pub(in crate::source) literal: fn(&str) -> String,
-    /// Returns a column's value as text in lower case.
-    pub(in crate::source) lower_text: fn(&str) -> String,
-    /// Returns the current time for comparison with a column, whose name is in double quotes.
-    pub(in crate::source) now_for: fn(&TableMapping, &str) -> String,
-}
-
 /// A pending row that must not be sent.
 pub(crate) struct DoubtfulRow {
     pub(crate) id: RowId,
@@ -48,27 +38,17 @@ pub(crate) struct DoubtfulRow {
 
 impl Guard {
     /// Returns the condition that puts a row in doubt, or `None` if no value does.
-    fn condition(
-        &self,
-        table: &TableMapping,
-        syntax: &GuardSyntax,
-        is_marked: bool,
-    ) -> Option<String> {
-        let name = (syntax.quote)(&self.column);
+    fn condition(&self, is_marked: bool) -> Option<Condition> {
+        let column = self.column.clone();
         Some(match self.kind {
             StateKind::Delivered if is_marked => return None,
-            StateKind::DueTime => {
-                let now = (syntax.now_for)(table, &quote_identifier(&self.column));
-                format!("{name} > {now}")
-            }
-            _ if self.values.is_empty() => format!("{name} IS NOT NULL"),
+            StateKind::DueTime => Condition::Clock(column, ">"),
+            _ if self.values.is_empty() => Condition::test(&column, "IS NOT NULL"),
             kind => {
-                let delivered = DELIVERED_VALUES.split(' ');
+                let delivered = DELIVERED_VALUES.split(' ').map(str::to_owned);
                 let delivered = delivered.filter(|_| is_marked && kind == StateKind::Status);
-                let values = self.values.iter().map(String::as_str).chain(delivered);
-                let values: Vec<String> = values.map(syntax.literal).collect();
-                let text = (syntax.lower_text)(&self.column);
-                format!("{text} NOT IN ({})", values.join(", "))
+                let values = self.values.iter().cloned().chain(delivered);
+                Condition::Text(column, "NOT IN", values.collect())
             }
         })
     }
@@ -134,9 +114,6 @@ impl TableMapping {
         values.into_iter().map(str::to_owned).collect()
     }
 
-    /// The number of marked rows that show whether a status is constant.
-    pub(in crate::source) const STATUS_SAMPLE_ROWS: u32 = 1000;
-
     /// Returns the status columns whose harmless value only the marked rows can show.
     pub(in crate::source) fn statuses_without_default(&self) -> Vec<String> {
         let has_history = self.processed.is_some() && !self.has_default_mark;
@@ -181,34 +158,14 @@ impl TableMapping {
         !self.guards.list.is_empty()
     }
 
-    /// Returns an expression for the number of the first guard that puts a row in doubt, which is 0
-    /// if none does. `is_marked` selects the rules for rows that have outboxd's mark. Reads return
-    /// it after the table's columns.
-    pub(in crate::source) fn doubt_expression(
+    /// Returns the conditions that put a row in doubt, each with the number of its guard.
+    /// `is_marked` selects the rules for rows that have outboxd's mark.
+    pub(in crate::source) fn doubts(
         &self,
-        syntax: &GuardSyntax,
         is_marked: bool,
-    ) -> Option<String> {
-        let branches = self.guards.list.iter().zip(1..);
-        let branches = branches.filter_map(|(guard, number): (_, usize)| {
-            let condition = guard.condition(self, syntax, is_marked)?;
-            Some(format!("WHEN {condition} THEN {number}"))
-        });
-        let branches: Vec<String> = branches.collect();
-        (!branches.is_empty()).then(|| format!("CASE {} ELSE 0 END", branches.join(" ")))
-    }
-
-    /// Restricts a condition to the rows that are not in doubt.
-    pub(in crate::source) fn without_doubt(
-        &self,
-        condition: String,
-        syntax: &GuardSyntax,
-        is_marked: bool,
-    ) -> String {
-        match self.doubt_expression(syntax, is_marked) {
-            Some(doubt) => format!("({condition} AND {doubt} = 0)"),
-            None => condition,
-        }
+    ) -> impl Iterator<Item = (Condition, usize)> {
+        let guards = self.guards.list.iter().zip(1..);
+        guards.filter_map(move |(guard, number)| Some((guard.condition(is_marked)?, number)))
     }
 
     /// Ends a batch before its first row that is in doubt, and returns that row. Must be called
@@ -237,54 +194,11 @@ impl TableMapping {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-    use crate::source::poll::mapping::tests::map_table;
-    use crate::source::poll::{EventColumns, RowHandle};
+    use crate::source::poll::RowHandle;
+    use crate::source::poll::mapping::tests::guarded;
     use crate::source::table::StoredRow;
-
-    pub(in crate::source::poll::mapping) const SYNTAX: GuardSyntax = GuardSyntax {
-        quote: str::to_owned,
-        literal: |text| format!("'{text}'"),
-        lower_text: str::to_owned,
-        now_for: |_, _| "now".to_owned(),
-    };
-
-    /// Maps a table with a mark and one further column, which may have a default.
-    fn guarded(column: &str, default: Option<&str>, settings: &[&str]) -> TableMapping {
-        let definition = format!("id int key, processed_at time null, {column}");
-        let mut table = map_table(&definition, settings).unwrap();
-        if let Some(default) = default {
-            let name = table.column_name(2).to_owned();
-            table.guards.with_default.push(name.clone());
-            let defaults = &mut table.table.facts.default_values;
-            defaults.insert(name, default.to_owned());
-        }
-        table.set_event_columns(EventColumns {
-            id: "id".to_owned(),
-            ..EventColumns::default()
-        });
-        table
-    }
-
-    #[test]
-    fn value_of_a_new_row_is_not_in_doubt() {
-        for (column, default, expected) in [
-            ("next_attempt_at time null", None, "next_attempt_at > now"),
-            ("available_at time", Some("now"), "available_at > now"),
-            ("failed_at time null", None, "failed_at IS NOT NULL"),
-            ("is_sent bool", None, "is_sent NOT IN ('0', 'false')"),
-            ("is_sent bool", Some("t"), "is_sent NOT IN ('1', 'true')"),
-            ("status int", None, "status NOT IN ('0')"),
-            ("status int", Some("1"), "status NOT IN ('1')"),
-            ("status text", Some("Neu"), "status NOT IN ('neu', 'new',"),
-            ("status text", Some("DRAFT"), "status NOT IN ('0', 'new',"),
-        ] {
-            let sql = guarded(column, default, &[]).doubt_expression(&SYNTAX, false);
-            let sql = sql.unwrap();
-            assert!(sql.starts_with(&format!("CASE WHEN {expected}")), "{sql}");
-        }
-    }
 
     #[test]
     fn stated_mapping_and_prefilled_time_have_no_guard() {
@@ -307,30 +221,6 @@ pub(super) mod tests {
                 "{name}"
             );
         }
-    }
-
-    #[test]
-    fn only_a_constant_harmless_status_is_accepted() {
-        for (values, is_accepted) in [
-            (&["booked"][..], true),
-            (&["booked", "void"], false),
-            (&["failed"], false),
-            (&["sent"], false),
-        ] {
-            let mut table = guarded("status text", None, &[]);
-            let sample = Vec::from_iter(values.iter().map(|it| Some(it.to_string())));
-            table.accept_constant_status("status", &sample);
-            let sql = table.doubt_expression(&SYNTAX, false).unwrap();
-            assert_eq!(sql.contains(&format!("'{}'", values[0])), is_accepted);
-        }
-    }
-
-    #[test]
-    fn marked_row_may_also_look_delivered() {
-        let sql = |column| guarded(column, None, &[]).doubt_expression(&SYNTAX, true);
-        assert_eq!(sql("sent_at time null"), None);
-        assert!(sql("status text").unwrap().contains("'sent'"));
-        assert!(sql("failed_at time null").unwrap().contains("IS NOT NULL"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Such a column can cause a warning or stop delivery. It never makes outboxd send or skip a row.
 
 use super::state_values::is_listed;
-use super::{TableMapping, is_integer, is_timestamp, quote_identifier};
+use super::{TableMapping, is_integer, is_timestamp};
 use crate::model::{Column, TypeOid};
 use crate::source::table::Table;
 
@@ -128,14 +128,13 @@ impl TableMapping {
     /// Returns the apparent state columns that are neither mapped nor part of the event.
     pub(in crate::source) fn unmapped_state_columns(&self) -> Vec<&str> {
         let by_role = [
-            self.processed.as_ref().map(|column| &column.name),
-            self.lease_column.as_ref().map(|column| &column.name),
+            self.lease_column.as_ref(),
             self.created.as_ref().map(|column| &column.name),
         ];
         let is_mapped = |name: &str| {
-            let mut transitions = self.states.iter().flat_map(|states| states.transitions());
+            let mut transitions = self.states.transitions().into_iter();
             let index = self.table.column_index(name);
-            by_role.contains(&Some(&quote_identifier(name)))
+            by_role.iter().flatten().any(|it| *it == name)
                 || index.is_some_and(|index| self.events.used.contains(&index))
                 || self.predicates().any(|(_, it)| it.uses_column(name))
                 || transitions.any(|it| it.columns().any(|column| column.name == name))

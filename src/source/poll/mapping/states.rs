@@ -1,107 +1,91 @@
-//! Row states that are configured as SQL, resolved against a table's columns.
+//! The states of a polled row, from conventional columns or from configured SQL.
+//!
+//! Both become the same conditions and transitions here, so statements need not tell them apart.
 
-use super::{ErrorColumn, TableMapping, TimeColumn, is_integer, is_timestamp, quote_identifier};
-use crate::model::{Assignment, Column, MappingOptions, Predicate, StateOptions, ValueKind};
-use crate::source::poll::MappingProblem;
+use super::{Condition, ProcessedKind, TableMapping, Transition, Value, is_integer, is_timestamp};
+use crate::model::{Column, MappingOptions, Predicate, StateOptions, ValueKind};
+use crate::source::poll::{Keep, MappingProblem};
 use crate::source::table::Table;
 
 /// The states of a row and the transitions between them.
 #[derive(Debug, Clone)]
 pub(in crate::source) struct RowStates {
-    pub(in crate::source) pending: Predicate,
+    /// Existing partial indexes depend on the exact form of this condition.
+    pub(in crate::source) pending: Condition,
     /// The rows that outboxd gave up. They may or may not also match `pending`.
-    pub(in crate::source) dead: Option<Predicate>,
-    pub(in crate::source) delivered: Option<Predicate>,
+    pub(in crate::source) dead: Option<Condition>,
+    /// The rows that are pending or dead.
+    pub(in crate::source) undelivered: Condition,
+    /// The rows that are pending and not dead.
+    pub(in crate::source) deliverable: Condition,
+    pub(in crate::source) delivered: Condition,
     pub(in crate::source) on_delivered: Transition,
     pub(in crate::source) on_failure: Transition,
     pub(in crate::source) on_dead: Transition,
     pub(in crate::source) on_retry: Transition,
+    /// The column whose count of rejections makes a row dead. Without it, the relay counts them.
+    pub(in crate::source) counter: Option<String>,
     /// The column with the time of delivery.
-    pub(in crate::source) delivered_at: Option<TimeColumn>,
-}
-
-/// The assignments of one option, each with its column.
-#[derive(Debug, Clone)]
-pub(in crate::source) struct Transition {
-    pub(in crate::source) option: &'static str,
-    pub(in crate::source) assignments: Vec<(Column, Assignment)>,
-    /// The text before the reason in `:error`.
-    error_prefix: &'static str,
-}
-
-impl Transition {
-    fn resolve(
-        table: &Table,
-        option: &'static str,
-        assignments: &[Assignment],
-        error_prefix: &'static str,
-    ) -> Result<Self, MappingProblem> {
-        let resolve = |assignment: &Assignment| {
-            let mut columns = table.relation.columns.iter();
-            match columns.find(|column| assignment.column.refers_to(&column.name)) {
-                Some(column) => Ok((column.clone(), assignment.clone())),
-                None => Err(MappingProblem::unknown_column(
-                    table,
-                    option,
-                    &assignment.column.to_string(),
-                )),
-            }
-        };
-        Ok(Self {
-            option,
-            assignments: assignments.iter().map(resolve).collect::<Result<_, _>>()?,
-            error_prefix,
-        })
-    }
-
-    pub(in crate::source) fn columns(&self) -> impl Iterator<Item = &Column> {
-        self.assignments.iter().map(|(column, _)| column)
-    }
-
-    /// Returns the first assigned column that the predicate uses.
-    pub(in crate::source) fn column_used_by(&self, predicate: &Predicate) -> Option<&Column> {
-        self.columns()
-            .find(|column| predicate.uses_column(&column.name))
-    }
-
-    pub(super) fn assignment_of(&self, column: &Column) -> Option<&Assignment> {
-        let mut assignments = self.assignments.iter();
-        assignments.find_map(|(assigned, it)| (assigned == column).then_some(it))
-    }
-
-    fn columns_assigned(&self, kind: ValueKind) -> impl Iterator<Item = &Column> {
-        let assignments = self.assignments.iter();
-        assignments.filter_map(move |(column, it)| (it.kind == kind).then_some(column))
-    }
-
-    /// Returns the SET list, or `None` if there are no assignments. `quote` quotes a column name,
-    /// and `text` returns the SQL for a string, which is called for each use of `reason`.
-    pub(in crate::source) fn to_sql(
-        &self,
-        reason: &str,
-        quote: impl Fn(&str) -> String,
-        mut text: impl FnMut(&str) -> String,
-    ) -> Option<String> {
-        let assignments = self.assignments.iter().map(|(column, assignment)| {
-            let error = (assignment.kind == ValueKind::Error).then(|| {
-                text(&ErrorColumn::new(column).truncate(&format!("{}{reason}", self.error_prefix)))
-            });
-            let value = assignment.value(&error.unwrap_or_default());
-            format!("{} = {value}", quote(&column.name))
-        });
-        let assignments: Vec<String> = assignments.collect();
-        (!assignments.is_empty()).then(|| assignments.join(", "))
-    }
+    pub(super) delivered_at: Option<String>,
+    /// The configured predicates, each with the name of its option.
+    pub(super) predicates: Vec<(&'static str, Predicate)>,
 }
 
 impl RowStates {
-    pub(super) fn resolve(
+    /// Derives the states from conventional columns. Without a mark, every row is pending.
+    pub(super) fn from_columns(
+        processed: Option<(&Column, ProcessedKind)>,
+        attempts: Option<&Column>,
+        error: Option<&Column>,
+        max_attempts: i32,
+    ) -> Self {
+        let (pending, mark, delivered_at) = match processed {
+            None => (Condition::Sql("1 = 1".to_owned()), None, None),
+            Some((column, ProcessedKind::Time)) => (
+                Condition::test(&column.name, "IS NULL"),
+                Some((Some(column), Value::Now)),
+                Some(column.name.clone()),
+            ),
+            Some((flag, ProcessedKind::Flag { is_nullable })) => {
+                let column = flag.name.clone();
+                let pending = Condition::Unset {
+                    column,
+                    is_nullable,
+                };
+                (pending, Some((Some(flag), Value::True)), None)
+            }
+        };
+        let is_exhausted =
+            attempts.map(|it| Condition::test(&it.name, format!(">= {max_attempts}")));
+        let is_alive = attempts.map(|it| Condition::Below(it.name.clone(), max_attempts));
+        let failure = [
+            (attempts, Value::Increment),
+            (attempts.and(error), Value::Reason),
+        ];
+        Self {
+            dead: is_exhausted.map(|it| pending.clone().and([it])),
+            undelivered: pending.clone(),
+            deliverable: pending.clone().and(is_alive),
+            delivered: Condition::Not(pending.clone().into()),
+            pending,
+            on_delivered: Transition::of_columns(MappingOptions::ON_DELIVERED, mark),
+            on_failure: Transition::of_columns(MappingOptions::ON_FAILURE, failure),
+            on_dead: Transition::of_columns(MappingOptions::ON_DEAD, []),
+            on_retry: Transition::of_columns(MappingOptions::ON_RETRY, [(attempts, Value::Zero)]),
+            counter: attempts.map(|column| column.name.clone()),
+            delivered_at,
+            predicates: Vec::new(),
+        }
+    }
+
+    /// Resolves configured states against a table's columns.
+    pub(super) fn from_options(
         table: &Table,
         options: &StateOptions,
         delivered_at: Option<&Column>,
     ) -> Result<Self, MappingProblem> {
-        let resolve = |option, assignments, error_prefix| {
-            Transition::resolve(table, option, assignments, error_prefix)
+        let resolve = |option, assignments, reason_prefix| {
+            Transition::resolve(table, option, assignments, reason_prefix)
         };
         let on_delivered = resolve(MappingOptions::ON_DELIVERED, &options.on_delivered, "")?;
         let stamped = on_delivered.columns_assigned(ValueKind::Expression);
@@ -109,11 +93,32 @@ impl RowStates {
             .into_iter()
             .chain(stamped)
             .find(|it| is_timestamp(it));
+        let pending = Condition::from(&options.pending);
+        let dead = options.dead.as_ref().map(Condition::from);
+        let undelivered = dead
+            .clone()
+            .into_iter()
+            .fold(pending.clone(), Condition::or);
+        let is_marked = match_mark(options.delivered.as_ref(), &on_delivered);
+        let delivered = is_marked.and([Condition::NotTrue(undelivered.clone().into())]);
+        let is_alive = dead.clone().map(|dead| Condition::NotTrue(dead.into()));
+        let predicates = [
+            (MappingOptions::PENDING, Some(options.pending.clone())),
+            (MappingOptions::DEAD, options.dead.clone()),
+            (MappingOptions::DELIVERED, options.delivered.clone()),
+        ];
+        let predicates = predicates.into_iter();
         Ok(Self {
-            pending: options.pending.clone(),
-            dead: options.dead.clone(),
-            delivered: options.delivered.clone(),
-            delivered_at: delivered_at.map(|column| TimeColumn::new(table, column)),
+            deliverable: pending.clone().and(is_alive),
+            delivered: Condition::Group(delivered.into()),
+            pending,
+            dead,
+            undelivered,
+            counter: None,
+            delivered_at: delivered_at.map(|column| column.name.clone()),
+            predicates: predicates
+                .filter_map(|(option, it)| Some((option, it?)))
+                .collect(),
             on_failure: resolve(MappingOptions::ON_FAILURE, &options.on_failure, "outboxd: ")?,
             on_dead: resolve(
                 MappingOptions::ON_DEAD,
@@ -134,68 +139,87 @@ impl RowStates {
         ]
     }
 
-    /// Returns each configured predicate with the name of its option.
-    pub(in crate::source) fn predicates(&self) -> impl Iterator<Item = (&'static str, &Predicate)> {
-        let predicates = [
-            (MappingOptions::PENDING, Some(&self.pending)),
-            (MappingOptions::DEAD, self.dead.as_ref()),
-            (MappingOptions::DELIVERED, self.delivered.as_ref()),
-        ];
-        predicates
-            .into_iter()
-            .filter_map(|(option, predicate)| Some((option, predicate?)))
+    /// Returns the predicate that this option configures.
+    pub(in crate::source) fn predicate(&self, option: &str) -> Option<&Predicate> {
+        let mut predicates = self.predicates.iter();
+        predicates.find_map(|(name, predicate)| (*name == option).then_some(predicate))
     }
 
-    /// Returns the column that counts rejections.
+    /// Returns the column in which the configured assignments count rejections.
     pub(super) fn attempts_column(&self) -> Option<&Column> {
         let mut columns = self.on_failure.columns_assigned(ValueKind::Expression);
         columns.find(|column| is_integer(column))
     }
 
-    /// Returns the column that stores the reason for a rejection.
+    /// Returns the column in which the configured assignments store the reason for a rejection.
     pub(in crate::source) fn error_column(&self) -> Option<&Column> {
         let transitions = [&self.on_dead, &self.on_failure].into_iter();
         transitions
-            .flat_map(|transition| transition.columns_assigned(ValueKind::Error))
+            .flat_map(|it| it.columns_assigned(ValueKind::Error))
             .next()
-    }
-
-    /// Returns the condition that a delivered row meets, besides being neither pending nor dead.
-    /// Unless it is configured, it matches the values that outboxd's own mark leaves.
-    pub(in crate::source) fn delivered_condition(&self, quote: impl Fn(&str) -> String) -> String {
-        if let Some(delivered) = &self.delivered {
-            return delivered.to_string();
-        }
-        let terms = |kind| {
-            let assignments = self.on_delivered.assignments.iter();
-            let assignments = assignments.filter(|(_, assignment)| assignment.kind == kind);
-            let terms = assignments.map(|(column, assignment)| match kind {
-                ValueKind::Constant => {
-                    format!("{} = {}", quote(&column.name), assignment.value(""))
-                }
-                _ => format!("{} IS NOT NULL", quote(&column.name)),
-            });
-            Some(terms.collect::<Vec<_>>().join(" AND ")).filter(|terms| !terms.is_empty())
-        };
-        let terms = terms(ValueKind::Constant).or_else(|| terms(ValueKind::Expression));
-        terms.unwrap_or_else(|| "1 = 0".to_owned())
     }
 }
 
+/// Returns the condition that a delivered row meets, besides being neither pending nor dead. Unless
+/// it is configured, it matches the values that the mark leaves.
+pub(super) fn match_mark(delivered: Option<&Predicate>, mark: &Transition) -> Condition {
+    let terms = |kind| {
+        let assignments = mark.configured().filter(|(_, it)| it.kind == kind);
+        let terms = assignments.map(|(column, assignment)| match kind {
+            ValueKind::Constant => {
+                Condition::test(&column.name, format!("= {}", assignment.value("")))
+            }
+            _ => Condition::test(&column.name, "IS NOT NULL"),
+        });
+        let terms: Vec<Condition> = terms.collect();
+        (!terms.is_empty()).then_some(Condition::All(terms))
+    };
+    delivered
+        .map(Condition::from)
+        .or_else(|| terms(ValueKind::Constant))
+        .or_else(|| terms(ValueKind::Expression))
+        .unwrap_or_else(|| Condition::Sql("1 = 0".to_owned()))
+}
+
 impl TableMapping {
-    /// Returns the condition that a row has been rejected, if the table records that.
-    pub(in crate::source) fn rejected_condition(
-        &self,
-        quote: impl Fn(&str) -> String,
-    ) -> Option<String> {
-        if let Some(RowStates { on_failure, .. }) = &self.states
-            && let Some(column) = on_failure.columns_assigned(ValueKind::Error).next()
-        {
-            let (name, prefix) = (quote(&column.name), on_failure.error_prefix);
-            return Some(format!("{name} LIKE '{prefix}%'"));
+    /// Returns the transition that marks a row as delivered, or `None` if it is deleted instead.
+    pub(in crate::source) fn mark_transition(&self) -> Option<&Transition> {
+        (self.keep != Keep::NotAtAll).then_some(&self.states.on_delivered)
+    }
+
+    /// Returns the columns that delivery, a retry or a discard can change.
+    pub(in crate::source) fn written_columns(&self) -> Vec<&str> {
+        let (mark, [_, others @ ..]) = (self.mark_transition(), self.states.transitions());
+        let assigned = mark.into_iter().chain(others).flat_map(Transition::columns);
+        let mut names = Vec::new();
+        for column in assigned.chain(mark.and(self.error.as_ref())) {
+            if !names.contains(&column.name.as_str()) {
+                names.push(column.name.as_str());
+            }
         }
-        let (mut columns, attempts) = (self.relation().columns.iter(), self.attempts()?);
-        let column = columns.find(|column| quote_identifier(&column.name) == attempts)?;
-        Some(format!("{} > 0", quote(&column.name)))
+        if self.has_sql_states() {
+            names.sort_unstable();
+        }
+        names
+    }
+
+    /// Returns the condition that a row is due and not leased by another worker, if it may not be.
+    pub(in crate::source) fn due_condition(&self) -> Option<Condition> {
+        let unleased = self.lease_column.as_ref().map(|column| {
+            Condition::test(column, "IS NULL").or(Condition::Clock(column.clone(), "<"))
+        });
+        self.due.as_ref().map(Condition::from).or(unleased)
+    }
+
+    /// Returns the condition that a row has been rejected, if the table records that.
+    pub(in crate::source) fn rejected_condition(&self) -> Option<Condition> {
+        let on_failure = &self.states.on_failure;
+        Some(match on_failure.columns_assigned(ValueKind::Error).next() {
+            Some(column) => Condition::test(
+                &column.name,
+                format!("LIKE '{}%'", on_failure.reason_prefix),
+            ),
+            None => Condition::test(self.attempts.as_ref()?, "> 0"),
+        })
     }
 }

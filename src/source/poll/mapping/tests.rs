@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ColumnProperties, TableMapping};
+use super::{ColumnProperties, EventColumns, TableMapping};
 use crate::model::{
     Assignment, Column, ColumnFacts, ColumnType, DatabaseKind, MappingOptions, Predicate, Relation,
     RelationId, Severity, StateOptions, TableName, TypeOid,
@@ -136,11 +136,32 @@ fn resolve(definition: &str, settings: &[&str]) -> Result<(TableMapping, Polling
 }
 
 /// Maps a table with these `outboxd.poll.*` settings.
-pub(in crate::source::poll) fn map_table(
+pub(in crate::source) fn map_table(
     definition: &str,
     settings: &[&str],
 ) -> Result<TableMapping, String> {
     resolve(definition, settings).map(|(mapping, _)| mapping)
+}
+
+/// Maps a table with a mark and one further column, which may have a default.
+pub(in crate::source) fn guarded(
+    column: &str,
+    default: Option<&str>,
+    settings: &[&str],
+) -> TableMapping {
+    let definition = format!("id int key, processed_at time null, {column}");
+    let mut table = map_table(&definition, settings).unwrap();
+    if let Some(default) = default {
+        let name = table.column_name(2).to_owned();
+        table.guards.with_default.push(name.clone());
+        let defaults = &mut table.table.facts.default_values;
+        defaults.insert(name, default.to_owned());
+    }
+    table.set_event_columns(EventColumns {
+        id: "id".to_owned(),
+        ..EventColumns::default()
+    });
+    table
 }
 
 /// Returns the severity of the finding that contains `text`.

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::{ProcessedKind, TableMapping, quote_identifier};
+use super::{ProcessedKind, TableMapping};
 use crate::model::{Finding, Timestamp, TypeOid, Zone, ZoneSetting};
-use crate::source::poll::Keep;
 use crate::source::table::RowCondition;
 
 /// The zones of a table's columns.
@@ -82,15 +81,15 @@ impl TableMapping {
 
     /// Returns the zone that the configured mark names for this column.
     fn zone_of_mark(&self, name: &str) -> Option<Zone> {
-        let mut assignments = self.states.as_ref()?.on_delivered.assignments.iter();
+        let mut assignments = self.states.on_delivered.configured();
         let (_, assignment) = assignments.find(|(column, _)| column.name == name)?;
         Zone::of_expression(&assignment.value("")).filter(|zone| *zone != Zone::Database)
     }
 
-    /// Returns the zone of the column with this quoted name, or `None` if its values have one.
+    /// Returns the zone of a column, or `None` if its values have one.
     pub(in crate::source) fn zone_of(&self, name: &str) -> Option<&ColumnZone> {
         let mut zones = self.zones.columns.iter();
-        zones.find(|zone| quote_identifier(&zone.column) == name)
+        zones.find(|zone| zone.column == name)
     }
 
     /// Returns the zone of the creation time, or `None` if its values have one.
@@ -108,36 +107,30 @@ impl TableMapping {
             RowCondition::Until { column, text } => (column, "<", text),
             _ => return None,
         };
-        Some((self.zone_of(&quote_identifier(column))?, operator, text))
+        Some((self.zone_of(column)?, operator, text))
     }
 
-    /// Returns the quoted name of the processed column, if it is a timestamp.
-    fn processed_time(&self) -> Option<&str> {
-        let column = self.processed.as_ref();
-        let column = column.filter(|column| column.kind == ProcessedKind::Time);
-        column.map(|column| column.name.as_str())
-    }
-
-    /// Returns the quoted name of the column from which the age of a delivered row is measured.
+    /// Returns the column from which the age of a delivered row is measured.
     pub(in crate::source) fn retention_column(&self) -> Option<&str> {
-        let delivered_at = self.states.as_ref().and_then(|it| it.delivered_at.as_ref());
-        let other = delivered_at.or(self.created.as_ref());
-        self.processed_time().or(other.map(|it| it.name.as_str()))
+        let created = self.created.as_ref().map(|it| it.name.as_str());
+        self.states.delivered_at.as_deref().or(created)
     }
 
     /// Returns the zones on which outboxd's own statements depend.
     pub(in crate::source) fn used_zones(&self) -> Vec<&ColumnZone> {
+        let mark = self
+            .mark_column()
+            .filter(|it| it.kind == ProcessedKind::Time);
         let names = [
             self.created.as_ref().map(|it| it.name.as_str()),
-            self.lease_column.as_ref().map(|it| it.name.as_str()),
-            self.processed_time()
-                .filter(|_| self.keep != Keep::NotAtAll),
+            self.lease_column.as_deref(),
+            mark.map(|it| it.name.as_str()),
             self.retention_column().filter(|_| self.cleans_up()),
         ];
         let zones = self.zones.columns.iter();
         zones
             .filter(|zone| {
-                names.contains(&Some(&quote_identifier(&zone.column)))
+                names.contains(&Some(zone.column.as_str()))
                     || self.guarded_due_times().any(|name| name == zone.column)
             })
             .collect()
@@ -176,7 +169,7 @@ mod tests {
             let mut table = map_table(&definition, &[]).unwrap();
             let setting = ZoneSetting::parse(setting, DatabaseKind::Postgres).unwrap();
             table.assign_zones(&setting, |name| (name == "created_at").then_some("now()"));
-            let sent = table.zone_of("\"sent_at\"").unwrap();
+            let sent = table.zone_of("sent_at").unwrap();
             let zones = sent.retention_zones().len();
             assert_eq!(format!("{} {:?} {zones}", sent.zone, sent.basis), expected);
         }

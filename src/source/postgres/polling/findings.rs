@@ -7,6 +7,7 @@ use crate::source::poll::{
     Instances, Keep, NumberSource, Polling, QueueFacts, TableMapping, findings,
 };
 use crate::source::postgres::{Database, SourceError};
+use crate::source::sql::validation::sample_statuses;
 use crate::source::table::{OutboxFacts, RowSecurity};
 
 /// Runs all checks on a mapped table, and records in the mapping whether it has a suitable index.
@@ -24,7 +25,7 @@ pub(super) async fn check(
     // Without this privilege, the server cannot even resolve the table's name.
     if outbox.may_use_schema {
         results.extend(table.validate(database).await?);
-        table.sample_statuses(database).await?;
+        sample_statuses(database, table).await?;
         results.extend(table.check_default_mark(database).await?);
     }
     if results.iter().all(|it| it.severity < Severity::Error) {

@@ -6,7 +6,7 @@
 //! Adding up the sizes nearly doubles the cost of reading small rows. While rows are small, the
 //! server therefore only withholds the values of any that is not, and the batch ends before it.
 
-use super::conditions::array_literal;
+use super::dialect::array_literal;
 use crate::model::{Column, TypeOid};
 use crate::source::poll::{Cursor, ReadRequest, TableMapping};
 

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use super::conditions::array_literal;
+use super::dialect::array_literal;
 use crate::model::TableSelection;
 use crate::source::poll::TableMapping;
 use crate::source::postgres::{Database, SourceError};

@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use crate::source::poll::numbered::{page_start, purged_page};
-use crate::source::poll::{Keep, Purge, PurgedPage, RowId, TableMapping};
+use crate::source::poll::{Purge, PurgedPage, RowId, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 
 /// Maximum rows per cleanup statement, kept small to avoid blocking other sessions noticeably.
@@ -12,14 +12,6 @@ const DELETE_OPERATION: &str = "deleting old rows in the outbox table";
 const COUNT_OPERATION: &str = "counting old rows in the outbox table";
 
 impl TableMapping {
-    /// Returns the condition for delivered rows that are due for deletion.
-    fn expired_condition(&self) -> Option<String> {
-        match self.keep {
-            Keep::Days(days) => self.processed_before_condition(days),
-            Keep::Forever | Keep::NotAtAll => None,
-        }
-    }
-
     /// Deletes the expired rows in the next page of delivered rows, starting after row `after`.
     /// Returns the row number to resume from (`None` if the page had no expired rows) and the
     /// number of deleted rows.
@@ -31,8 +23,11 @@ impl TableMapping {
         database: &Database,
         after: i64,
     ) -> Result<(Option<i64>, u64), SourceError> {
-        let (table, order, sequence_guard) =
-            (self.table.sql_target(), &self.order, &self.numbering);
+        let (table, order, sequence_guard) = (
+            self.table.sql_target(),
+            self.sql().order_column(),
+            &self.numbering,
+        );
         // Recheck the condition on the target row: a concurrent update can make it pending again.
         let delete = |expired_condition: &str| {
             format!(
@@ -73,7 +68,7 @@ impl TableMapping {
         after: Option<&RowId>,
         purge: Purge,
     ) -> Result<PurgedPage, SourceError> {
-        let Some(expired) = self.expired_condition() else {
+        let Some(expired) = self.sql().expired_condition() else {
             return Ok(PurgedPage::default());
         };
         let (table, identity) = (self.table.sql_target(), self.identity_list());
@@ -119,7 +114,7 @@ impl TableMapping {
     /// Counts all expired rows. Works without an order column, which `setup` may not have added
     /// yet.
     pub(crate) async fn count_expired(&self, database: &Database) -> Result<u64, SourceError> {
-        let Some(expired_condition) = self.expired_condition() else {
+        let Some(expired_condition) = self.sql().expired_condition() else {
             return Ok(0);
         };
         let sql = format!(
@@ -139,11 +134,11 @@ impl TableMapping {
         after: i64,
         action: impl FnOnce(&str) -> String,
     ) -> Result<(Option<i64>, u64), SourceError> {
-        let Some(expired_condition) = self.expired_condition() else {
+        let Some(expired_condition) = self.sql().expired_condition() else {
             return Ok((None, 0));
         };
-        let (table, order) = (self.table.sql_target(), &self.order);
-        let delivered_condition = self.delivered_condition();
+        let (table, order) = (self.table.sql_target(), self.sql().order_column());
+        let delivered_condition = self.sql().delivered_condition();
         let sql = format!(
             "WITH next AS MATERIALIZED (
                  SELECT {order} AS outboxd_number, coalesce({expired_condition}, false) AS outboxd_expired FROM {table}

@@ -1,5 +1,7 @@
 //! Evidence about a mark that was detected by name, and whose default makes rows look delivered.
 
+use postgres_protocol::escape::escape_identifier;
+
 use crate::model::{ErrorClass, Finding};
 use crate::source::poll::findings::{default_mark_in_doubt, default_mark_in_effect};
 use crate::source::poll::{ProcessedKind, TableMapping};
@@ -26,14 +28,18 @@ impl TableMapping {
         let time = time.filter(|column| column.kind == ProcessedKind::Time);
         let is_early = time.zip(self.created.as_ref());
         let is_early = is_early.map_or("false".to_owned(), |(mark, created)| {
-            format!("{} <= {}", mark.name, created.name)
+            format!(
+                "{} <= {}",
+                escape_identifier(&mark.name),
+                escape_identifier(&created.name)
+            )
         });
-        let (order, table) = (&self.order, self.table.sql_target());
+        let (order, table) = (self.sql().order_column(), self.table.sql_target());
         let sql = format!(
             "SELECT max(number) FILTER (WHERE NOT is_pending), bool_and(is_early IS TRUE)
              FROM (SELECT {order}, {}, {is_early} FROM {table} ORDER BY {order} DESC LIMIT {SAMPLE_ROWS})
                   AS newest (number, is_pending, is_early)",
-            self.pending_condition()
+            self.sql().pending_condition()
         );
         let operation = "examining the marks of the newest rows";
         let rows = database.query_text_rows(operation, &sql).await?;

@@ -4,7 +4,7 @@ use postgres_protocol::escape::escape_identifier;
 use serde::Deserialize;
 
 use super::columns::parse_json;
-use crate::model::{ErrorClass, MAX_IDENTIFIER_BYTES, Predicate};
+use crate::model::{ErrorClass, MAX_IDENTIFIER_BYTES, MappingOptions, Predicate};
 use crate::source::poll::{Keep, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 
@@ -34,27 +34,27 @@ impl TableMapping {
     /// none.
     pub fn pending_index(&self) -> Option<String> {
         if self.has_conventional_index() {
-            self.processed()?;
-            return Some(self.create_index("", Some(&self.pending_condition())));
+            self.mark_column()?;
+            return Some(self.create_index("", Some(&self.sql().pending_condition())));
         }
         self.pending_rows_index().map(|index| index.sql)
     }
 
     /// Returns whether [`Database::queue_facts`] can recognise the index from the catalog alone.
     pub(crate) const fn has_conventional_index(&self) -> bool {
-        self.states.is_none() && self.keys.is_numbered
+        !self.has_sql_states() && self.keys.is_numbered
     }
 
     pub(super) fn pending_rows_index(&self) -> Option<RecommendedIndex> {
-        let predicate = match &self.states {
+        let predicate = match self.states.predicate(MappingOptions::PENDING) {
             _ if self.keep == Keep::NotAtAll => None,
-            Some(states) => index_predicate(&states.pending),
-            None => Some(self.pending_condition()),
+            Some(pending) => index_predicate(pending),
+            None => Some(self.sql().pending_condition()),
         };
         if predicate.is_none() && self.keys.order == self.keys.identity {
             return None;
         }
-        let (condition, order) = (self.pending_condition(), self.order_list());
+        let (condition, order) = (self.sql().pending_condition(), self.sql().order_list());
         let clauses = format!("{condition} ORDER BY {order} LIMIT 1");
         Some(self.recommend("pending", predicate.as_deref(), &clauses))
     }
@@ -62,7 +62,7 @@ impl TableMapping {
     /// Returns the index on dead rows, which are counted regularly. The index on pending rows may
     /// serve that purpose as well.
     pub(super) fn dead_rows_index(&self) -> Option<RecommendedIndex> {
-        let dead = self.states.as_ref()?.dead.as_ref()?;
+        let dead = self.states.predicate(MappingOptions::DEAD)?;
         let predicate = index_predicate(dead).filter(|_| self.keep != Keep::NotAtAll)?;
         Some(RecommendedIndex {
             needs_order: false,
@@ -104,7 +104,7 @@ impl TableMapping {
         format!(
             "CREATE INDEX {concurrently}{name}ON {} ({}){};",
             self.table.quoted(),
-            self.order_list(),
+            self.sql().order_list(),
             predicate.map_or(String::new(), |predicate| format!(" WHERE {predicate}"))
         )
     }

@@ -1,5 +1,7 @@
 //! Catalog inspection of a polled table's privileges, indexes, triggers and sequence.
 
+use postgres_protocol::escape::escape_identifier;
+
 use crate::source::poll::{NumberSource, QueueFacts, TableMapping};
 use crate::source::postgres::{Database, NOTIFICATIONS, SourceError};
 
@@ -67,9 +69,9 @@ impl Database {
                 &[
                     &table,
                     &role,
-                    &queue.order,
+                    &queue.sql().order_column(),
                     &updated_columns,
-                    &queue.processed(),
+                    &queue.mark_column().map(|it| escape_identifier(&it.name)),
                     &NOTIFICATIONS,
                 ],
             )
@@ -90,5 +92,18 @@ impl Database {
                 (None, _) => NumberSource::Database,
             },
         })
+    }
+}
+
+impl TableMapping {
+    /// Returns all columns on which the role needs the UPDATE privilege, quoted.
+    pub(crate) fn assigned_columns(&self, locks_rows: bool) -> Vec<String> {
+        let mut columns = self.written_columns();
+        // `FOR UPDATE` requires the privilege on any one column. Earlier releases granted this one.
+        if locks_rows && columns.is_empty() {
+            let error = self.error.as_ref().map(|column| column.name.as_str());
+            columns.push(error.unwrap_or(self.order_column()));
+        }
+        columns.into_iter().map(escape_identifier).collect()
     }
 }

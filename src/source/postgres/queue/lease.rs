@@ -12,7 +12,7 @@ use postgres_protocol::escape::escape_literal;
 use uuid::Uuid;
 
 use super::assignment::OPERATION;
-use super::conditions::array_literal;
+use super::dialect::array_literal;
 use crate::model::{ConnectorIdentity, RelationId, TableName};
 use crate::source::poll::{Adjustment, OtherClaims, Share};
 use crate::source::postgres::error::LEASE_LOST;

@@ -120,8 +120,8 @@ impl TableMapping {
         let scan = format!(
             "SELECT count(*) FROM (SELECT FROM {} WHERE {} ORDER BY {} LIMIT {}) AS counted",
             self.table.sql_target(),
-            self.ready_condition(),
-            self.order_list(),
+            self.sql().ready_condition(),
+            self.sql().order_list(),
             Backlog::MAX_COUNT
         );
         let counter = format!(

@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use super::byte_limit::{ByteLimit, LimitedQuery};
-use super::conditions::array_literal;
+use super::dialect::array_literal;
 use super::rows::{Snapshot, protocol_error};
 use super::targets::parse_ctid;
 use crate::source::poll::ordered::{Pass, PassCollector, RowVersion};
@@ -20,7 +20,7 @@ impl TableMapping {
         cursor: &mut Cursor,
         request: &ReadRequest<'_>,
     ) -> Result<Batch, SourceError> {
-        let (pass, order) = (cursor.take_pass(), self.order_list());
+        let (pass, order) = (cursor.take_pass(), self.sql().order_list());
         let mut conditions = self.read_conditions(share, &request.blocked_keys);
         conditions.extend(self.hold_conditions(&request.held));
         // Few rows in flight lie after the position of a pass, and the collector skips those.
@@ -36,7 +36,7 @@ impl TableMapping {
         }));
         let sql = format!(
             "SELECT {}, ctid, {} AS outboxd_horizon FROM {} WHERE {} ORDER BY {order} LIMIT {}{}",
-            self.select_list(),
+            self.sql().select_list(self.version().0),
             pass.as_ref().map_or("0".to_owned(), horizon_expression),
             self.table.sql_target(),
             conditions.join(" AND "),

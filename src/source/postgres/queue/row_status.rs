@@ -1,16 +1,18 @@
 //! Statements that mark rows as delivered or record their rejection.
 
+use postgres_protocol::escape::escape_literal;
+
 use super::targets::Targets;
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::numbered::NumberedRow;
-use crate::source::poll::{Rejection, RowHandle, RowStates, TableMapping};
+use crate::source::poll::{Rejection, RowHandle, TableMapping, Transition};
 use crate::source::postgres::{Database, SourceError};
 
 const MARK_OPERATION: &str = "marking rows in the outbox table as delivered";
 const REJECTION_OPERATION: &str = "recording a rejected row";
 
 /// The condition that the current transaction wrote the row.
-const IS_OWN_VERSION: &str = "xmin = pg_catalog.pg_current_xact_id_if_assigned()::xid";
+pub(super) const IS_OWN_VERSION: &str = "xmin = pg_catalog.pg_current_xact_id_if_assigned()::xid";
 /// The text in the error that [`raise_error`] causes.
 const WRONG_STATE: &str = "outboxd: the row is not in the intended state";
 
@@ -71,7 +73,10 @@ impl TableMapping {
         database: &Database,
         targets: &Targets,
     ) -> Result<u64, SourceError> {
-        let (assignments, pending) = (self.mark_assignments(), self.pending_condition());
+        let (assignments, pending) = (
+            self.sql().mark_assignments(),
+            self.sql().pending_condition(),
+        );
         let mut sql = self.write_statement(assignments.as_deref(), targets, &targets.is_unchanged);
         let result = if self.has_write_hooks {
             // A trigger can skip the write or undo it afterwards, which RETURNING would not show.
@@ -81,7 +86,10 @@ impl TableMapping {
             );
             sql += &self.select_statement(&raise_error(), targets, &is_unmarked);
             database.execute_counting_rows(MARK_OPERATION, &sql).await
-        } else if self.states.is_some() && assignments.is_some() {
+        } else if self
+            .mark_transition()
+            .is_some_and(Transition::is_configured)
+        {
             let sql = format!(
                 "WITH outboxd_marked AS ({sql} RETURNING CASE WHEN {pending} THEN {} END) SELECT count(*) FROM outboxd_marked",
                 raise_error()
@@ -139,70 +147,46 @@ impl TableMapping {
         rejection: Rejection<'_>,
     ) -> Result<Option<i32>, SourceError> {
         let targets = self.targets(std::slice::from_ref(row));
-        let sql = match &self.states {
-            Some(states) => self.transition_statements(states, &targets, rejection),
-            None => self.count_attempt_statement(&targets, rejection.reason),
-        };
-        query_attempts(database, sql).await
+        self.reject_target(database, &targets, rejection).await
     }
 
-    /// Records a rejection of a numbered row in its attempts column, and returns the count.
+    /// Like [`Self::reject`], for a numbered row whose table counts its rejections.
     pub(crate) async fn record_rejection(
         &self,
         database: &Database,
         row: NumberedRow,
         reason: &str,
     ) -> Result<Option<i32>, SourceError> {
-        let targets = self.targets_by_number(&mut [row]);
-        query_attempts(database, self.count_attempt_statement(&targets, reason)).await
+        let (targets, rejection) = (
+            self.targets_by_number(&mut [row]),
+            Rejection { reason, count: 1 },
+        );
+        self.reject_target(database, &targets, rejection).await
     }
 
-    fn count_attempt_statement(&self, targets: &Targets, reason: &str) -> Option<String> {
-        let attempts = self.attempts()?;
-        let error = self.error_assignment(reason);
-        let error = error.map_or(String::new(), |error| format!(", {error}"));
-        let assignments = format!("{attempts} = coalesce({attempts}, 0) + 1{error}");
-        let update = self.write_statement(Some(&assignments), targets, &targets.is_unchanged);
-        Some(format!("{update} RETURNING {attempts}"))
-    }
-
-    /// Returns the statements that apply `on_failure`, and `on_dead` if this was the last attempt
-    /// or the row is no longer pending. They return the maximum attempt count if the row is dead.
-    fn transition_statements(
+    async fn reject_target(
         &self,
-        states: &RowStates,
+        database: &Database,
         targets: &Targets,
-        Rejection { reason, count }: Rejection<'_>,
-    ) -> Option<String> {
-        let (max, deliverable) = (self.max_attempts, self.deliverable_condition());
-        let is_last = count >= max;
-        let is_target = format!("({IS_OWN_VERSION} OR {})", targets.is_unchanged);
-        let on_failure = states.on_failure.set_list(reason).map(|assignments| {
-            self.write_statement(Some(&assignments), targets, &targets.is_unchanged)
-        });
-        let on_dead = states.on_dead.set_list(reason).map(|assignments| {
-            let condition = format!("{is_target} AND ({is_last} OR ({deliverable}) IS NOT TRUE)");
-            self.write_statement(Some(&assignments), targets, &condition)
-        });
-        let attempts = match on_dead.is_some() && !is_last {
-            true => count.to_string(),
-            false => "NULL".to_owned(),
+        rejection: Rejection<'_>,
+    ) -> Result<Option<i32>, SourceError> {
+        let Some(steps) = self.sql().rejection(rejection, escape_literal) else {
+            return Ok(None);
         };
-        let updates: Vec<String> = on_failure.into_iter().chain(on_dead).collect();
-        let attempts = format!("CASE WHEN {deliverable} THEN {attempts} ELSE {max} END");
-        (!updates.is_empty())
-            .then(|| updates.join("; ") + &self.select_statement(&attempts, targets, &is_target))
+        let is_target = format!("({IS_OWN_VERSION} OR {})", targets.is_unchanged);
+        let update = |list: Option<String>, condition: &str| {
+            Some(self.write_statement(Some(&list?), targets, condition))
+        };
+        let updates = [
+            update(steps.on_failure, &targets.is_unchanged),
+            update(
+                steps.on_dead,
+                &format!("{is_target} AND {}", steps.is_given_up),
+            ),
+        ];
+        let updates = Vec::from_iter(updates.into_iter().flatten()).join("; ");
+        let sql = updates + &self.select_statement(&steps.attempts, targets, &is_target);
+        let rows = database.query_text_rows(REJECTION_OPERATION, &sql).await?;
+        Ok(rows.first().and_then(|row| row.get(0)?.parse().ok()))
     }
-}
-
-async fn query_attempts(
-    database: &Database,
-    sql: Option<String>,
-) -> Result<Option<i32>, SourceError> {
-    let Some(sql) = sql else {
-        return Ok(None);
-    };
-    let rows = database.query_text_rows(REJECTION_OPERATION, &sql).await?;
-    let attempts = rows.first().and_then(|row| row.get(0));
-    Ok(attempts.and_then(|text| text.parse().ok()))
 }

@@ -4,11 +4,9 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio_postgres::SimpleQueryRow;
 
 use super::byte_limit::{ByteLimit, LimitedQuery};
-use super::conditions::{GUARD_SYNTAX, array_literal};
+use super::dialect::array_literal;
 use crate::source::poll::numbered::{QueryResult, RowCollector, RowQuery};
-use crate::source::poll::{
-    Batch, Cursor, HeldRows, NullOrder, ReadRequest, Share, TableMapping, sorts_up_to,
-};
+use crate::source::poll::{Batch, Cursor, HeldRows, ReadRequest, Share, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::StoredRow;
 
@@ -62,7 +60,7 @@ impl TableMapping {
         request: Option<&ReadRequest<'_>>,
         byte_limit: ByteLimit,
     ) -> Result<(QueryResult, bool), SourceError> {
-        let order = &self.order;
+        let order = &self.sql().order_column();
         let mut collector = RowCollector::new(&query, request, self.order_index);
         let mut conditions = self.read_conditions(share, &query.without_keys);
         conditions.extend(request.map_or(Vec::new(), |it| self.hold_conditions(&it.held)));
@@ -70,7 +68,10 @@ impl TableMapping {
         if !numbers.is_empty() {
             conditions.push(format!("{order} NOT IN ({})", numbers.join(", ")));
         }
-        let (columns, table) = (self.select_list(), self.table.sql_target());
+        let (columns, table) = (
+            self.sql().select_list(self.version().0),
+            self.table.sql_target(),
+        );
         let (conditions, limit, lock) = (conditions.join(" AND "), query.rows, share.lock_clause());
         let ranges = unknown_ranges(query.after, &query.known).map(|range| {
             let range = range.condition(order);
@@ -106,8 +107,9 @@ impl TableMapping {
 
     /// Returns the conditions for the rows of a share that can be sent now.
     pub(super) fn read_conditions(&self, share: &Share, blocked_keys: &[&str]) -> Vec<String> {
-        let key = self.key_expression();
-        let mut conditions = vec![self.ready_condition(), self.is_current_condition()];
+        let key = self.sql().key_expression();
+        let key = key.unwrap_or_else(|| "NULL::text".to_owned());
+        let mut conditions = vec![self.sql().ready_condition(), self.is_current_condition()];
         conditions.extend(share.condition(&key, &self.identity_list()));
         if !blocked_keys.is_empty() {
             let keys = array_literal(blocked_keys);
@@ -118,12 +120,6 @@ impl TableMapping {
 
     /// Returns the conditions that exclude held rows and the other rows with their keys.
     pub(super) fn hold_conditions(&self, held: &HeldRows<'_>) -> Vec<String> {
-        let (key, table) = (self.key_expression(), self.table.sql_target());
-        let has_other_key = |rows: String| {
-            Some(format!(
-                "coalesce({key} NOT IN (SELECT {key} FROM {table} WHERE {rows} AND {key} IS NOT NULL), true)"
-            ))
-        };
         let has_route = (!held.routes.is_empty()).then(|| {
             let (route, routes) = (
                 escape_identifier(&self.events.route),
@@ -131,34 +127,11 @@ impl TableMapping {
             );
             format!("coalesce(pg_catalog.concat({route}) = ANY ({routes}), false)")
         });
-        let is_early = held.up_to.map(|row| {
+        let is_last = held.up_to.map(|row| {
             let values: Vec<String> = row.values().map(|it| escape_literal(&it)).collect();
-            let (identity, values) = (self.identity_list(), values.join(", "));
-            let order = self.order_columns().into_iter().map(escape_identifier);
-            let row = format!("{table} WHERE ({identity}) = ({values})");
-            sorts_up_to(&order.collect::<Vec<_>>(), NullOrder::Last, &row)
+            format!("({}) = ({})", self.identity_list(), values.join(", "))
         });
-        held.conditions(
-            has_route.into_iter().chain(is_early),
-            || self.dead_condition(),
-            || self.ready_condition(),
-            has_other_key,
-        )
-    }
-
-    /// Returns the table's columns, with NULL for unused ones, followed by the result of its guards
-    /// if it has any, and the row's version.
-    pub(super) fn select_list(&self) -> String {
-        let columns = self.relation().columns.iter().enumerate();
-        let columns = columns.map(
-            |(index, column)| match self.unused_columns.contains(&index) {
-                true => "NULL".to_owned(),
-                false => escape_identifier(&column.name),
-            },
-        );
-        let version = self.version().0.to_owned();
-        let columns = columns.chain(self.doubt_expression(&GUARD_SYNTAX, false));
-        columns.chain([version]).collect::<Vec<_>>().join(", ")
+        self.sql().hold_conditions(held, has_route, is_last)
     }
 
     /// Runs a query for pending rows. Returns the state of the server's transactions just before

@@ -4,7 +4,6 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use super::conditions::GUARD_SYNTAX;
 use crate::source::poll::{RowId, StrandedPage, StrandedRows, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 
@@ -26,8 +25,7 @@ impl TableMapping {
         position: Option<&RowId>,
         scale: u32,
     ) -> Result<StrandedPage, SourceError> {
-        let (pending, dead) = (self.pending_condition(), self.dead_condition());
-        let Some(is_accounted) = self.accounted_condition(&GUARD_SYNTAX, pending, dead) else {
+        let Some(is_stranded) = self.sql().stranded_condition() else {
             return Ok(StrandedPage::default());
         };
         let numbers: Vec<i64> = position.map_or(Vec::new(), |it| {
@@ -47,7 +45,7 @@ impl TableMapping {
         let column = self.status_column();
         let sql = format!(
             "SELECT pg_catalog.left({}::text, {}), count(*), sum(count(*)) OVER () FROM {}
-             WHERE ctid >= '({start},0)' AND ctid < '({end},0)' AND ({is_accounted}) IS NOT TRUE
+             WHERE ctid >= '({start},0)' AND ctid < '({end},0)' AND {is_stranded}
              GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT {}",
             column.map_or("NULL".to_owned(), escape_identifier),
             StrandedRows::MAX_STATE_LENGTH + 1,

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use super::conditions::array_literal;
+use super::dialect::array_literal;
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{RowHandle, RowId, TableMapping};
 
@@ -68,7 +68,7 @@ impl TableMapping {
     /// Selects numbered rows, with one index scan for each run of consecutive numbers.
     pub(super) fn targets_by_number(&self, rows: &mut [NumberedRow]) -> Targets {
         rows.sort_unstable();
-        let (runs, order) = (runs(rows), &self.order);
+        let (runs, order) = (runs(rows), self.sql().order_column());
         let mut is_unchanged = format!("(SELECT {})", self.numbering);
         let versions: Option<Vec<i64>> = rows.iter().map(|row| row.version).collect();
         if let Some(versions) = versions {
@@ -80,7 +80,7 @@ impl TableMapping {
         } else {
             // `coalesce` stops the planner from using the partial index on pending rows. Statistics
             // usually show that index as empty, so the planner would scan the backlog per range.
-            is_unchanged += &format!(" AND coalesce({}, false)", self.pending_condition());
+            is_unchanged += &format!(" AND coalesce({}, false)", self.sql().pending_condition());
         }
         Targets {
             source: Some(format!(

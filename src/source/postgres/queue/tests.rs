@@ -4,6 +4,8 @@ use crate::model::DatabaseKind;
 use crate::source::poll::snapshots::{Arguments, Snapshot, mappings};
 use crate::source::poll::{Cursor, DeadSelection, Purge, RowId};
 use crate::source::postgres::Database;
+use crate::source::sql::backlog::count_rejected;
+use crate::source::sql::validation::sample_statuses;
 
 #[tokio::test]
 async fn statements_match_the_snapshot() {
@@ -13,14 +15,14 @@ async fn statements_match_the_snapshot() {
         let (row, by_id, share) = (&arguments.row, &arguments.by_id, &arguments.share);
         let (rows, all) = (std::slice::from_ref(row), &DeadSelection::All);
         out.start_section(name);
-        out.add("pending", &table.pending_condition());
+        out.add("pending", &table.sql().pending_condition());
         out.add("index", &table.pending_index().unwrap_or_default());
         let indexes = [table.pending_rows_index(), table.dead_rows_index()];
         for index in indexes.into_iter().flatten() {
             out.add("named index", &index.sql);
         }
-        out.add("delivered", &table.delivered_condition());
-        let sendable = table.has_unsendable_rows().then(|| table.sendable());
+        out.add("delivered", &table.sql().delivered_condition());
+        let sendable = table.sql().sendable_rows();
         out.add("sendable", &format!("{sendable:?}"));
         out.add("assigned", &table.assigned_columns(true).join(", "));
         out.add("updated", &table.updated_columns().join(", "));
@@ -41,7 +43,7 @@ async fn statements_match_the_snapshot() {
                 .await;
         }
         out.run("backlog", table.backlog(db)).await;
-        out.run("rejected", table.rejected_rows(db)).await;
+        out.run("rejected", count_rejected(db, &table)).await;
         out.run("dead keys", table.dead_keys(db, 5)).await;
         out.run("dead list", table.dead_rows(db, "id", by_id, 5))
             .await;
@@ -53,7 +55,7 @@ async fn statements_match_the_snapshot() {
         out.run("stranded", table.find_stranded_rows(db, Some(&page), 1))
             .await;
         out.run("validate", table.validate(db)).await;
-        out.run("statuses", table.sample_statuses(db)).await;
+        out.run("statuses", sample_statuses(db, &mut table)).await;
         table.has_write_hooks = true;
         out.run("mark with triggers", table.mark_delivered(db, rows))
             .await;

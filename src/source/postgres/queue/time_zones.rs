@@ -13,7 +13,7 @@ const OPERATION: &str = "checking the time zones of the outbox table's columns";
 const SAMPLE_ROWS: u32 = 1000;
 
 /// Returns the name of a zone as a constant. The database's zone has been replaced by its name.
-fn zone_literal(zone: &Zone) -> String {
+pub(super) fn zone_literal(zone: &Zone) -> String {
     match zone {
         Zone::Named(name) => escape_literal(name),
         Zone::Utc | Zone::Database => "'UTC'".to_owned(),
@@ -26,21 +26,6 @@ pub(super) fn now_in(zone: &Zone) -> String {
 }
 
 impl TableMapping {
-    /// Returns the current time for comparison with, or assignment to, the quoted column.
-    pub(super) fn now_for(&self, name: &str) -> String {
-        self.zone_of(name)
-            .map_or("now()".to_owned(), |it| now_in(&it.zone))
-    }
-
-    /// Returns the expression for a row's creation time as a `timestamptz`.
-    pub(super) fn created_instant(&self) -> Option<String> {
-        let name = &self.created.as_ref()?.name;
-        Some(match self.zone_of(name) {
-            Some(it) => format!("{name} AT TIME ZONE {}", zone_literal(&it.zone)),
-            None => name.clone(),
-        })
-    }
-
     /// See [`PollSession::in_column_zone`](crate::source::poll::PollSession::in_column_zone).
     pub(in crate::source::postgres) fn in_column_zone(&self, bound: RowCondition) -> RowCondition {
         let Some((zone, operator, text)) = self.local_bound(&bound) else {
@@ -93,20 +78,20 @@ impl TableMapping {
         Ok(findings)
     }
 
-    /// Returns a query for the lowest age among the first pending rows and the last row. It fails
+    /// Returns a query for the lowest age, in seconds, among the first pending rows and the last row. It fails
     /// if a zone is invalid.
     fn zone_probe(&self) -> String {
-        let age = self.age_expression();
+        let age = self.sql().age_expression();
         let age = age.filter(|_| self.created_zone().is_some());
         let lowest_age = age.map_or("NULL".to_owned(), |age| {
-            let (table, order) = (self.table.sql_target(), self.order_list());
+            let (table, order) = (self.table.sql_target(), self.sql().order_list());
             let last = match self.keys.is_numbered {
                 true => format!(" UNION ALL (SELECT {age} FROM {table} ORDER BY {order} DESC LIMIT 1)"),
                 false => String::new(),
             };
             format!(
-                "(SELECT min(age) FROM ((SELECT {age} FROM {table} WHERE {} ORDER BY {order} LIMIT {SAMPLE_ROWS}){last}) AS sampled (age))",
-                self.ready_condition()
+                "(SELECT min(age) / 1000 FROM ((SELECT {age} FROM {table} WHERE {} ORDER BY {order} LIMIT {SAMPLE_ROWS}){last}) AS sampled (age))",
+                self.sql().ready_condition()
             )
         });
         let clocks: Vec<String> = self
@@ -121,8 +106,8 @@ impl TableMapping {
     /// Reports configured SQL that uses the session's clock, which is in UTC, with a local time.
     fn check_session_clock(&self, local_zone: Option<&str>) -> Option<Finding> {
         let has_session_clock = |sql: &str| Zone::of_expression(sql) == Some(Zone::Database);
-        let transitions = self.states.iter().flat_map(|states| states.transitions());
-        let assignments: Vec<_> = transitions.flat_map(|it| &it.assignments).collect();
+        let transitions = self.states.transitions().into_iter();
+        let assignments: Vec<_> = transitions.flat_map(|it| it.configured()).collect();
         self.zones.columns.iter().find_map(|it| {
             let is_compared = self.predicates().any(|(_, predicate)| {
                 predicate.uses_column(&it.column) && has_session_clock(predicate.text())

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::Database;
-use super::conditions::{SqlBuilder, bracketed};
+use super::dialect::bracketed;
 use super::locks::LockMode;
 use crate::model::RelationId;
 use crate::source::poll::{Share, Sharing};
+use crate::source::sql::QueueSql;
 use crate::source::sqlserver::SqlServerError;
 
 /// Maximum number of instances that can share a table. Any further instances would have no work.
@@ -183,7 +184,7 @@ impl Database {
 
 /// Returns the condition for the rows in this assignment, or `None` if it covers all rows. Rows
 /// without a key are assigned by the first column of their identity.
-pub(super) fn assignment_condition(assignment: &Share, builder: &SqlBuilder<'_>) -> Option<String> {
+pub(super) fn assignment_condition(assignment: &Share, builder: &QueueSql<'_>) -> Option<String> {
     let parts: Vec<String> = assignment
         .key_parts()?
         .map(|part| part.to_string())
@@ -191,7 +192,7 @@ pub(super) fn assignment_condition(assignment: &Share, builder: &SqlBuilder<'_>)
     let key = builder
         .key_expression()
         .unwrap_or_else(|| "NULL".to_owned());
-    let identity = bracketed(builder.0.identity_columns().first()?);
+    let identity = bracketed(builder.mapping.identity_columns().first()?);
     Some(format!(
         "CONVERT(int, SUBSTRING(HASHBYTES('SHA2_256', COALESCE(CAST({key} AS nvarchar(4000)), CAST({identity} AS nvarchar(4000)))), 1, 4)) & {} IN ({})",
         assignment.parts() - 1,

@@ -2,7 +2,7 @@
 
 use super::Database;
 use super::columns::describe_table;
-use super::conditions::quoted;
+use super::dialect::quoted;
 use crate::model::{RelationId, TableKind, TableName, TableSelection, UnmatchedEntry};
 use crate::source::sqlserver::{Session, SqlServerError, row_to_text};
 use crate::source::table::OutboxFacts;

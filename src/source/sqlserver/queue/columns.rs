@@ -1,7 +1,7 @@
 //! Catalog queries for the columns of tables.
 
 use super::catalog::{is_true, number, query_catalog, text};
-use super::conditions::quoted;
+use super::dialect::quoted;
 use crate::model::{Column, ColumnFacts, ColumnType, RelationId, TableFacts, TableName};
 use crate::source::sqlserver::defaults::schema_default;
 use crate::source::sqlserver::{Session, SqlServerError, to_postgres_type};

@@ -1,6 +1,6 @@
 //! Conditions that select rows by their identity.
 
-use super::conditions::bracketed;
+use super::dialect::bracketed;
 use super::parameters::Parameters;
 use crate::source::poll::{RowId, TableMapping};
 

@@ -7,9 +7,10 @@ use fancy_regex::Regex;
 use super::Database;
 use super::catalog::{is_true, query_catalog, text};
 use super::columns::CatalogColumn;
-use super::conditions::{SqlBuilder, bracketed, quoted, requote};
-use crate::model::{DatabaseKind, Predicate, TableName};
+use super::dialect::{bracketed, quoted};
+use crate::model::{DatabaseKind, MappingOptions, Predicate, TableName};
 use crate::source::poll::{Keep, ProcessedKind, TableMapping};
+use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::SqlServerError;
 
 pub(super) struct Index {
@@ -74,11 +75,8 @@ pub(super) fn filtered_identity_key(
 /// processed column or delivered rows are deleted. A filtered index includes the filter column,
 /// because the optimiser may otherwise ignore the index.
 pub fn pending_index_sql(mapping: &TableMapping) -> Option<String> {
-    let processed = mapping
-        .processed
-        .as_ref()
-        .filter(|_| mapping.keep != Keep::NotAtAll)?;
-    let (builder, column) = (SqlBuilder(mapping), requote(&processed.name));
+    let processed = mapping.mark_column()?;
+    let (builder, column) = (Database::sql(mapping), bracketed(&processed.name));
     let (order, pending) = (builder.order_list(), builder.pending_condition());
     let definition = match processed.kind {
         // A filter cannot contain OR.
@@ -141,7 +139,7 @@ pub(super) struct IndexAdvisor<'a> {
 impl IndexAdvisor<'_> {
     /// Returns the statement that creates an index for the pending rows, unless one exists.
     pub(super) fn for_pending_rows(&self) -> Option<String> {
-        let pending = SqlBuilder(self.mapping).pending_condition();
+        let pending = Database::sql(self.mapping).pending_condition();
         // If delivered rows are deleted, an index in the right order is enough.
         let mut indexes = self.indexes.iter();
         if self.mapping.keep == Keep::NotAtAll
@@ -154,7 +152,7 @@ impl IndexAdvisor<'_> {
 
     /// Returns the statement that creates an index for the dead rows, unless one exists.
     pub(super) fn for_dead_rows(&self) -> Option<String> {
-        let dead = self.mapping.states.as_ref()?.dead.as_ref()?;
+        let dead = self.mapping.states.predicate(MappingOptions::DEAD)?;
         self.recommend("Dead", &dead.to_string(), false)
             .filter(|_| self.mapping.keep != Keep::NotAtAll)
     }

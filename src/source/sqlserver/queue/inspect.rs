@@ -3,12 +3,12 @@
 use super::Database;
 use super::catalog::{is_true, query_catalog, text};
 use super::columns::{declared_types, table_columns};
-use super::conditions::{SqlBuilder, bracketed, quoted};
+use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
 use crate::model::{Finding, MappingOptions};
 use crate::source::poll::{
-    ColumnProperties, Keep, MappingProblem, NumberSource, QueueFacts, QueueOptions, QueueProblem,
+    ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, QueueProblem,
     TableMapping,
 };
 use crate::source::sqlserver::SqlServerError;
@@ -131,11 +131,9 @@ impl Database {
             .find(|it| it.name() == mapping.order_column());
         let facts = QueueFacts {
             role: text(row, 0),
-            not_updatable: match &mapping.states {
-                _ if is_true(row, 2) => Vec::new(),
-                Some(_) => Vec::from_iter(self.missing_column_privileges(mapping).await?),
-                None if mapping.keep == Keep::NotAtAll => Vec::new(),
-                None => vec!["UPDATE".to_owned()],
+            not_updatable: match is_true(row, 2) {
+                true => Vec::new(),
+                false => Vec::from_iter(self.missing_column_privileges(mapping).await?),
             },
             may_delete: is_true(row, 3),
             has_pending_index: pending_index.is_none(),
@@ -167,22 +165,13 @@ impl Database {
         mapping: &TableMapping,
     ) -> Result<Option<String>, SqlServerError> {
         let mut missing = Vec::new();
-        let assigned_columns = SqlBuilder(mapping).assigned_columns();
-        let mut names: Vec<&String> = mapping
-            .relation()
-            .columns
-            .iter()
-            .map(|it| &it.name)
-            .collect();
-        names.retain(|name| assigned_columns.contains(&bracketed(name)));
-        names.sort();
-        for name in names {
+        for name in mapping.written_columns() {
             let mut parameters = Parameters::default();
             let sql = format!(
                 "SELECT HAS_PERMS_BY_NAME({}, 'OBJECT', 'UPDATE', {}, 'COLUMN')",
                 parameters.add(quoted(mapping.name())),
                 // The function does not accept brackets around a column's name.
-                parameters.add(name.clone())
+                parameters.add(name.to_owned())
             );
             if self
                 .query_number("checking privileges", &sql, &parameters)
@@ -192,6 +181,12 @@ impl Database {
                 missing.push(bracketed(name));
             }
         }
-        Ok((!missing.is_empty()).then(|| format!("UPDATE ({})", missing.join(", "))))
+        // The privilege that `setup` would grant.
+        Ok(
+            (!missing.is_empty()).then(|| match mapping.has_sql_states() {
+                true => format!("UPDATE ({})", missing.join(", ")),
+                false => "UPDATE".to_owned(),
+            }),
+        )
     }
 }

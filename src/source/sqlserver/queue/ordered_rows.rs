@@ -6,12 +6,13 @@
 use std::collections::HashSet;
 
 use super::Database;
-use super::conditions::{LOCK_HINTS, READ_HINTS, SqlBuilder};
+use super::dialect::{LOCK_HINTS, READ_HINTS};
 use super::held_rows::hold_conditions;
 use super::identity::Identity;
 use super::parameters::Parameters;
-use super::rows::{READING, confirmed_prefix, readable_condition};
+use super::rows::{READING, confirmed_prefix, readable_condition, version_expression};
 use crate::source::poll::{Batch, PolledRow, ReadRequest, RowHandle, RowId, Share, TableMapping};
+use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 use crate::source::table::StoredRow;
 
@@ -53,7 +54,7 @@ impl Database {
         request: &ReadRequest<'_>,
         hints: &str,
     ) -> Result<(Vec<RowId>, bool), SqlServerError> {
-        let (builder, identity) = (SqlBuilder(mapping), Identity::of(mapping));
+        let (builder, identity) = (Database::sql(mapping), Identity::of(mapping));
         let blocked: HashSet<&RowId> = request.blocked_rows.iter().copied().collect();
         let max_rows = request.limit + request.in_flight.len() + blocked.len();
         let mut parameters = Parameters::default();
@@ -103,13 +104,13 @@ impl Database {
         max_bytes: usize,
         hints: &str,
     ) -> Result<(Vec<PolledRow>, bool), SqlServerError> {
-        let (builder, identity) = (SqlBuilder(mapping), Identity::of(mapping));
+        let (builder, identity) = (Database::sql(mapping), Identity::of(mapping));
         let (mut rows, mut bytes, max_bytes) = (Vec::new(), 0, max_bytes.max(1));
         for ids in ids.chunks(identity.max_rows()) {
             let mut parameters = Parameters::default();
             let sql = format!(
                 "SELECT {} FROM {} {hints} WHERE {} AND {} ORDER BY {}",
-                builder.select_list(),
+                builder.select_list(&version_expression(mapping)),
                 builder.table(),
                 identity.is_one_of(ids.iter(), &mut parameters),
                 builder.ready_condition(),

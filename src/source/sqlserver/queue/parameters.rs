@@ -36,15 +36,6 @@ impl Parameters {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Keeps only the first `len` parameters.
-    pub(super) fn truncate(&mut self, len: usize) {
-        self.0.truncate(len);
-    }
-
     pub(super) fn values(&self) -> Vec<&dyn ToSql> {
         self.0.iter().map(AsRef::as_ref).collect()
     }

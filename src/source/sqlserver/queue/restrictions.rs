@@ -3,7 +3,7 @@
 //! With each of them, a query succeeds but does not return what the application wrote.
 
 use super::catalog::{is_true, query_catalog, text};
-use super::conditions::{bracketed, quoted};
+use super::dialect::{bracketed, quoted};
 use crate::model::{Finding, TableName, TableSelection, advice, sql};
 use crate::source::sqlserver::{Session, SqlServerError};
 

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use super::Database;
 use super::columns::{declared_types, table_columns};
-use super::conditions::{bracketed, quoted};
+use super::dialect::{bracketed, quoted};
 use super::identity::Identity;
 use super::indexes::unique_keys;
 use super::parameters::Parameters;

@@ -1,12 +1,13 @@
 //! Statements that mark rows as delivered or record their rejection.
 
 use super::Database;
-use super::conditions::{SqlBuilder, bracketed, is_not_true};
 use super::identity::{Identity, pad};
 use super::parameters::Parameters;
+use super::rows::version_expression;
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::numbered::NumberedRow;
-use crate::source::poll::{Rejection, RowHandle, RowId, TableMapping, Transition};
+use crate::source::poll::{Rejection, RowHandle, RowId, TableMapping};
+use crate::source::sql::{Change, QueueSql, SqlDatabase};
 use crate::source::sqlserver::SqlServerError;
 
 const MARKING: &str = "marking delivered rows in the outbox table";
@@ -23,36 +24,20 @@ fn numbered_target(row: &NumberedRow) -> Target {
     (RowId::from_number(row.number), row.version)
 }
 
-/// A change that must take rows out of a state.
-pub(super) struct StateChange<'c> {
-    /// The SET list, or `None` to delete the rows.
-    pub(super) assignments: Option<&'c str>,
-    /// The condition for the rows' identities.
-    pub(super) rows: &'c str,
-    /// The condition for those of them that are changed.
-    pub(super) condition: &'c str,
-    /// The condition that no changed row may meet afterwards.
-    pub(super) old_state: &'c str,
-}
-
 impl Database {
-    /// Applies a change and returns the number of affected rows. If a row stays in the old state,
-    /// the change is undone and the result is `None` (rule R13).
+    /// Applies a change to those of `rows` that meet its condition, and returns their number. If
+    /// one stays in the old state, the change is undone and the result is `None` (rule R13).
     pub(super) async fn change_state(
         &self,
         operation: &'static str,
         mapping: &TableMapping,
-        change: StateChange<'_>,
+        change: &Change,
+        rows: &str,
         parameters: &Parameters,
     ) -> Result<Option<u64>, SqlServerError> {
-        let table = SqlBuilder(mapping).table();
-        let StateChange {
-            rows,
-            condition,
-            old_state,
-            ..
-        } = change;
-        let statement = match change.assignments {
+        let table = Database::sql(mapping).table();
+        let (condition, old_state) = (&change.condition, &change.old_state);
+        let statement = match &change.assignments {
             Some(assignments) => format!("UPDATE {table} WITH (ROWLOCK) SET {assignments}"),
             None => format!("DELETE FROM {table} WITH (ROWLOCK)"),
         };
@@ -102,19 +87,18 @@ SELECT @result"
         mut targets: Vec<Target>,
     ) -> Result<u64, SqlServerError> {
         targets.sort_by_key(|(id, _)| id.number());
-        let (builder, identity) = (SqlBuilder(mapping), Identity::of(mapping));
-        let (assignments, pending) = (builder.mark_assignments(), builder.pending_condition());
+        let (builder, identity) = (Database::sql(mapping), Identity::of(mapping));
         let mut marked_count = 0;
         for targets in targets.chunks(identity.max_rows()) {
             let mut parameters = Parameters::default();
-            let change = StateChange {
-                assignments: assignments.as_deref(),
-                rows: &identity.is_one_of(targets.iter().map(|(id, _)| id), &mut parameters),
-                condition: &unchanged_condition(&builder, targets, &mut parameters),
-                old_state: &pending,
+            let rows = identity.is_one_of(targets.iter().map(|(id, _)| id), &mut parameters);
+            let change = Change {
+                assignments: builder.mark_assignments(),
+                condition: unchanged_condition(&builder, targets, &mut parameters),
+                old_state: builder.pending_condition(),
             };
             let count = self
-                .change_state(MARKING, mapping, change, &parameters)
+                .change_state(MARKING, mapping, &change, &rows, &parameters)
                 .await?;
             marked_count += count
                 .ok_or_else(|| SqlServerError::Unusable(ineffective_mark(mapping).to_string()))?;
@@ -136,89 +120,53 @@ SELECT @result"
         &self,
         mapping: &TableMapping,
         row: &RowHandle,
-        Rejection { reason, count }: Rejection<'_>,
+        rejection: Rejection<'_>,
     ) -> Result<Option<i32>, SqlServerError> {
-        let target = handle_target(row);
-        let Some(states) = &mapping.states else {
-            return self.count_attempt(mapping, target, reason).await;
-        };
-        let builder = SqlBuilder(mapping);
-        let (table, deliverable) = (builder.table(), builder.deliverable_condition());
-        let mut parameters = Parameters::default();
-        let row = Identity::of(mapping).is_one_of([&target.0].into_iter(), &mut parameters);
-        let is_unchanged = unchanged_condition(&builder, &[target], &mut parameters);
-        let is_last = count >= mapping.max_attempts;
-        let mut update = |transition: &Transition, condition: &str| {
-            let assignments =
-                transition.to_sql(reason, bracketed, |text| parameters.add(text.to_owned()))?;
-            Some(format!(
-                "IF @found > 0 UPDATE {table} WITH (ROWLOCK) SET {assignments} WHERE {condition};\n"
-            ))
-        };
-        let on_failure = update(&states.on_failure, &row);
-        let on_dead = match is_last {
-            true => update(&states.on_dead, &row),
-            false => update(
-                &states.on_dead,
-                &format!("{row} AND {}", is_not_true(&deliverable)),
-            ),
-        };
-        let can_become_dead = on_dead.is_some() && !is_last;
-        let updates: String = on_failure.into_iter().chain(on_dead).collect();
-        if updates.is_empty() {
-            return Ok(None);
-        }
-        // The version is compared once, because the first update may change it.
-        let sql = format!(
-            "BEGIN TRANSACTION;
-DECLARE @found int = (SELECT COUNT(*) FROM {table} WITH (UPDLOCK, ROWLOCK) WHERE {row} AND {is_unchanged});
-{updates}IF @found > 0 SELECT COUNT(*) FROM {table} WHERE {row} AND {deliverable};
-COMMIT TRANSACTION"
-        );
-        Ok(
-            match self
-                .query_number(RECORDING_FAILURE, &sql, &parameters)
-                .await?
-            {
-                None => None,
-                Some(0) => Some(mapping.max_attempts),
-                Some(_) => can_become_dead.then_some(count),
-            },
-        )
+        self.reject_target(mapping, handle_target(row), rejection)
+            .await
     }
 
-    /// Records a rejection of a numbered row in its attempts column, and returns the count.
+    /// Like [`Self::reject`], for a numbered row whose table counts its rejections.
     pub(crate) async fn record_rejection(
         &self,
         mapping: &TableMapping,
         row: NumberedRow,
         reason: &str,
     ) -> Result<Option<i32>, SqlServerError> {
-        self.count_attempt(mapping, numbered_target(&row), reason)
+        let rejection = Rejection { reason, count: 1 };
+        self.reject_target(mapping, numbered_target(&row), rejection)
             .await
     }
 
-    /// Returns the new attempt count, or `None` if attempts are not counted or the row has changed.
-    async fn count_attempt(
+    async fn reject_target(
         &self,
         mapping: &TableMapping,
         target: Target,
-        reason: &str,
+        rejection: Rejection<'_>,
     ) -> Result<Option<i32>, SqlServerError> {
-        let builder = SqlBuilder(mapping);
-        let Some(attempts) = builder.attempts_column() else {
-            return Ok(None);
-        };
-        let mut parameters = Parameters::default();
+        let (builder, mut parameters) = (Self::sql(mapping), Parameters::default());
         let row = Identity::of(mapping).is_one_of([&target.0].into_iter(), &mut parameters);
         let is_unchanged = unchanged_condition(&builder, &[target], &mut parameters);
-        let error = builder.error_assignment(reason, &mut parameters);
-        let (table, error) = (
-            builder.table(),
-            error.map_or(String::new(), |error| format!(", {error}")),
-        );
+        let Some(steps) = builder.rejection(rejection, |text| parameters.add(text.to_owned()))
+        else {
+            return Ok(None);
+        };
+        let (table, attempts) = (builder.table(), steps.attempts);
+        let update = |list: Option<String>, condition: &str| {
+            list.map_or(String::new(), |list| {
+                format!(
+                    "IF @found > 0 UPDATE {table} WITH (ROWLOCK) SET {list} WHERE {condition};\n"
+                )
+            })
+        };
+        let updates = update(steps.on_failure, &row)
+            + &update(steps.on_dead, &format!("{row} AND {}", steps.is_given_up));
+        // The version is compared once, because the first update may change it.
         let sql = format!(
-            "UPDATE {table} WITH (ROWLOCK) SET {attempts} = COALESCE({attempts}, 0) + 1{error} WHERE {row} AND {is_unchanged}; IF @@ROWCOUNT > 0 SELECT {attempts} FROM {table} WHERE {row}"
+            "BEGIN TRANSACTION;
+DECLARE @found int = (SELECT COUNT(*) FROM {table} WITH (UPDLOCK, ROWLOCK) WHERE {row} AND {is_unchanged});
+{updates}IF @found > 0 SELECT {attempts} FROM {table} WHERE {row};
+COMMIT TRANSACTION"
         );
         let attempts = self
             .query_number(RECORDING_FAILURE, &sql, &parameters)
@@ -229,7 +177,7 @@ COMMIT TRANSACTION"
 
 /// Returns the condition that a row is pending, and has one of these versions.
 fn unchanged_condition(
-    builder: &SqlBuilder<'_>,
+    builder: &QueueSql<'_>,
     targets: &[Target],
     parameters: &mut Parameters,
 ) -> String {
@@ -244,7 +192,7 @@ fn unchanged_condition(
         pad(versions.into_iter()).map(|version| format!("({})", parameters.add(version)));
     format!(
         "{pending} AND {} IN (SELECT version FROM (VALUES {}) AS sent (version))",
-        builder.version_expression(),
+        version_expression(builder.mapping),
         versions.collect::<Vec<_>>().join(", ")
     )
 }

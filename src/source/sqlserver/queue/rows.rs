@@ -2,12 +2,13 @@
 
 use super::Database;
 use super::assignment::assignment_condition;
-use super::conditions::{LOCK_HINTS, READ_HINTS, SqlBuilder, literal};
+use super::dialect::{LOCK_HINTS, READ_HINTS, literal};
 use super::held_rows::hold_conditions;
 use super::parameters::Parameters;
 use crate::source::poll::numbered::{QueryResult, QueuedRow, RowCollector, RowQuery};
 use crate::source::poll::{ReadRequest, Share, TableMapping};
-use crate::source::sqlserver::{SqlServerError, row_to_text};
+use crate::source::sql::{QueueSql, SqlDatabase};
+use crate::source::sqlserver::{SqlServerError, row_to_text, select_expression};
 use crate::source::table::StoredRow;
 
 pub(super) const READING: &str = "reading rows from the outbox table";
@@ -34,7 +35,7 @@ impl Database {
         query: RowQuery<'_>,
         request: Option<&ReadRequest<'_>>,
     ) -> Result<QueryResult, SqlServerError> {
-        let builder = SqlBuilder(mapping);
+        let builder = Database::sql(mapping);
         let order = builder.order_column();
         let mut parameters = Parameters::default();
         let top = parameters.add(i64::try_from(query.rows).unwrap_or(i64::MAX));
@@ -59,7 +60,7 @@ impl Database {
             let (first, last) = (parameters.add(first), parameters.add(last));
             conditions.push(format!("({order} < {first} OR {order} > {last})"));
         }
-        let columns = builder.select_list();
+        let columns = builder.select_list(&version_expression(mapping));
         let (table, conditions) = (builder.table(), conditions.join(" AND "));
         let read = async |columns: &str, hints: &str, order_index: usize| {
             let sql = format!(
@@ -140,7 +141,7 @@ pub(super) fn confirmed_prefix<R>(
 
 /// Returns the condition for the ready rows of this share whose key is not blocked.
 pub(super) fn readable_condition(
-    builder: &SqlBuilder<'_>,
+    builder: &QueueSql<'_>,
     share: &Share,
     blocked_keys: &[&str],
     parameters: &mut Parameters,
@@ -156,4 +157,18 @@ pub(super) fn readable_condition(
         conditions.push(format!("({key} IS NULL OR {key} NOT IN ({keys}))"));
     }
     conditions.join(" AND ")
+}
+
+/// Returns the expression for a row's version: a hash of the columns that make up its event. A
+/// hash is used because few outbox tables have a `rowversion` column.
+pub(super) fn version_expression(mapping: &TableMapping) -> String {
+    let columns = mapping.relation().columns.iter().enumerate();
+    let columns: Vec<String> = columns
+        .filter(|(index, _)| !mapping.unused_columns.contains(index))
+        .map(|(index, column)| format!("{} AS c{index}", select_expression(column)))
+        .collect();
+    format!(
+        "CONVERT(bigint, SUBSTRING(HASHBYTES('SHA2_256', (SELECT {} FOR JSON PATH)), 1, 8))",
+        columns.join(", ")
+    )
 }

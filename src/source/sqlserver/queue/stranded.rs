@@ -2,11 +2,12 @@
 
 use super::Database;
 use super::catalog::number;
-use super::conditions::{GUARD_SYNTAX, READ_HINTS, SqlBuilder, bracketed, is_not_true};
+use super::dialect::{READ_HINTS, bracketed};
 use super::identity::Identity;
 use super::parameters::Parameters;
 use crate::model::scale_limit;
 use crate::source::poll::{RowId, StrandedPage, StrandedRows, TableMapping};
+use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 
 const OPERATION: &str = "counting stranded rows in the outbox table";
@@ -21,9 +22,8 @@ impl Database {
         position: Option<&RowId>,
         scale: u32,
     ) -> Result<StrandedPage, SqlServerError> {
-        let (builder, identity) = (SqlBuilder(mapping), Identity::of(mapping));
-        let (pending, dead) = (builder.pending_condition(), builder.dead_condition());
-        let Some(is_accounted) = mapping.accounted_condition(&GUARD_SYNTAX, pending, dead) else {
+        let (builder, identity) = (Database::sql(mapping), Identity::of(mapping));
+        let Some(is_stranded) = builder.stranded_condition() else {
             return Ok(StrandedPage::default());
         };
         let (table, columns) = (builder.table(), identity.list());
@@ -54,10 +54,7 @@ impl Database {
         }
         let column = mapping.status_column();
         let mut rows = StrandedRows::by_column(column);
-        let source = format!(
-            "{table} {READ_HINTS} WHERE {range} AND {}",
-            is_not_true(&is_accounted)
-        );
+        let source = format!("{table} {READ_HINTS} WHERE {range} AND {is_stranded}");
         let sql = match column.map(bracketed) {
             Some(column) => {
                 let state = format!(

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use super::Database;
 use super::catalog::{number, query_catalog, text};
 use super::columns::{CatalogColumn, all_columns, table_columns};
-use super::conditions::{READ_HINTS, bracketed, quoted};
+use super::dialect::{READ_HINTS, bracketed, quoted};
 use super::indexes::unique_keys;
 use super::restrictions::{Restrictions, TableUse};
 use crate::model::{Column, ColumnType, Relation, RelationId};

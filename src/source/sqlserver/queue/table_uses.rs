@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Database;
-use super::conditions::{SqlBuilder, bracketed, requote};
 use super::restrictions::{Restrictions, TableUse, check_policy_visibility};
 use crate::model::{Finding, TableName, TableSelection};
 use crate::source::poll::TableMapping;
@@ -66,12 +65,10 @@ impl TableUse {
     pub(in crate::source::sqlserver) fn of_polling(mapping: &TableMapping) -> Self {
         let state_columns = [
             mapping.processed.as_ref().map(|it| &it.name),
-            mapping.lease_column.as_ref().map(|it| &it.name),
+            mapping.lease_column.as_ref(),
             mapping.attempts.as_ref(),
         ];
-        let state_columns = state_columns.into_iter().flatten();
-        let state_columns: Vec<String> = state_columns.map(|name| requote(name)).collect();
-        let assigned_columns = SqlBuilder(mapping).assigned_columns();
+        let written_columns = mapping.written_columns();
         let mut usage = Self {
             modifies_rows: true,
             ..Self::default()
@@ -80,10 +77,10 @@ impl TableUse {
             let name = &column.name;
             let is_read = !mapping.unused_columns.contains(&index)
                 || mapping.keys.identity.contains(&index)
-                || state_columns.contains(&bracketed(name))
+                || state_columns.contains(&Some(name))
                 || mapping.guarded_columns().any(|it| it == name)
                 || mapping.predicates().any(|(_, it)| it.uses_column(name));
-            let is_written = assigned_columns.contains(&bracketed(name));
+            let is_written = written_columns.contains(&name.as_str());
             usage.read.extend(is_read.then(|| name.clone()));
             usage.written.extend(is_written.then(|| name.clone()));
         }

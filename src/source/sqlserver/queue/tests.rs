@@ -6,14 +6,16 @@ use tokio::sync::Mutex;
 
 use super::assignment::{instance_prefix, part_prefix, table_lock};
 use super::columns::CatalogColumn;
-use super::conditions::SqlBuilder;
 use super::indexes::IndexAdvisor;
 use super::liveness::{GROUP_PREFIX, SESSION_PREFIX, activity_prefix, holder_prefix};
 use super::peers::identity_prefix;
-use super::{Database, TableUse, TableUses, pending_index_sql, sendable};
+use super::{Database, TableUse, TableUses, pending_index_sql};
 use crate::model::{DatabaseKind, RelationId, TableFilter, TableSelection, TypeOid};
 use crate::source::poll::snapshots::{Arguments, Snapshot, mappings};
 use crate::source::poll::{Cursor, DeadSelection, Purge, TableMapping};
+use crate::source::sql::SqlDatabase;
+use crate::source::sql::backlog::count_rejected;
+use crate::source::sql::validation::sample_statuses;
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, Session, SqlServerLogin, SqlServerOptions,
 };
@@ -73,7 +75,7 @@ async fn statements_match_the_snapshot() {
         let (row, by_id, share) = (&arguments.row, &arguments.by_id, &arguments.share);
         let (all, columns) = (&DeadSelection::All, &catalog_columns(table));
         out.start_section(name);
-        out.add("pending", &SqlBuilder(table).pending_condition());
+        out.add("pending", &Database::sql(table).pending_condition());
         out.add("index", &pending_index_sql(table).unwrap_or_default());
         let advisor = IndexAdvisor {
             mapping: table,
@@ -86,13 +88,13 @@ async fn statements_match_the_snapshot() {
         {
             out.add("advised index", index);
         }
-        out.add("delivered", &SqlBuilder(table).delivered_condition());
-        let sendable = table.has_unsendable_rows().then(|| sendable(table));
+        out.add("delivered", &Database::sql(table).delivered_condition());
+        let sendable = Database::sql(table).sendable_rows();
         out.add("sendable", &format!("{sendable:?}"));
         let usage = TableUse::of_polling(table);
         out.add("read columns", &usage.read.join(", "));
         out.add("written columns", &usage.written.join(", "));
-        let (mut cursor, request) = (Cursor::default(), &arguments.request());
+        let (cursor, request) = (Cursor::default(), &arguments.request());
         if table.keys.is_numbered {
             let query = cursor.plan(request);
             out.run("read", db.read_batch(table, share, query, Some(request)))
@@ -108,7 +110,7 @@ async fn statements_match_the_snapshot() {
                 .await;
         }
         out.run("backlog", db.backlog(table)).await;
-        out.run("rejected", db.rejected_rows(table)).await;
+        out.run("rejected", count_rejected(&db, table)).await;
         out.run("dead keys", db.dead_keys(table, 5)).await;
         out.run("dead list", db.dead_rows(table, "id", by_id, 5))
             .await;
@@ -119,7 +121,8 @@ async fn statements_match_the_snapshot() {
         out.run("stranded", db.find_stranded_rows(table, None, 1))
             .await;
         out.run("validate", db.validate(table, columns)).await;
-        out.run("statuses", db.sample_statuses(&mut mapping)).await;
+        out.run("statuses", sample_statuses(&db, &mut mapping))
+            .await;
     }
     out.assert_matches("sqlserver.txt");
 }

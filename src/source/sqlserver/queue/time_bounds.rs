@@ -4,7 +4,7 @@ use time::{Duration, Time};
 
 use super::Database;
 use super::columns::table_columns;
-use super::conditions::{bracketed, literal};
+use super::dialect::{bracketed, literal};
 use super::parameters::Parameters;
 use super::time_zones::{in_named_zone, offset_of};
 use crate::model::{Relation, TypeOid, Zone};

@@ -1,12 +1,14 @@
 //! The time zones of `datetime` and `datetime2` columns.
 
 use super::Database;
-use super::conditions::{READ_HINTS, SqlBuilder, literal};
+use super::dialect::{READ_HINTS, literal};
 use crate::model::{Finding, Zone};
 use crate::source::poll::TableMapping;
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
+use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::SqlServerError;
 
+const OPERATION: &str = "checking the time zones of the outbox table's columns";
 /// The number of pending rows that are searched for times in the future.
 const SAMPLE_ROWS: u32 = 1000;
 
@@ -43,7 +45,7 @@ impl Database {
         for column in &mapping.zones.columns {
             if let Zone::Named(_) = column.zone
                 && let Err(reason) = self
-                    .try_query(&format!("SELECT {}", now_in(&column.zone)))
+                    .try_fetch(OPERATION, &format!("SELECT {}", now_in(&column.zone)))
                     .await?
             {
                 return Ok(vec![invalid_zone(mapping, &reason)]);
@@ -70,7 +72,7 @@ impl Database {
     /// Returns the lowest age among the first pending rows, in seconds. The other checks report why
     /// a table cannot be read.
     async fn lowest_age(&self, mapping: &TableMapping) -> Result<Option<f64>, SqlServerError> {
-        let builder = SqlBuilder(mapping);
+        let builder = Database::sql(mapping);
         let Some(age) = mapping.created_zone().and(builder.age_expression()) else {
             return Ok(None);
         };
@@ -80,7 +82,7 @@ impl Database {
             builder.ready_condition(),
             builder.order_list()
         );
-        let rows = self.try_query(&sql).await?.unwrap_or_default();
+        let rows = self.try_fetch(OPERATION, &sql).await?.unwrap_or_default();
         let millis = rows
             .first()
             .and_then(|row| row.first()?.as_ref()?.parse::<f64>().ok());

@@ -3,7 +3,7 @@
 use outboxd::source::poll::{DeadSelection, HeldRows, Purge, Sharing};
 use outboxd::source::table::{FetchSize, RowSelection, StoredRow};
 
-use super::{Fixture, Instance, MAX_ATTEMPTS, PolledEvent, column_index};
+use super::{Fixture, Instance, MAX_ATTEMPTS, PolledEvent, SqlFixture, column_index, inspect_with};
 use crate::support::eventually;
 use crate::support::polled::Sequences;
 
@@ -203,6 +203,81 @@ pub(crate) async fn row_dead_after_max_attempts_can_be_retried_or_discarded<F: F
         .discard(&instance.table, &by_id, "obsolete");
     assert_eq!(discarded.await.unwrap().len(), 1);
     assert_eq!(backlog(&fixture).await, (0, 0));
+}
+
+/// Returns states whose mark does not end the dead state, which the first rejection starts.
+fn overlapping_states<F: SqlFixture>() -> Vec<(&'static str, String)> {
+    let [processed, attempts, _] = F::STATE_COLUMNS;
+    vec![
+        ("pending", format!("{processed} IS NULL")),
+        ("dead", format!("{attempts} >= 1")),
+        ("on.delivered", format!("{processed} = CURRENT_TIMESTAMP")),
+    ]
+}
+
+pub(crate) async fn discard_and_retry_that_leave_row_dead_are_refused<F: SqlFixture>() {
+    let fixture = F::create().await;
+    let written = insert(&fixture, &["a"]).await;
+    let mut instance = Instance::start(&fixture, Sharing::One).await;
+    let read = instance.read(1).await;
+    instance.reject(&read[0]).await;
+
+    let (mut options, [processed, attempts, _]) = (overlapping_states::<F>(), F::STATE_COLUMNS);
+    options.push(("on.retry", format!("{attempts} = 5")));
+    let (session, table, _) = inspect_with(&fixture, &options).await;
+    for selection in [DeadSelection::All, DeadSelection::Ids(written)] {
+        let error = session
+            .discard(&table, &selection, "obsolete")
+            .await
+            .unwrap_err();
+        assert!(
+            error.to_string().contains("outboxd.poll.on.delivered"),
+            "{error}"
+        );
+        let error = session.retry(&table, &selection).await.unwrap_err();
+        assert!(
+            error.to_string().contains("outboxd.poll.on.retry"),
+            "{error}"
+        );
+    }
+    assert_eq!(
+        backlog(&fixture).await,
+        (1, 0),
+        "the row should be unchanged"
+    );
+    let none = DeadSelection::Ids(Vec::new());
+    assert_eq!(
+        session.discard(&table, &none, "obsolete").await.unwrap(),
+        []
+    );
+
+    options.push((
+        "on.delivered",
+        format!("{processed} = CURRENT_TIMESTAMP, {attempts} = 0"),
+    ));
+    let (session, table, _) = inspect_with(&fixture, &options).await;
+    let discarded = session.discard(&table, &DeadSelection::All, "obsolete");
+    assert_eq!(discarded.await.unwrap().len(), 1);
+    assert_eq!(backlog(&fixture).await, (0, 0));
+}
+
+pub(crate) async fn value_that_column_cannot_hold_is_reported<F: SqlFixture>() {
+    let fixture = F::create().await;
+    let ([.., payload], [.., error]) = (F::COLUMNS, F::STATE_COLUMNS);
+    for (assignment, is_valid) in [
+        (format!("{payload} = NULL"), false),
+        (format!("{error} = '{}'", "x".repeat(501)), false),
+        (format!("{error} = NULL"), true),
+        (format!("{error} = 'it''s short'"), true),
+    ] {
+        let mut options = overlapping_states::<F>();
+        options.push(("on.retry", assignment.clone()));
+        let (.., findings) = inspect_with(&fixture, &options).await;
+        let is_reported = findings
+            .iter()
+            .any(|it| it.what.contains("on.retry is not valid"));
+        assert_eq!(is_reported, !is_valid, "{assignment}: {findings:?}");
+    }
 }
 
 pub(crate) async fn standby_takes_over_released_table<F: Fixture>() {

@@ -3,9 +3,9 @@
 mod backlog;
 mod leases;
 
-use outboxd::source::poll::{PollSource, Polling, ReadRequest, Sharing};
+use outboxd::source::poll::{DeadSelection, PollSource, Polling, ReadRequest, Sharing};
 
-use super::{Fixture, Instance, contract_tests, load};
+use super::{Fixture, Instance, SqlFixture, contract_tests, load};
 use crate::support::WAIT_TIMEOUT;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
@@ -42,7 +42,14 @@ const LEASED: usize = 4;
 
 struct PostgresFixture<const TABLE: usize>(TestDatabase);
 
-impl<const TABLE: usize> PostgresFixture<TABLE> {
+impl<const TABLE: usize> SqlFixture for PostgresFixture<TABLE> {
+    const STATE_COLUMNS: [&str; 3] = ["processed_on_utc", "attempts", "last_error"];
+
+    fn load_settings(setup: Setup) -> (Box<dyn PollSource>, Polling) {
+        let config = load(setup).into_postgres().unwrap();
+        (Box::new(config.source), config.polling.unwrap())
+    }
+
     fn connector(&self) -> Setup {
         let mut setup = Setup::minimal(&self.0);
         setup.set("table.include.list", "public.outbox_messages");
@@ -71,8 +78,7 @@ impl<const TABLE: usize> Fixture for PostgresFixture<TABLE> {
     }
 
     fn settings(&self) -> (Box<dyn PollSource>, Polling) {
-        let config = load(self.connector()).into_postgres().unwrap();
-        (Box::new(config.source), config.polling.unwrap())
+        Self::load_settings(self.connector())
     }
 
     async fn insert(&self, key: &str) -> String {
@@ -153,9 +159,35 @@ async fn mark_follows_rows_that_a_rewrite_has_moved() {
     assert_eq!(fixture.0.query_text(marked).await.as_deref(), Some("2"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn discard_and_retry_that_a_trigger_undoes_are_refused() {
+    let fixture = PostgresFixture::<CONVENTIONAL>::create().await;
+    fixture.insert("a").await;
+    let undo = "UPDATE outbox_messages SET attempts = 9;
+        CREATE FUNCTION undo() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            UPDATE outbox_messages SET processed_on_utc = NULL, attempts = 9; RETURN NULL; END $$;
+        CREATE TRIGGER undo AFTER UPDATE ON outbox_messages FOR EACH ROW WHEN (pg_trigger_depth() = 0)
+            EXECUTE FUNCTION undo()";
+    fixture.0.execute(undo).await;
+    let Instance { session, table, .. } = Instance::start(&fixture, Sharing::One).await;
+    let all = DeadSelection::All;
+    let error = session.discard(&table, &all, "obsolete").await.unwrap_err();
+    assert!(error.to_string().contains("cannot discard"), "{error}");
+    let error = session.retry(&table, &all).await.unwrap_err();
+    assert!(error.to_string().contains("cannot retry"), "{error}");
+    fixture
+        .0
+        .execute("DROP TRIGGER undo ON outbox_messages")
+        .await;
+    assert_eq!(session.retry(&table, &all).await.unwrap().len(), 1);
+}
+
 contract_tests!(PostgresFixture<CONVENTIONAL>);
+contract_tests!(PostgresFixture<CONVENTIONAL>: discard_and_retry_that_leave_row_dead_are_refused);
 
 mod partitioned {
+    // The error column that `setup` adds to an existing table has a limited length.
+    super::contract_tests!(super::PostgresFixture<{ super::PARTITIONED }>: value_that_column_cannot_hold_is_reported);
     super::contract_tests!(super::PostgresFixture<{ super::PARTITIONED }>);
 }
 

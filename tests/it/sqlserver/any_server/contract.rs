@@ -3,8 +3,9 @@
 use outboxd::config::AnyConfig;
 use outboxd::source::poll::{PollSource, Polling};
 
-use crate::poll::contract::{Fixture, load};
+use crate::poll::contract::{Fixture, SqlFixture, load};
 use crate::sqlserver::events::{COMPOSITE_KEY, Events, UUID_KEY};
+use crate::support::outboxd::Setup;
 
 /// A table with a composite key and SQL row states, or with a UUID and conventional columns.
 struct EventsFixture<const HAS_STATES: bool>(Events);
@@ -26,10 +27,7 @@ impl<const HAS_STATES: bool> Fixture for EventsFixture<HAS_STATES> {
             true => self.0.setup(),
             false => self.0.plain_setup(),
         };
-        let AnyConfig::SqlServer(config) = load(setup) else {
-            panic!("expected a SQL Server configuration");
-        };
-        (Box::new(config.source), config.polling.unwrap())
+        EventsFixture::<false>::load_settings(setup)
     }
 
     async fn insert(&self, key: &str) -> String {
@@ -41,7 +39,27 @@ impl<const HAS_STATES: bool> Fixture for EventsFixture<HAS_STATES> {
     }
 }
 
+impl SqlFixture for EventsFixture<false> {
+    const STATE_COLUMNS: [&str; 3] = ["ProcessedAt", "Attempts", "LastError"];
+
+    fn connector(&self) -> Setup {
+        self.0.plain_setup()
+    }
+
+    fn load_settings(setup: Setup) -> (Box<dyn PollSource>, Polling) {
+        let AnyConfig::SqlServer(config) = load(setup) else {
+            panic!("expected a SQL Server configuration");
+        };
+        (Box::new(config.source), config.polling.unwrap())
+    }
+}
+
 mod uuid_key {
+    crate::poll::contract::contract_tests!(
+        super::EventsFixture<false>:
+        discard_and_retry_that_leave_row_dead_are_refused,
+        value_that_column_cannot_hold_is_reported
+    );
     crate::poll::contract::contract_tests!(super::EventsFixture<false>);
 }
 

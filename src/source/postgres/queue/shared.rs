@@ -1,0 +1,127 @@
+//! Runs the shared queue code on PostgreSQL.
+
+use super::dialect::Postgres;
+use super::row_status::{IS_OWN_VERSION, raise_error, was_raised};
+use crate::model::ErrorClass;
+use crate::source::poll::{Backlog, DeadRow, DeadSelection, TableMapping};
+use crate::source::postgres::{Database, SourceError};
+use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows};
+
+impl SqlDatabase for Database {
+    type Error = SourceError;
+    const DIALECT: &'static dyn Dialect = &Postgres;
+
+    async fn fetch(&self, operation: &'static str, sql: &str) -> Result<Vec<TextRow>, SourceError> {
+        let rows = self.query_text_rows(operation, sql).await?;
+        let rows = rows.iter().map(|row| {
+            (0..row.len())
+                .map(|it| row.get(it).map(str::to_owned))
+                .collect()
+        });
+        Ok(rows.collect())
+    }
+
+    async fn change_rows(
+        &self,
+        operation: &'static str,
+        table: &TableMapping,
+        change: &Change,
+        columns: &str,
+    ) -> Result<Option<Vec<TextRow>>, SourceError> {
+        let (condition, old_state) = (&change.condition, &change.old_state);
+        let (target, raise) = (table.table.sql_target(), raise_error());
+        let mut sql = match &change.assignments {
+            Some(assignments) => format!(
+                "UPDATE {target} SET {assignments} WHERE {condition} RETURNING {columns}, CASE WHEN {old_state} THEN {raise} END"
+            ),
+            None => format!("DELETE FROM {target} WHERE {condition} RETURNING {columns}"),
+        };
+        if table.has_write_hooks {
+            // RETURNING does not show what a trigger does after the write.
+            sql += &format!(
+                "; SELECT {raise} FROM {target} WHERE {condition} AND {old_state} AND {IS_OWN_VERSION}"
+            );
+        }
+        match self.fetch(operation, &sql).await {
+            Err(error) if was_raised(&error) => Ok(None),
+            rows => rows.map(Some),
+        }
+    }
+
+    fn rejection_reason(error: &SourceError) -> Option<String> {
+        match error {
+            SourceError::Server { message, .. } if error.class() == ErrorClass::Fatal => {
+                Some(message.clone())
+            }
+            _ => None,
+        }
+    }
+
+    fn unusable(message: String) -> SourceError {
+        SourceError::Unusable(message)
+    }
+}
+
+impl TableMapping {
+    /// Returns the pending and dead row counts and the age of the oldest pending row.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn backlog(&self, database: &Database) -> Result<Backlog, SourceError> {
+        backlog::count(database, self).await
+    }
+
+    /// Returns the keys of up to `limit` dead rows.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn dead_keys(
+        &self,
+        database: &Database,
+        limit: usize,
+    ) -> Result<Vec<String>, SourceError> {
+        backlog::dead_keys(database, self, limit).await
+    }
+
+    /// Returns the first `limit` selected rows in delivery order. `id` is the event id column.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn dead_rows(
+        &self,
+        database: &Database,
+        id: &str,
+        selection: &DeadSelection,
+        limit: usize,
+    ) -> Result<Vec<DeadRow>, SourceError> {
+        dead_rows::list(database, self, id, selection, limit).await
+    }
+
+    /// Makes the selected rows pending again, and returns them.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn retry(
+        &self,
+        database: &Database,
+        id: &str,
+        selection: &DeadSelection,
+    ) -> Result<Vec<DeadRow>, SourceError> {
+        dead_rows::retry(database, self, id, selection).await
+    }
+
+    /// Marks the selected rows as delivered and records the reason, or deletes them if delivered
+    /// rows are not kept. Returns the affected rows.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub async fn discard(
+        &self,
+        database: &Database,
+        id: &str,
+        selection: &DeadSelection,
+        reason: &str,
+    ) -> Result<Vec<DeadRow>, SourceError> {
+        dead_rows::discard(database, self, id, selection, reason).await
+    }
+}

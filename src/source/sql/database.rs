@@ -1,0 +1,64 @@
+//! The statements that the shared queue code asks a database to run.
+
+use std::str::FromStr;
+
+use super::{Dialect, QueueSql};
+use crate::source::poll::TableMapping;
+
+/// The values of a result row, as text.
+pub(in crate::source) type TextRow = Vec<Option<String>>;
+
+/// Parses a value of the first row.
+pub(super) fn first_value<T: FromStr>(rows: &[TextRow], index: usize) -> Option<T> {
+    rows.first()?.get(index)?.as_ref()?.parse().ok()
+}
+
+/// An update or deletion that must take rows out of a state.
+pub(in crate::source) struct Change {
+    /// The SET list, or `None` to delete the rows.
+    pub(in crate::source) assignments: Option<String>,
+    /// The condition for the rows that are changed.
+    pub(in crate::source) condition: String,
+    /// The condition that no changed row may meet afterwards.
+    pub(in crate::source) old_state: String,
+}
+
+/// A session with a SQL database.
+pub(in crate::source) trait SqlDatabase {
+    type Error;
+    const DIALECT: &'static dyn Dialect;
+
+    async fn fetch(&self, operation: &'static str, sql: &str) -> Result<Vec<TextRow>, Self::Error>;
+
+    /// Applies a change, and returns `columns` of the affected rows. If a row stays in the old state,
+    /// even because of a trigger, its change is undone and the result is `None` (rule R13).
+    async fn change_rows(
+        &self,
+        operation: &'static str,
+        table: &TableMapping,
+        change: &Change,
+        columns: &str,
+    ) -> Result<Option<Vec<TextRow>>, Self::Error>;
+
+    /// Returns the server's reason if it has rejected a statement, and always will.
+    fn rejection_reason(error: &Self::Error) -> Option<String>;
+
+    /// Creates an error that only a change of the table or the configuration can fix.
+    fn unusable(message: String) -> Self::Error;
+
+    fn sql(table: &TableMapping) -> QueueSql<'_> {
+        QueueSql::new(Self::DIALECT, table)
+    }
+
+    /// Like [`Self::fetch`]. The inner error is the reason why the server rejects the statement.
+    async fn try_fetch(
+        &self,
+        operation: &'static str,
+        sql: &str,
+    ) -> Result<Result<Vec<TextRow>, String>, Self::Error> {
+        match self.fetch(operation, sql).await {
+            Ok(rows) => Ok(Ok(rows)),
+            Err(error) => Self::rejection_reason(&error).map(Err).ok_or(error),
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The syntax that differs between SQL databases.
+
+use crate::model::{JsonPath, Zone};
+use crate::source::poll::TableMapping;
+use crate::source::table::Table;
+
+/// A database's syntax. A `column` is already quoted, and a `zone` is `None` if the column's values
+/// have their own.
+pub(in crate::source) trait Dialect: Sync {
+    fn quote(&self, name: &str) -> String;
+
+    fn literal(&self, text: &str) -> String;
+
+    /// Returns the table as the target of a statement.
+    fn table(&self, table: &Table) -> String;
+
+    /// Returns the table for a query that must not wait for locked rows.
+    fn scan(&self, table: &Table) -> String {
+        self.table(table)
+    }
+
+    /// Limits the rows of a query that starts with `SELECT` or `SELECT DISTINCT`.
+    fn limit(&self, query: &str, rows: usize) -> String {
+        format!("{query} LIMIT {rows}")
+    }
+
+    /// Prevents a query with configured SQL from having side effects, where it could have any.
+    fn read_only(&self, query: String) -> String {
+        query
+    }
+
+    /// Returns the value of a flag that is set.
+    fn true_value(&self) -> &'static str {
+        "true"
+    }
+
+    /// Returns the condition that a flag is false or NULL, in the form that indexes have.
+    fn is_unset(&self, column: &str, is_nullable: bool) -> String;
+
+    /// Returns the condition that another is false or unknown.
+    fn is_not_true(&self, condition: &str) -> String {
+        format!("({condition}) IS NOT TRUE")
+    }
+
+    /// Returns whether NULL precedes all values in ascending order.
+    fn sorts_nulls_first(&self) -> bool;
+
+    /// Returns the current time.
+    fn now(&self, zone: Option<&Zone>) -> String;
+
+    fn days_before(&self, time: &str, days: u32) -> String;
+
+    /// Returns the time since a column's value, in milliseconds.
+    fn age(&self, column: &str, zone: Option<&Zone>) -> String;
+
+    /// Returns a zone's current offset, in seconds east of UTC.
+    fn utc_offset(&self, zone: &Zone) -> String;
+
+    /// Returns a column in a form that can be compared with a string.
+    fn text(&self, column: &str) -> String {
+        column.to_owned()
+    }
+
+    /// Returns a column as text in lower case.
+    fn lower_text(&self, column: &str) -> String;
+
+    /// Returns a field of the JSON in the key column, which should be NULL if that is malformed.
+    fn json_field(&self, table: &TableMapping, column: &str, path: &JsonPath) -> String;
+
+    /// Returns the condition that a column has one of these IDs, which are user input of any form.
+    fn has_id(&self, column: &str, ids: &[String]) -> String;
+
+    /// Returns the condition that a row's key is NULL, or not that of any row that `from_where`
+    /// selects with the text after `FROM`.
+    fn has_other_key(&self, key: &str, from_where: &str) -> String;
+
+    /// Returns a column or an expression in a form that the client can decode without loss.
+    fn output(&self, _table: &Table, expression: String) -> String {
+        expression
+    }
+
+    /// Returns a time for display.
+    fn output_time(&self, column: &str, _zone: Option<&Zone>) -> String {
+        column.to_owned()
+    }
+}

@@ -1,0 +1,175 @@
+//! Validates the SQL in a mapping, without changing any data.
+
+use super::SqlDatabase;
+use super::conditions::join;
+use crate::model::{Column, Finding, KeySource, MappingOptions, ValueKind, advice};
+use crate::source::poll::findings::ineffective_mark;
+use crate::source::poll::{TableMapping, Transition};
+
+pub(in crate::source) const OPERATION: &str = "validating the mapping's SQL";
+/// The number of rows on which expressions are evaluated.
+pub(in crate::source) const SAMPLE_ROWS: usize = 20;
+/// The number of marked rows that show whether a status is constant.
+const STATUS_SAMPLE_ROWS: usize = 1000;
+
+/// The checks of one table that need a particular server. Each returns the reason for a failure.
+pub(in crate::source) trait Validator<D: SqlDatabase> {
+    async fn check_condition(
+        &self,
+        database: &D,
+        condition: &str,
+    ) -> Result<Option<String>, D::Error>;
+
+    async fn check_transition(
+        &self,
+        database: &D,
+        transition: &Transition,
+        set_list: &str,
+    ) -> Result<Option<String>, D::Error>;
+
+    /// Returns an expression that gives a value the column's type.
+    fn convert(&self, column: &Column, value: &str) -> String;
+}
+
+/// Checks each configured predicate and assignment, and evaluates the mark on a sample.
+pub(in crate::source) async fn validate<D: SqlDatabase>(
+    database: &D,
+    table: &TableMapping,
+    validator: &impl Validator<D>,
+) -> Result<Vec<Finding>, D::Error> {
+    let sql = D::sql(table);
+    let mut conditions = Vec::from_iter(
+        table
+            .all_predicates()
+            .map(|(option, it)| (option, it.to_string())),
+    );
+    if let (KeySource::Field(_), Some(key)) = (&table.events.key_source, sql.key_expression()) {
+        conditions.push(("outboxd.message.key", format!("{key} IS NULL")));
+    }
+    let mut findings = Vec::new();
+    for (option, condition) in conditions {
+        let reason = validator.check_condition(database, &condition).await?;
+        findings.extend(reason.map(|reason| invalid_sql(table, option, &reason)));
+    }
+    for transition in table.states.transitions() {
+        let Some(set_list) = sql
+            .set_list(transition)
+            .filter(|_| transition.is_configured())
+        else {
+            continue;
+        };
+        let reason = validator
+            .check_transition(database, transition, &set_list)
+            .await?;
+        let reason = reason.or_else(|| check_nulls(table, transition));
+        findings.extend(reason.map(|reason| invalid_sql(table, transition.option, &reason)));
+    }
+    if let Some(mark) = table.mark_transition()
+        && mark.is_configured()
+        && findings.is_empty()
+        && !table.has_write_hooks
+    {
+        findings.extend(evaluate_mark(database, table, mark, validator).await?);
+    }
+    Ok(findings)
+}
+
+/// Finds an assignment of NULL that a server would reject only when it updates a row.
+fn check_nulls(table: &TableMapping, transition: &Transition) -> Option<String> {
+    let mut columns = transition.columns_assigned(ValueKind::Null);
+    let column = columns.find(|column| !table.table.is_nullable(column))?;
+    Some(format!("column {} is NOT NULL", column.name))
+}
+
+fn invalid_sql(table: &TableMapping, option: &str, reason: &str) -> Finding {
+    Finding::error(
+        format!(
+            "{option} is not valid for table {}: {reason}.",
+            table.name()
+        ),
+        advice("correct the SQL; quote a column name that contains capital letters"),
+    )
+}
+
+/// Computes the values that the mark would give some pending rows, and tests the predicates on
+/// them. If that is not possible, each mark is still verified when it is written.
+async fn evaluate_mark<D: SqlDatabase>(
+    database: &D,
+    table: &TableMapping,
+    mark: &Transition,
+    validator: &impl Validator<D>,
+) -> Result<Option<Finding>, D::Error> {
+    let (sql, dialect) = (D::sql(table), D::DIALECT);
+    let marked_value = |column: &Column| {
+        let name = dialect.quote(&column.name);
+        let Some(assignment) = mark.assignment_of(column) else {
+            return name;
+        };
+        let value = assignment.value(&dialect.literal(""));
+        format!("{} AS {name}", validator.convert(column, &value))
+    };
+    let sample = format!(
+        "SELECT {} FROM {} WHERE {} ORDER BY {}",
+        join(table.relation().columns.iter().map(marked_value), ", "),
+        sql.scan(),
+        sql.deliverable_condition(),
+        sql.order_list()
+    );
+    let query = dialect.read_only(format!(
+        "SELECT CASE WHEN {} THEN 'pending' WHEN {} THEN 'other' END FROM ({}) AS {}",
+        sql.pending_condition(),
+        dialect.is_not_true(&sql.delivered_condition()),
+        dialect.limit(&sample, SAMPLE_ROWS),
+        dialect.quote(&table.name().name)
+    ));
+    let rows = database
+        .try_fetch(OPERATION, &query)
+        .await?
+        .unwrap_or_default();
+    let has_state = |state: &str| rows.iter().flatten().flatten().any(|it| it == state);
+    if has_state("pending") {
+        return Ok(Some(ineffective_mark(table)));
+    }
+    Ok(has_state("other").then(|| {
+        Finding::warning(
+            format!(
+                "A row of table {} does not count as delivered after it is marked, so audit and retention ignore it.",
+                table.name()
+            ),
+            advice(format!(
+                "make {} match, and {} not match, the values that {} assigns",
+                MappingOptions::DELIVERED,
+                MappingOptions::DEAD,
+                MappingOptions::ON_DELIVERED
+            )),
+        )
+    }))
+}
+
+/// Tests the guards on status columns against the rows that are already marked.
+pub(in crate::source) async fn sample_statuses<D: SqlDatabase>(
+    database: &D,
+    table: &mut TableMapping,
+) -> Result<(), D::Error> {
+    for column in table.statuses_without_default() {
+        let (sql, dialect, alias) = (D::sql(table), D::DIALECT, "outboxd_status");
+        let marked = format!(
+            "SELECT {} AS {alias} FROM {} WHERE NOT ({})",
+            dialect.lower_text(&dialect.quote(&column)),
+            sql.scan(),
+            sql.pending_condition()
+        );
+        let marked = dialect.limit(&marked, STATUS_SAMPLE_ROWS);
+        let query = dialect.limit(
+            &format!("SELECT DISTINCT {alias} FROM ({marked}) AS marked"),
+            2,
+        );
+        // The other checks report why the table cannot be read.
+        let rows = database
+            .try_fetch(OPERATION, &query)
+            .await?
+            .unwrap_or_default();
+        table.accept_constant_status(&column, &rows.concat());
+    }
+    Ok(())
+}
