@@ -263,8 +263,8 @@ impl RelayError {
             Self::Cosmos(error) => cause::of_database(error.kind(), error),
             Self::Unfit(error) => error.cause(),
             Self::Snapshot { why, .. } => Self::cause(why),
-            Self::Sink(error) => cause::of_sink(error),
-            Self::Unsendable(failure) => cause::of_delivery(failure),
+            Self::Sink(error) => error.cause(),
+            Self::Unsendable(failure) => failure.cause(),
             Self::Event(error) => cause::of_event(error),
             Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
                 Cause::EventRejected

@@ -1,7 +1,7 @@
 //! Errors in opening a sink, enqueueing a record and querying the brokers.
 
 use super::{DeliveryFailure, RetryDelay};
-use crate::model::ErrorClass;
+use crate::model::{Cause, ErrorClass};
 use crate::token::TokenError;
 
 /// An error opening a sink or enqueueing a record.
@@ -54,6 +54,16 @@ impl SinkError {
             Self::Settings(_) | Self::Output(_) => ErrorClass::Fatal,
             Self::Token(error) => error.class(),
             Self::Refused(failure) => failure.class(),
+        }
+    }
+
+    pub(crate) fn cause(&self) -> Cause {
+        match self {
+            Self::Refused(failure) => failure.cause(),
+            Self::Token(_) => Cause::AuthenticationFailed,
+            Self::Settings(_) => Cause::InvalidConfiguration,
+            Self::Full | Self::Unanswered(_) => Cause::Unacknowledged,
+            Self::Thread(_) | Self::Output(_) => Cause::Other,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Delivery failures that terminate a producer.
 
-use crate::model::ErrorClass;
+use crate::model::{Cause, ErrorClass, Problem};
 
 /// A failure that terminates a producer: a permanently rejected record or a fatal client error.
 ///
@@ -14,6 +14,7 @@ pub struct DeliveryFailure {
     pub(super) reason: String,
     pub(super) hint: &'static str,
     pub(super) class: ErrorClass,
+    pub(super) cause: Cause,
     pub(super) is_event_specific: bool,
     pub(super) pause: RetryDelay,
     pub(super) rank: FailureRank,
@@ -42,12 +43,18 @@ pub(super) enum FailureRank {
 
 impl DeliveryFailure {
     /// Creates a failure that no event has caused, and after which a new producer must start.
-    pub(crate) fn unrelated_to_events(summary: &str, reason: String, class: ErrorClass) -> Self {
+    pub(crate) fn unrelated_to_events(
+        summary: &str,
+        reason: String,
+        class: ErrorClass,
+        cause: Cause,
+    ) -> Self {
         Self {
             summary: summary.to_owned(),
             reason,
             hint: "",
             class,
+            cause,
             is_event_specific: false,
             pause: RetryDelay::Short,
             rank: FailureRank::Cause,
@@ -79,6 +86,14 @@ impl DeliveryFailure {
     /// Returns the backoff to apply before retrying.
     pub fn pause(&self) -> RetryDelay {
         self.pause
+    }
+
+    pub(crate) fn to_problem(&self) -> Problem {
+        Problem::new(self.cause, self.to_string())
+    }
+
+    pub(crate) fn cause(&self) -> Cause {
+        self.cause
     }
 
     pub(super) fn rank(&self) -> FailureRank {

@@ -4,14 +4,16 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 
+use crate::model::Problem;
+
 /// A broker health check that runs alongside a producer. It does not keep the producer alive.
 #[async_trait]
 pub(crate) trait SinkProbe: Send + Sync {
     /// Checks that a broker is reachable. Takes at most `timeout`.
     ///
     /// # Errors
-    /// Returns a message that explains why no broker responded.
-    async fn check_reachable(&self, timeout: Duration) -> Result<(), String>;
+    /// Returns why no broker responded, or why none accepts events.
+    async fn check_reachable(&self, timeout: Duration) -> Result<(), Problem>;
 
     /// Explains why the last check failed.
     fn explain_silence(&self) -> Silence;
@@ -23,7 +25,7 @@ pub(crate) trait SinkProbe: Send + Sync {
         topic: &str,
         since: Instant,
         timeout: Duration,
-    ) -> Option<String>;
+    ) -> Option<Problem>;
 
     /// Returns `true` if the next check is expensive for the brokers.
     fn is_costly(&self) -> bool {

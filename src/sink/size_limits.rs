@@ -65,7 +65,7 @@ impl SizeLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ErrorClass;
+    use crate::model::{Cause, ErrorClass};
     use crate::sink::failure::{FailureRank, RetryDelay};
 
     #[test]
@@ -75,6 +75,7 @@ mod tests {
             reason: String::new(),
             hint: "",
             class: ErrorClass::Poison,
+            cause: Cause::EventRejected,
             is_event_specific: true,
             pause: RetryDelay::Long,
             rank: FailureRank::Cause,

@@ -162,7 +162,8 @@ impl ServiceBusProbe {
     /// Returns a message that describes the problem.
     pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
         // A caller on a tokio task may have used up its budget, which would suspend this for ever.
-        block_on(tokio::task::unconstrained(self.0.check_reachable(timeout)))
+        let outcome = block_on(tokio::task::unconstrained(self.0.check_reachable(timeout)));
+        outcome.map_err(|problem| problem.detail)
     }
 
     /// Returns the error that blocks events for this queue or topic, if known.
@@ -170,6 +171,6 @@ impl ServiceBusProbe {
         let diagnosis = self
             .0
             .diagnose_delay(entity, Instant::now(), Duration::ZERO);
-        futures_util::FutureExt::now_or_never(diagnosis).flatten()
+        Some(futures_util::FutureExt::now_or_never(diagnosis)??.detail)
     }
 }

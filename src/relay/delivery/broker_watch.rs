@@ -7,7 +7,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::broker_health::BrokerHealth;
 use crate::model::{Cause, ExponentialBackoff, Problem, scale_interval};
-use crate::relay::error::cause::of_sink_message;
 use crate::sink::{Silence, SinkProbe};
 
 /// The interval between broker probes.
@@ -53,7 +52,7 @@ pub(crate) async fn watch_brokers(probe: Arc<dyn SinkProbe>, health: BrokerHealt
             },
             Observation::Undetermined => {}
             Observation::Unresponsive(reason) | Observation::Lost(reason) => {
-                health.set_reason(Problem::new(of_sink_message(&reason), reason));
+                health.set_reason(reason);
             }
         }
         if schedule.is_stuck(is_lost) {
@@ -72,9 +71,9 @@ enum Observation {
     /// The brokers are running, and a later probe will tell why they did not respond.
     Undetermined,
     /// No broker responded, and a new producer would not help or would cause duplicates.
-    Unresponsive(String),
+    Unresponsive(Problem),
     /// Only a new client can reach the brokers.
-    Lost(String),
+    Lost(Problem),
 }
 
 async fn observe(probe: &dyn SinkProbe) -> Observation {
@@ -91,7 +90,7 @@ async fn observe(probe: &dyn SinkProbe) -> Observation {
 /// Interprets a failed probe. A throttled connection is as silent as a broken one, and in both
 /// cases a new client succeeds.
 fn interpret_silence(
-    reason: String,
+    reason: Problem,
     silence: Silence,
     is_reachable_with_new_client: bool,
 ) -> Observation {
@@ -100,9 +99,12 @@ fn interpret_silence(
         _ if !is_reachable_with_new_client => Observation::Unresponsive(reason),
         Silence::ProbablyThrottled(throttle) => Observation::Throttled(throttle),
         Silence::Undetermined => Observation::Undetermined,
-        Silence::AwaitingResponse => Observation::Unresponsive(format!(
-            "{reason}; new connections work, so the producer's connection is broken or throttled"
-        )),
+        Silence::AwaitingResponse => Observation::Unresponsive(Problem {
+            detail: format!(
+                "{reason}; new connections work, so the producer's connection is broken or throttled"
+            ),
+            ..reason
+        }),
         Silence::Unexplained => Observation::Lost(reason),
     }
 }
@@ -153,7 +155,6 @@ async fn diagnose_stall(probe: &dyn SinkProbe, health: &BrokerHealth) {
     let reason = probe
         .diagnose_delay(&event.topic, event.since, PROBE_TIMEOUT)
         .await;
-    let reason = reason.map(|reason| Problem::new(of_sink_message(&reason), reason));
     health.on_stalled(&event, reason);
 }
 
@@ -208,7 +209,8 @@ mod tests {
     #[test]
     fn producer_is_lost_only_if_its_silence_is_unexplained() {
         use Observation::{Lost, Throttled, Undetermined, Unresponsive};
-        let (silent, quota) = (|| "silent".to_owned(), || "quota".to_owned());
+        let silent = || Problem::new(Cause::BrokerUnavailable, "silent");
+        let quota = || "quota".to_owned();
         let interpret = |silence, is_reachable| interpret_silence(silent(), silence, is_reachable);
         for (silence, is_reachable, expected) in [
             (Silence::Throttled(quota()), false, Throttled(quota())),

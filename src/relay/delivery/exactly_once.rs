@@ -27,7 +27,7 @@ pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
 pub(crate) use writer::{Writer, namesake_warning};
 
 use super::Delivery;
-use crate::model::{ErrorClass, OutgoingRecord, Sequence};
+use crate::model::{Cause, ErrorClass, OutgoingRecord, Sequence};
 use crate::relay::error::Failure;
 use crate::sink::{
     DeliveryFailure, DeliveryReport, Reports, SinkDriver, SinkError, SinkProducer, StoredValue,
@@ -274,13 +274,23 @@ impl Delivery {
 /// Returns a failure after which delivery restarts from the stored position.
 fn restart(reason: String) -> DeliveryFailure {
     let summary = "exactly-once delivery is interrupted";
-    DeliveryFailure::unrelated_to_events(summary, reason, ErrorClass::Rewind)
+    DeliveryFailure::unrelated_to_events(
+        summary,
+        reason,
+        ErrorClass::Rewind,
+        Cause::ExactlyOnceFailed,
+    )
 }
 
 /// Returns a failure that an operator must resolve.
 fn refusal(reason: String) -> Failure {
     let summary = "cannot deliver exactly once";
-    let failure = DeliveryFailure::unrelated_to_events(summary, reason, ErrorClass::Fatal);
+    let failure = DeliveryFailure::unrelated_to_events(
+        summary,
+        reason,
+        ErrorClass::Fatal,
+        Cause::ExactlyOnceFailed,
+    );
     SinkError::Refused(failure).into()
 }
 

@@ -16,7 +16,7 @@ use super::spans::Spans;
 use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, Problem};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::{Failure, cause};
+use crate::relay::error::Failure;
 use crate::sink::{DeliveryFailure, Reports, SinkDriver, SinkError, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
 
@@ -111,8 +111,7 @@ impl Delivery {
     ) -> Result<(), Failure> {
         limit_batch_size(&mut self.options, failure).await;
         self.size_limits.learn(&*self.sink, failure).await;
-        let reason = Problem::new(cause::of_delivery(failure), failure.to_string());
-        self.reopen(reason).await
+        self.reopen(failure.to_problem()).await
     }
 
     pub(super) async fn reopen(&mut self, reason: Problem) -> Result<(), Failure> {

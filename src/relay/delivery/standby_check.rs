@@ -9,7 +9,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::broker_watch::{INTERVAL, PROBE_TIMEOUT};
 use crate::model::{Cause, ErrorChain, Problem, scale_interval};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::cause::of_sink;
 use crate::sink::{Reports, SinkDriver, SinkError, SinkProducer};
 
 /// The interval at which the client is polled during a probe.
@@ -52,14 +51,13 @@ async fn probe_until_reachable(
                     let Err(reason) = probe(&mut **sink).await else {
                         return status.set_standby_problem(None);
                     };
-                    status
-                        .set_standby_problem(Some(Problem::new(Cause::BrokerUnavailable, reason)));
+                    status.set_standby_problem(Some(reason));
                     sleep(scale_interval(INTERVAL)).await;
                 }
             }
             Err(error) => {
                 status.set_standby_problem(Some(Problem::new(
-                    of_sink(&error),
+                    error.cause(),
                     ErrorChain(&error).to_string(),
                 )));
                 sleep(scale_interval(INTERVAL)).await;
@@ -71,7 +69,7 @@ async fn probe_until_reachable(
     }
 }
 
-async fn probe(sink: &mut dyn SinkProducer) -> Result<(), String> {
+async fn probe(sink: &mut dyn SinkProducer) -> Result<(), Problem> {
     let Some(probe) = sink.probe() else {
         return Ok(());
     };

@@ -5,7 +5,6 @@ use std::error::Error;
 use crate::model::{Cause, ErrorChain, Problem};
 use crate::ops::Runbook;
 use crate::relay::error::{EventError, EventRejection, Failure, RunFailure};
-use crate::sink::{DeliveryFailure, SinkError};
 use crate::source::DatabaseErrorKind;
 use crate::source::postgres::SourceError;
 
@@ -15,8 +14,8 @@ impl Failure {
             Self::Database(error) => of_database(error.kind(), error.specific()),
             Self::Unfit(error) => error.cause(),
             Self::Snapshot { why, .. } => Self::cause(why),
-            Self::Sink(error) => of_sink(error),
-            Self::Unsendable(failure) => of_delivery(failure),
+            Self::Sink(error) => error.cause(),
+            Self::Unsendable(failure) => failure.cause(),
             Self::Event(error) => of_event(error),
             Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
                 Cause::EventRejected
@@ -67,39 +66,17 @@ pub(crate) fn of_database(kind: DatabaseErrorKind, error: &(dyn Error + 'static)
     }
 }
 
-pub(crate) fn of_sink(error: &SinkError) -> Cause {
-    match error {
-        SinkError::Refused(failure) => of_delivery(failure),
-        SinkError::Token(_) => Cause::AuthenticationFailed,
-        SinkError::Settings(_) => Cause::InvalidConfiguration,
-        SinkError::Full | SinkError::Unanswered(_) => Cause::Unacknowledged,
-        SinkError::Thread(_) | SinkError::Output(_) => Cause::Other,
-    }
-}
-
 pub(crate) fn of_event(error: &EventError) -> Cause {
     match &error.why {
         EventRejection::Schema(_) => Cause::SchemaRejected,
         EventRejection::Record(failure)
         | EventRejection::DeadLetter {
             letter: failure, ..
-        } => of_delivery(failure),
+        } => failure.cause(),
         EventRejection::Event(_)
         | EventRejection::Selector(_)
         | EventRejection::MissingPayload(_) => Cause::EventRejected,
     }
-}
-
-pub(crate) fn of_delivery(failure: &DeliveryFailure) -> Cause {
-    match failure.is_event_specific() {
-        true => Cause::EventRejected,
-        false => of_sink_message(&failure.to_string()),
-    }
-}
-
-#[allow(deprecated, reason = "the sinks do not name their causes yet")]
-pub(in crate::relay) fn of_sink_message(message: &str) -> Cause {
-    Cause::for_runbook(Runbook::select_for_reason(message)).unwrap_or(Cause::Other)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::auto_create::CreationErrors;
 use super::partitions::OrderedPartitioner;
 use super::throttle::Throttles;
 use super::{DeliveryFailure, from_opaque};
-use crate::model::{BrokerStatistics, ClientStatistics, RateLimit};
+use crate::model::{BrokerStatistics, Cause, ClientStatistics, RateLimit};
 use crate::sink::{DeliveryReport, Reports, Silence};
 
 /// The producer context, which receives delivery reports and errors from librdkafka.
@@ -51,6 +51,8 @@ struct ClientErrors {
     last_logged: Vec<(RDKafkaErrorCode, Instant)>,
     /// The most recent error for any broker.
     last_broker_error: Option<String>,
+    /// Whether that error is a failure of SASL or TLS.
+    is_login_failure: bool,
     /// The most recent error for each broker and when it occurred, keyed by `host:port/id`.
     broker_errors: HashMap<String, (String, Instant)>,
     /// The latest failure to acquire a producer ID (required for sending) and when it occurred.
@@ -157,6 +159,16 @@ impl DeliveryContext {
             .max_by_key(|(_, timestamp)| *timestamp);
         last.filter(|(_, timestamp)| *timestamp >= since)
             .map(|(text, _)| text.clone())
+    }
+
+    /// Returns the cause to report while no broker responds.
+    pub(super) fn outage_cause(&self) -> Cause {
+        // A delivery or a response clears the connection error, and makes the last error outdated.
+        let is_current = self.reports.connection_error().is_some();
+        match is_current && self.errors().is_login_failure {
+            true => Cause::AuthenticationFailed,
+            false => Cause::BrokerUnavailable,
+        }
     }
 
     /// Returns the error that currently prevents the client from acquiring a producer ID.
@@ -365,6 +377,11 @@ impl ClientContext for DeliveryContext {
         let reason = strip_attempt_details(reason);
         let mut errors = self.errors();
         errors.record_broker_error(reason);
+        if code != RDKafkaErrorCode::AllBrokersDown {
+            use RDKafkaErrorCode::{Authentication, SSL, SaslAuthenticationFailed};
+            errors.is_login_failure =
+                matches!(code, Authentication | SaslAuthenticationFailed | SSL);
+        }
         match code {
             // The last broker's error is more useful than the count, which is also often wrong
             // ("0/1 brokers are down").
@@ -434,6 +451,18 @@ mod tests {
             context.log(RDKafkaLogLevel::Warning, "GETPID", &line);
             assert_eq!(context.producer_id_error().is_some(), is_reported, "{line}");
         }
+    }
+
+    #[test]
+    fn rejected_login_is_the_cause_of_an_outage_until_a_broker_responds() {
+        use RDKafkaErrorCode::{AllBrokersDown, Authentication};
+        let context = DeliveryContext::new(Arc::default(), KafkaAuth::default());
+        for code in [Authentication, AllBrokersDown] {
+            context.error(KafkaError::Global(code), "a:1/7: failed");
+        }
+        assert_eq!(context.outage_cause(), Cause::AuthenticationFailed);
+        context.reports.clear_connection_error();
+        assert_eq!(context.outage_cause(), Cause::BrokerUnavailable);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use crate::model::ErrorClass;
+use crate::model::{Cause, ErrorClass};
 use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
 impl DeliveryFailure {
@@ -41,11 +41,16 @@ impl DeliveryFailure {
     /// Creates a failure for a transaction that cannot be committed, or whose result is unknown.
     pub(super) fn from_transaction_error(error: &KafkaError) -> Self {
         let (code, reason) = transaction_error_parts(error);
+        let failure = Self::from_code(code, "the Kafka transaction failed".to_owned(), reason);
         Self {
+            cause: match failure.cause {
+                Cause::EventRejected | Cause::ProducerFailed => Cause::ExactlyOnceFailed,
+                cause => cause,
+            },
             // A record's own report is more specific.
             rank: FailureRank::Producer,
             is_event_specific: false,
-            ..Self::from_code(code, "the Kafka transaction failed".to_owned(), reason)
+            ..failure
         }
     }
 
@@ -65,6 +70,7 @@ impl DeliveryFailure {
     fn from_code(code: RDKafkaErrorCode, summary: String, reason: String) -> Self {
         let Classification {
             class,
+            cause,
             is_event_specific,
             retry_delay,
             hint,
@@ -74,6 +80,7 @@ impl DeliveryFailure {
             reason,
             hint,
             class,
+            cause,
             is_event_specific,
             pause: retry_delay,
             rank: rank(code),
@@ -95,21 +102,23 @@ pub(super) fn transaction_error_parts(error: &KafkaError) -> (RDKafkaErrorCode, 
 
 struct Classification {
     class: ErrorClass,
+    cause: Cause,
     is_event_specific: bool,
     retry_delay: RetryDelay,
     hint: &'static str,
 }
 
-/// Returns the error class and hint for an error code. For an unlisted code, the relay rewinds to
-/// the confirmed position with a new producer, which never loses events.
+/// Returns the error class, cause and hint for an error code. For an unlisted code, the relay
+/// rewinds to the confirmed position with a new producer, which never loses events.
 ///
 /// The codes come from `rd_kafka_resp_err_t` in librdkafka's rdkafka.h, and
 /// `rd_kafka_handle_Produce_error` determines which of them fail a record permanently. librdkafka
 /// retries many of the listed codes internally, so they only occur with older brokers or a proxy.
 fn classify(code: RDKafkaErrorCode) -> Classification {
     use RDKafkaErrorCode::*;
-    let retry_later = |hint| Classification {
+    let retry_later = |cause, hint| Classification {
         class: ErrorClass::Rewind,
+        cause,
         is_event_specific: false,
         retry_delay: RetryDelay::Long,
         hint,
@@ -117,10 +126,11 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
     // The record is rejected, and later records must not overtake it.
     let blocked = |hint| Classification {
         class: ErrorClass::Poison,
-        ..retry_later(hint)
+        ..retry_later(Cause::DestinationUnavailable, hint)
     };
     let poison = |hint| Classification {
         is_event_specific: true,
+        cause: Cause::EventRejected,
         ..blocked(hint)
     };
     match code {
@@ -161,14 +171,19 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         // Fatal configuration errors.
         UnsupportedCompressionType => Classification {
             class: ErrorClass::Fatal,
-            ..retry_later("; the broker does not support this compression.type; choose another")
+            ..retry_later(
+                Cause::ProducerFailed,
+                "; the broker does not support this compression.type; choose another",
+            )
         },
 
         // Errors that an operator must fix.
-        TransactionalIdAuthorizationFailed => {
-            retry_later("; grant the client Write and Describe on its transactional ID; retrying")
-        }
+        TransactionalIdAuthorizationFailed => retry_later(
+            Cause::ExactlyOnceFailed,
+            "; grant the client Write and Describe on its transactional ID; retrying",
+        ),
         ClusterAuthorizationFailed | DelegationTokenAuthorizationFailed => retry_later(
+            Cause::DestinationUnavailable,
             "; grant the client IdempotentWrite on the cluster, which brokers older than Kafka 2.8 require; \
              retrying",
         ),
@@ -183,18 +198,24 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         | DelegationTokenNotFound
         | DelegationTokenOwnerMismatch
         | DelegationTokenRequestNotAllowed
-        | DelegationTokenExpired => {
-            retry_later("; check security.protocol, sasl.mechanism and the credentials; retrying")
-        }
-        SSL => retry_later("; check security.protocol and ssl.ca.location; retrying"),
-        UnsupportedFeature | UnsupportedVersion => {
-            retry_later("; idempotent producers and headers require Kafka 0.11 or newer; retrying")
-        }
+        | DelegationTokenExpired => retry_later(
+            Cause::AuthenticationFailed,
+            "; check security.protocol, sasl.mechanism and the credentials; retrying",
+        ),
+        SSL => retry_later(
+            Cause::AuthenticationFailed,
+            "; check security.protocol and ssl.ca.location; retrying",
+        ),
+        UnsupportedFeature | UnsupportedVersion => retry_later(
+            Cause::ProducerFailed,
+            "; idempotent producers and headers require Kafka 0.11 or newer; retrying",
+        ),
 
         // The next attempt waits for the source, so it stands by if another instance is active.
         Fenced | ProducerFenced | InvalidProducerEpoch => Classification {
             retry_delay: RetryDelay::Short,
             ..retry_later(
+                Cause::ExactlyOnceFailed,
                 "; another producer has taken over the transactional ID, or the transaction exceeded \
                  transaction.timeout.ms; if this repeats, check that no other connector has the same name",
             )
@@ -202,6 +223,7 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
 
         // Throttling by the cluster.
         PolicyViolation | ThrottlingQuotaExceeded => retry_later(
+            Cause::BrokerThrottling,
             "; the broker is throttling this client or a policy rejected the request; retrying",
         ),
 
@@ -218,13 +240,18 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         | StaleControllerEpoch
         | StaleBrokerEpoch
         | ReassignmentInProgress
-        | RebootstrapRequired => retry_later("; the partition currently has no leader; retrying"),
+        | RebootstrapRequired => retry_later(
+            Cause::BrokerUnavailable,
+            "; the partition currently has no leader; retrying",
+        ),
         NotEnoughReplicas | NotEnoughReplicasAfterAppend | ISRInsufficient => retry_later(
+            Cause::BrokerUnavailable,
             "; fewer replicas are in sync than the topic's min.insync.replicas; retrying",
         ),
-        KafkaStorageError | LogDirNotFound => {
-            retry_later("; the broker cannot access its disk; retrying")
-        }
+        KafkaStorageError | LogDirNotFound => retry_later(
+            Cause::BrokerUnavailable,
+            "; the broker cannot access its disk; retrying",
+        ),
 
         // Network errors.
         BrokerTransportFailure
@@ -241,17 +268,19 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         | CoordinatorLoadInProgress
         | CoordinatorNotAvailable
         | NotCoordinator => retry_later(
+            Cause::BrokerUnavailable,
             "; check bootstrap.servers and network connectivity to the brokers; retrying",
         ),
 
         // Local resource exhaustion.
-        CriticalSystemResource | FileSystem => {
-            retry_later("; this machine is out of memory, threads or file descriptors; retrying")
-        }
+        CriticalSystemResource | FileSystem => retry_later(
+            Cause::Other,
+            "; this machine is out of memory, threads or file descriptors; retrying",
+        ),
 
         _ => Classification {
             retry_delay: RetryDelay::Short,
-            ..retry_later("; retrying")
+            ..retry_later(Cause::ProducerFailed, "; retrying")
         },
     }
 }

@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::access::KafkaClientSettings;
 use super::{DeliveryFailure, KafkaProducer, diagnosis, inspect};
+use crate::model::{Cause, Problem};
 use crate::sink::{Reports, Silence, SinkProbe};
 
 /// The number of topics and partitions above which the probe avoids requesting all metadata. At
@@ -58,17 +59,24 @@ impl KafkaProbe {
     /// # Errors
     /// Returns a message if no broker responded or the producer has been closed.
     pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+        self.check(timeout).map_err(|problem| problem.detail)
+    }
+
+    fn check(&self, timeout: Duration) -> Result<(), Problem> {
         self.check_with(timeout, |producer| self.request_metadata(producer, timeout))
     }
 
-    /// Implements [`Self::check_reachable`] with the given request.
+    /// Checks the brokers with the given request.
     pub(super) fn check_with(
         &self,
         timeout: Duration,
         request: impl FnOnce(&KafkaProducer) -> KafkaResult<()>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Problem> {
         let Some(producer) = self.producer.upgrade() else {
-            return Err("the producer was closed".to_owned());
+            return Err(Problem::new(
+                Cause::ProducerFailed,
+                "the producer was closed",
+            ));
         };
         if self.reports.take_delivered() {
             return Ok(());
@@ -99,7 +107,8 @@ impl KafkaProbe {
                         .map_or_else(|| error.to_string(), |code| code.to_string()),
                 };
                 tracing::debug!("No broker responded: {reason}.");
-                Err(format!("no broker responded within {timeout:?}: {reason}"))
+                let detail = format!("no broker responded within {timeout:?}: {reason}");
+                Err(Problem::new(producer.context().outage_cause(), detail))
             }
         }
     }
@@ -112,13 +121,8 @@ impl KafkaProbe {
         since: Instant,
         timeout: Duration,
     ) -> Option<String> {
-        let producer = Weak::clone(&self.producer);
-        let diagnosis = diagnosis::diagnose(producer, &self.settings, topic, since, timeout).await;
-        diagnosis.map(|failure| failure.to_string()).or_else(|| {
-            let producer = self.producer.upgrade()?;
-            let throttles = producer.context().throttles();
-            throttles.longest().map(ToString::to_string)
-        })
+        let problem = SinkProbe::diagnose_delay(self, topic, since, timeout).await;
+        problem.map(|problem| problem.detail)
     }
 
     /// Requests metadata over the producer's own connections. This is the only available request
@@ -177,10 +181,15 @@ impl KafkaProbe {
 /// The client's requests are blocking, so they run on another thread.
 #[async_trait]
 impl SinkProbe for KafkaProbe {
-    async fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+    async fn check_reachable(&self, timeout: Duration) -> Result<(), Problem> {
         let probe = self.clone();
-        let outcome = spawn_blocking(move || probe.check_reachable(timeout)).await;
-        outcome.unwrap_or_else(|_| Err("the broker probe failed".to_owned()))
+        let outcome = spawn_blocking(move || probe.check(timeout)).await;
+        outcome.unwrap_or_else(|_| {
+            Err(Problem::new(
+                Cause::ProducerFailed,
+                "the broker probe failed",
+            ))
+        })
     }
 
     fn explain_silence(&self) -> Silence {
@@ -195,8 +204,15 @@ impl SinkProbe for KafkaProbe {
         topic: &str,
         since: Instant,
         timeout: Duration,
-    ) -> Option<String> {
-        Self::diagnose_delay(self, topic, since, timeout).await
+    ) -> Option<Problem> {
+        let producer = Weak::clone(&self.producer);
+        let diagnosis = diagnosis::diagnose(producer, &self.settings, topic, since, timeout).await;
+        diagnosis.map(|failure| failure.to_problem()).or_else(|| {
+            let producer = self.producer.upgrade()?;
+            let throttles = producer.context().throttles();
+            let detail = throttles.longest().map(ToString::to_string);
+            detail.map(|detail| Problem::new(Cause::BrokerThrottling, detail))
+        })
     }
 
     fn is_costly(&self) -> bool {

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{ErrorKind, TransportError};
+use crate::model::Problem;
 
 /// The health of the broker, updated by the senders and read by the probe.
 #[derive(Default)]
@@ -61,10 +62,10 @@ impl BrokerState {
     }
 
     /// Returns the error that blocks events for the destination.
-    pub(super) fn error(&self, destination: &str) -> Option<String> {
+    pub(super) fn error(&self, destination: &str) -> Option<Problem> {
         let state = self.0.lock();
         let error = state.destinations.get(destination)?.as_ref()?;
-        Some(error.message.clone())
+        Some(error.to_problem())
     }
 
     /// Returns whether the destination rejects all events until an operator or a consumer acts.
@@ -76,7 +77,7 @@ impl BrokerState {
     }
 
     /// Returns the first configuration or connectivity error of any destination.
-    pub(super) fn persistent_error(&self) -> Option<String> {
+    pub(super) fn persistent_error(&self) -> Option<Problem> {
         let state = self.0.lock();
         let mut errors = state.destinations.values().flatten();
         let is_persistent = |error: &&TransportError| {
@@ -85,9 +86,7 @@ impl BrokerState {
                 ErrorKind::Configuration | ErrorKind::Unreachable
             )
         };
-        errors
-            .find(is_persistent)
-            .map(|error| error.message.clone())
+        errors.find(is_persistent).map(TransportError::to_problem)
     }
 
     /// Returns any destination that has accepted events.

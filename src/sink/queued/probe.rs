@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 
 use super::Transport;
 use super::health::BrokerState;
+use crate::model::{Cause, Problem};
 use crate::sink::{Silence, SinkProbe};
 
 /// A health check that runs alongside the sender tasks. It does not keep the connection open.
@@ -26,7 +27,7 @@ impl<T: Transport> QueuedProbe<T> {
 #[async_trait]
 impl<T: Transport> SinkProbe for QueuedProbe<T> {
     /// Also fails if an error requires operator action. Can be polled outside a runtime.
-    async fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
+    async fn check_reachable(&self, timeout: Duration) -> Result<(), Problem> {
         if let Some(problem) = self.health.persistent_error() {
             return Err(problem);
         }
@@ -34,7 +35,8 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
             return Ok(());
         }
         let Some(transport) = self.transport.upgrade() else {
-            return Err(format!("the connection to {} was closed", T::NAME));
+            let detail = format!("the connection to {} was closed", T::NAME);
+            return Err(Problem::new(Cause::BrokerUnavailable, detail));
         };
         let health = Arc::clone(&self.health);
         // The request outlives the timeout, because cancelling it could disturb the connection.
@@ -44,8 +46,11 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
         });
         let response = async move { tokio::time::timeout(timeout, request).await };
         match self.runtime.spawn(response).await {
-            Ok(Ok(Ok(outcome))) => outcome.map_err(|error| error.message),
-            _ => Err(format!("{} did not respond within {timeout:?}", T::NAME)),
+            Ok(Ok(Ok(outcome))) => outcome.map_err(|error| error.to_problem()),
+            _ => {
+                let detail = format!("{} did not respond within {timeout:?}", T::NAME);
+                Err(Problem::new(Cause::BrokerUnavailable, detail))
+            }
         }
     }
 
@@ -54,7 +59,11 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
         reason.map_or(Silence::Unexplained, Silence::Throttled)
     }
 
-    async fn diagnose_delay(&self, topic: &str, _: Instant, _: Duration) -> Option<String> {
-        self.pause_reason().or_else(|| self.health.error(topic))
+    async fn diagnose_delay(&self, topic: &str, _: Instant, _: Duration) -> Option<Problem> {
+        let pause = self
+            .pause_reason()
+            .map(|reason| Problem::new(Cause::BrokerThrottling, reason));
+        // A pause explains the timeouts that it causes.
+        pause.or_else(|| self.health.error(topic))
     }
 }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::*;
+use crate::model::{Cause, Problem};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_MESSAGE_BYTES: usize = 100;
@@ -365,7 +366,10 @@ async fn paused_broker_gets_no_further_copies() {
     sleep(TIMEOUT * 3).await;
     let (probe, now) = (producer.probe().unwrap(), Instant::now().into_std());
     let diagnosis = probe.diagnose_delay("0", now, TIMEOUT).await;
-    assert_eq!(diagnosis.as_deref(), Some("memory alarm"));
+    assert_eq!(
+        diagnosis,
+        Some(Problem::new(Cause::BrokerThrottling, "memory alarm"))
+    );
     assert!(take_reports(&reports).is_empty());
     sleep(TIMEOUT).await;
     assert_eq!(take_reports(&reports).len(), 1);
@@ -385,7 +389,8 @@ async fn missing_destination_blocks_only_its_own_events() {
     sleep(TIMEOUT).await;
     assert_eq!(transport.stored_numbers(), [1]);
     assert!(producer.is_topic_unavailable("0") && !producer.is_topic_unavailable("1"));
-    assert!(probe.check_reachable(TIMEOUT).await.is_err());
+    let problem = probe.check_reachable(TIMEOUT).await.unwrap_err();
+    assert_eq!(problem.cause, Cause::DestinationUnavailable);
 
     transport.0.lock().missing_destination = None;
     sleep(TIMEOUT).await;

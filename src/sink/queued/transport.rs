@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{ErrorClass, OutgoingRecord};
+use crate::model::{Cause, ErrorClass, OutgoingRecord, Problem};
 use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
 /// A broker's client, which encodes records and sends each batch once. It never retries.
@@ -73,6 +73,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
             reason,
             hint: if is_too_large { Self::SIZE_HINT } else { "" },
             class: ErrorClass::Poison,
+            cause: Cause::EventRejected,
             is_event_specific: true,
             pause: RetryDelay::Long,
             rank: FailureRank::Cause,
@@ -111,6 +112,7 @@ pub(crate) struct Limits {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TransportError {
     pub(crate) kind: ErrorKind,
+    cause: Cause,
     pub(crate) message: String,
 }
 
@@ -150,7 +152,27 @@ impl ErrorKind {
 impl TransportError {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { kind, message }
+        let cause = match kind {
+            ErrorKind::InvalidMessage | ErrorKind::MessageTooLarge => Cause::EventRejected,
+            ErrorKind::Closed | ErrorKind::Unreachable | ErrorKind::Service => {
+                Cause::BrokerUnavailable
+            }
+            ErrorKind::Full | ErrorKind::Configuration => Cause::DestinationUnavailable,
+        };
+        Self {
+            kind,
+            cause,
+            message,
+        }
+    }
+
+    /// Replaces the cause that the kind implies. This changes only how the error is reported.
+    pub(crate) fn with_cause(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    pub(crate) fn to_problem(&self) -> Problem {
+        Problem::new(self.cause, &self.message)
     }
 
     /// Creates the error for a batch that may or may not have been stored.

@@ -5,6 +5,7 @@ use fe2o3_amqp::types::definitions::{self, ErrorCondition};
 use fe2o3_amqp::types::primitives::Symbol;
 use fe2o3_amqp_management::error::Error as CbsError;
 
+use crate::model::Cause;
 use crate::sink::queued::{ErrorKind, TransportError};
 
 /// Classifies the service's rejection of a message.
@@ -84,7 +85,7 @@ pub(super) fn from_cbs_error(error: &CbsError, entity: &str) -> TransportError {
                 "Service Bus rejected the credentials for {entity}: {}; check the connection string or the identity",
                 strip_tracking_details(description)
             ),
-        ),
+        ).with_cause(Cause::AuthenticationFailed),
         code => TransportError::new(
             ErrorKind::Service,
             format!(
@@ -108,7 +109,11 @@ fn from_condition(condition: &str, description: &str, entity: &str) -> Transport
             hint_for_condition(condition)
         ),
     };
-    TransportError::new(kind, message)
+    let error = TransportError::new(kind, message);
+    match condition {
+        "com.microsoft:server-busy" => error.with_cause(Cause::BrokerThrottling),
+        _ => error,
+    }
 }
 
 /// Classifies an error condition. Unknown conditions are transient, so that they never cause an
@@ -192,6 +197,22 @@ mod tests {
                 is_permanent,
                 "{condition}"
             );
+        }
+    }
+
+    #[test]
+    fn condition_selects_the_cause() {
+        for (condition, cause) in [
+            ("amqp:not-found", Cause::DestinationUnavailable),
+            (
+                "amqp:resource-limit-exceeded",
+                Cause::DestinationUnavailable,
+            ),
+            ("com.microsoft:server-busy", Cause::BrokerThrottling),
+            ("amqp:internal-error", Cause::BrokerUnavailable),
+        ] {
+            let problem = from_condition(condition, "", "claims").to_problem();
+            assert_eq!(problem.cause, cause, "{condition}");
         }
     }
 

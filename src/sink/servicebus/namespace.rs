@@ -23,6 +23,7 @@ use uuid::Uuid;
 use super::auth::EntityToken;
 use super::error::{from_attach_error, from_cbs_error};
 use super::options::{ServiceBusCredential, ServiceBusOptions};
+use crate::model::Cause;
 use crate::sink::queued::{ErrorKind, TransportError};
 
 /// A connection to a namespace that is opened on demand and reopened after failures.
@@ -268,6 +269,7 @@ impl NamespaceClient {
                     "cannot obtain a token for Service Bus (outboxd.servicebus.login): {error}"
                 );
                 TransportError::new(ErrorKind::Configuration, message)
+                    .with_cause(Cause::AuthenticationFailed)
             })?;
         let result = amqp_connection
             .cbs

@@ -187,8 +187,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         match error {
             Failure::Sink(SinkError::Refused(failure)) if failure.class() != ErrorClass::Fatal => {
                 if failure.class() != ErrorClass::Poison {
-                    let problem = Problem::new(cause::of_delivery(&failure), failure.to_string());
-                    self.back_off(problem, failure.pause()).await?;
+                    self.back_off(failure.to_problem(), failure.pause()).await?;
                 }
                 let delivery = &mut *self.sender.delivery;
                 delivery.replace_producer(&failure).await?;

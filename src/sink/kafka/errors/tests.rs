@@ -41,6 +41,25 @@ fn every_code_of_the_client_library_is_classified() {
 }
 
 #[test]
+fn code_selects_the_cause() {
+    use RDKafkaErrorCode::*;
+    for (code, cause) in [
+        (MessageSizeTooLarge, Cause::EventRejected),
+        (UnknownTopic, Cause::DestinationUnavailable),
+        (UnknownPartition, Cause::DestinationUnavailable),
+        (InvalidTopic, Cause::DestinationUnavailable),
+        (TopicAuthorizationFailed, Cause::DestinationUnavailable),
+        (SaslAuthenticationFailed, Cause::AuthenticationFailed),
+        (ProducerFenced, Cause::ExactlyOnceFailed),
+        (PolicyViolation, Cause::BrokerThrottling),
+        (NotEnoughReplicas, Cause::BrokerUnavailable),
+        (OutOfOrderSequenceNumber, Cause::ProducerFailed),
+    ] {
+        assert_eq!(failure(code).cause(), cause, "{code:?}");
+    }
+}
+
+#[test]
 fn unlisted_code_rewinds_with_short_backoff() {
     let failure = failure(RDKafkaErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(failure.class(), ErrorClass::Rewind);

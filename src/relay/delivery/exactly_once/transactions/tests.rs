@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::model::Cause;
 
 const MAX_RECORD_BYTES: usize = 1000;
 
@@ -182,6 +183,7 @@ impl Harness {
                             "",
                             String::new(),
                             ErrorClass::Poison,
+                            Cause::Other,
                         );
                         self.model.reject(sequence, failure);
                     }
