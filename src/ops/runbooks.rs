@@ -146,7 +146,8 @@ mod tests {
     fn every_cause_is_documented_and_its_runbook_exists() {
         let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/causes.md");
         let page = std::fs::read_to_string(page).unwrap();
-        let rows: Vec<&str> = page.lines().filter(|it| it.starts_with("| `")).collect();
+        let (_, table) = page.split_once("| Cause |").unwrap();
+        let rows: Vec<&str> = table.lines().skip(2).collect();
         assert_eq!(rows.len(), Cause::ALL.len());
         for (row, cause) in rows.iter().zip(Cause::ALL) {
             let (severity, runbook) = (cause.severity().name(), Runbook::name_for(*cause));
