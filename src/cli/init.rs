@@ -22,7 +22,7 @@ use self::database_url::DatabaseUrl;
 use self::draft::{ConfigDraft, sanitize_name};
 use self::report::Report;
 use super::{Exit, block_on, print_error, print_line};
-use crate::config::{self, Connector, Environment, RelayMode};
+use crate::config::{self, Connector, Environment};
 use crate::infer::dialect::Dialect;
 use crate::infer::frameworks::Framework;
 use crate::infer::setting::Setting;
@@ -262,7 +262,7 @@ impl InitArgs {
             return Ok(report.finish_with_questions(&questions));
         }
         let config = load(url, &self.file, &[])?;
-        if let RelayMode::Poll(config) = config.mode() {
+        if let Some(config) = config.source().polled() {
             // `check` explains any SQL that the server rejects.
             match preview::describe_rows(surveyor, &survey, &draft.0).await {
                 Ok(rows) => print_line(&rows),

@@ -338,7 +338,7 @@ fn connector_info(config: &Connector) -> ConnectorInfo {
     ConnectorInfo {
         name: config.name.clone(),
         topic_prefix: config.topic_prefix.clone(),
-        source: config.location(),
+        source: config.source().location(),
         target: config.destination(),
         slot: slot.unwrap_or_default(),
         settings: config.settings.clone(),

@@ -15,6 +15,7 @@ use crate::config::{
 };
 use crate::sink::SinkOptions;
 use crate::source::cosmos::CosmosOptions;
+use crate::source::poll::PollSource;
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 use crate::{convert, router};
@@ -202,7 +203,7 @@ impl From<Config> for AnyConfig {
 impl Config {
     /// Returns the purpose and expiry time of each access token in use.
     pub fn token_expiries(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
-        Settings::from(&self.common).token_expiries_with(&self.source)
+        Settings::from(&self.common).token_expiries_with(self.source.token_expiry())
     }
 }
 

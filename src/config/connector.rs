@@ -1,73 +1,16 @@
-//! The settings of one connector, as the core uses them.
+//! The settings that a connector has whatever its source.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    ChangeTables, ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal,
-    PoisonPolicy,
+    ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
 };
 use crate::model::{AvroConverter, AvroConverters};
 use crate::sink::{SinkDriver, TransactionOptions};
-use crate::source::cosmos::CosmosOptions;
-use crate::source::poll::Polling;
-use crate::source::postgres::SourceOptions;
-use crate::source::sqlserver::SqlServerOptions;
 use crate::{convert, router};
-
-/// The configuration of one connector, validated as far as possible without a connection. The
-/// variant depends on the source database.
-#[derive(Clone)]
-pub(crate) enum Connector {
-    /// A PostgreSQL connector.
-    Postgres(PostgresSettings),
-    /// A SQL Server or Azure SQL connector.
-    SqlServer(SqlServerSettings),
-    /// A connector that polls a Cosmos DB container.
-    Cosmos(CosmosSettings),
-}
-
-/// The configuration of a connector that polls a Cosmos DB container.
-#[derive(Clone)]
-pub(crate) struct CosmosSettings {
-    /// The source settings.
-    pub(crate) source: CosmosOptions,
-    /// The polling settings.
-    pub(crate) polling: Polling,
-    /// The source-independent settings.
-    pub(crate) common: Settings,
-}
-
-/// The configuration of a SQL Server or Azure SQL connector.
-#[derive(Clone)]
-pub(crate) struct SqlServerSettings {
-    /// The source settings.
-    pub(crate) source: SqlServerOptions,
-    /// The polling settings, or `None` to read the change tables.
-    pub(crate) polling: Option<Polling>,
-    /// The settings for reading change tables.
-    pub(crate) changes: ChangeTables,
-    /// The source-independent settings.
-    pub(crate) common: Settings,
-}
-
-/// The configuration of a PostgreSQL connector.
-#[derive(Clone)]
-pub(crate) struct PostgresSettings {
-    /// The source settings.
-    pub(crate) source: SourceOptions,
-    /// The polling settings, or `None` to read the WAL.
-    pub(crate) polling: Option<Polling>,
-    /// The minimum age of a record before its outbox row is deleted, or `None` to keep all rows
-    /// (`outboxd.cleanup.after`).
-    pub(crate) cleanup_after: Option<Duration>,
-    /// The source-independent settings.
-    pub(crate) common: Settings,
-}
 
 /// The settings shared by connectors of every source.
 #[derive(Clone)]
@@ -124,79 +67,6 @@ pub(crate) struct Settings {
     /// The connector's configured keys and values, as reported by the running process. Values that
     /// may contain secrets are replaced with `[hidden]`.
     pub(crate) settings: BTreeMap<String, String>,
-}
-
-/// Omits the values, because any of them may come from a config provider.
-impl fmt::Debug for Connector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connector").finish_non_exhaustive()
-    }
-}
-
-/// Omits the values, like [`Connector`].
-impl fmt::Debug for PostgresSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PostgresSettings").finish_non_exhaustive()
-    }
-}
-
-impl Connector {
-    /// Returns the PostgreSQL configuration, or `None` for another database.
-    #[cfg(test)]
-    pub(crate) fn into_postgres(self) -> Option<PostgresSettings> {
-        match self {
-            Self::Postgres(config) => Some(config),
-            _ => None,
-        }
-    }
-
-    pub(super) fn common_mut(&mut self) -> &mut Settings {
-        match self {
-            Self::Postgres(config) => &mut config.common,
-            Self::SqlServer(config) => &mut config.common,
-            Self::Cosmos(config) => &mut config.common,
-        }
-    }
-}
-
-impl Deref for Connector {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        match self {
-            Self::Postgres(config) => &config.common,
-            Self::SqlServer(config) => &config.common,
-            Self::Cosmos(config) => &config.common,
-        }
-    }
-}
-
-impl Deref for SqlServerSettings {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        &self.common
-    }
-}
-
-impl Deref for PostgresSettings {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        &self.common
-    }
-}
-
-impl DerefMut for PostgresSettings {
-    fn deref_mut(&mut self) -> &mut Settings {
-        &mut self.common
-    }
-}
-
-impl From<PostgresSettings> for Connector {
-    fn from(config: PostgresSettings) -> Self {
-        Self::Postgres(config)
-    }
 }
 
 impl Settings {

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use super::connector::Connector;
 use super::environment::Environment;
 use super::memory::MemorySettings;
 use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
 use super::resolve;
+use super::source::Connector;
 use super::transforms::Transforms;
 
 /// The result of [`load_connector`].

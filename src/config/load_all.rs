@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::Connector;
 use super::environment::Environment;
 use super::load::load_with_memory;
 use super::memory::{Budget, MemorySettings, QUEUE_BYTES};
 use super::options::names::BUDGET;
 use super::origin::{Layer, Origin};
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
-use super::{Connector, Source};
 use crate::model::format_size;
 
 /// Loads one connector per file, as `load_connector` does. Returns the configurations and
@@ -120,8 +120,7 @@ fn report_conflicts(
         report_conflict("name", &config.name, remedy);
     }
     // Only connectors that read the WAL have a slot.
-    let sources = (config.source(), other.source());
-    let (Source::PostgresLog(config), Source::PostgresLog(other)) = sources else {
+    let (Some(config), Some(other)) = (config.wal(), other.wal()) else {
         return;
     };
     let (source, other) = (&config.source, &other.source);

@@ -34,7 +34,7 @@ mod reload;
 mod report;
 mod resolve;
 mod settings;
-mod source;
+pub(crate) mod source;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -44,9 +44,7 @@ pub use crate::compat::config::{
     AnyConfig, Common, Config, CosmosConfig, LoadedConfig, SqlServerConfig, load, load_all,
 };
 pub use crate::source::poll::{Instances, OnRefusal, Polling};
-pub(crate) use connector::{
-    Connector, CosmosSettings, PostgresSettings, Settings, SqlServerSettings,
-};
+pub(crate) use connector::Settings;
 pub use environment::{EnvFileError, Environment};
 pub use explain::{ExplainedProperty, Explanation, explain, reference};
 pub(crate) use explain::{FileExplanation, explain_file};
@@ -64,7 +62,9 @@ pub use settings::{
     ChangeTables, ContextHeaders, DeliveryOptions, FirstChange, Heartbeat, Http, Log, OffsetStore,
     OnFatal, PoisonPolicy,
 };
-pub(crate) use source::{PollConfig, RelayMode, Source};
+pub(crate) use source::{
+    Connector, CosmosSettings, PollConfig, PostgresSettings, SourceSettings, SqlServerSettings,
+};
 // Aliases for the released names.
 pub use self::DeliveryOptions as Delivery;
 pub use report::ConfigFinding as Finding;

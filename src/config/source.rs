@@ -1,27 +1,82 @@
-//! Source-specific views of a configuration.
+//! A connector, and the settings that depend on its source.
+//!
+//! Other modules ask [`SourceSettings`] or the source's driver instead of matching on a connector.
 
-use std::time::SystemTime;
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+use std::time::{Duration, SystemTime};
 
-use super::{Connector, CosmosSettings, Polling, PostgresSettings, Settings, SqlServerSettings};
-use crate::model::SourceKind;
-use crate::source::poll::PollSource;
+use super::{ChangeTables, Settings};
+use crate::model::{DatabaseKind, SourceKind};
+use crate::source::cosmos::CosmosOptions;
+use crate::source::poll::{PollSource, Polling};
+use crate::source::postgres::SourceOptions;
+use crate::source::sqlserver::SqlServerOptions;
 
-/// A connector's source and its settings.
-#[derive(Clone, Copy)]
-pub(crate) enum Source<'c> {
-    PostgresLog(&'c PostgresSettings),
-    PostgresPoll(&'c PostgresSettings, &'c Polling),
-    SqlServerCdc(&'c SqlServerSettings),
-    SqlServerPoll(&'c SqlServerSettings, &'c Polling),
-    Cosmos(&'c CosmosSettings),
+/// The configuration of one connector, validated as far as possible without a connection. The
+/// variant depends on the source database.
+#[derive(Clone)]
+pub(crate) enum Connector {
+    /// A PostgreSQL connector.
+    Postgres(PostgresSettings),
+    /// A SQL Server or Azure SQL connector.
+    SqlServer(SqlServerSettings),
+    /// A connector that polls a Cosmos DB container.
+    Cosmos(CosmosSettings),
 }
 
-/// The kind of relay loop that reads a source, with all polled databases in a single variant.
-#[derive(Clone, Copy)]
-pub(crate) enum RelayMode<'c> {
-    Log(&'c PostgresSettings),
-    Cdc(&'c SqlServerSettings),
-    Poll(PollConfig<'c>),
+/// The configuration of a connector that polls a Cosmos DB container.
+#[derive(Clone)]
+pub(crate) struct CosmosSettings {
+    /// The source settings.
+    pub(crate) source: CosmosOptions,
+    /// The polling settings.
+    pub(crate) polling: Polling,
+    /// The source-independent settings.
+    pub(crate) common: Settings,
+}
+
+/// The configuration of a SQL Server or Azure SQL connector.
+#[derive(Clone)]
+pub(crate) struct SqlServerSettings {
+    /// The source settings.
+    pub(crate) source: SqlServerOptions,
+    /// The polling settings, or `None` to read the change tables.
+    pub(crate) polling: Option<Polling>,
+    /// The settings for reading change tables.
+    pub(crate) changes: ChangeTables,
+    /// The source-independent settings.
+    pub(crate) common: Settings,
+}
+
+/// The configuration of a PostgreSQL connector.
+#[derive(Clone)]
+pub(crate) struct PostgresSettings {
+    /// The source settings.
+    pub(crate) source: SourceOptions,
+    /// The polling settings, or `None` to read the WAL.
+    pub(crate) polling: Option<Polling>,
+    /// The minimum age of a record before its outbox row is deleted, or `None` to keep all rows
+    /// (`outboxd.cleanup.after`).
+    pub(crate) cleanup_after: Option<Duration>,
+    /// The source-independent settings.
+    pub(crate) common: Settings,
+}
+
+/// What is known about any source without a connection.
+pub(crate) trait SourceSettings {
+    fn common(&self) -> &Settings;
+
+    fn kind(&self) -> SourceKind;
+
+    /// Describes the source's location, such as "database claims at db.example.com".
+    fn location(&self) -> String;
+
+    /// Returns the expiry time of the current access token, if authentication uses one.
+    fn token_expiry(&self) -> Option<SystemTime>;
+
+    /// Returns the polling configuration, or `None` if the source reads a log.
+    fn polled(&self) -> Option<PollConfig<'_>>;
 }
 
 /// The database-independent configuration of a polling connector.
@@ -47,93 +102,172 @@ impl<'c> PollConfig<'c> {
 }
 
 impl Connector {
-    pub(crate) fn mode(&self) -> RelayMode<'_> {
-        self.source().mode()
+    pub(crate) fn source(&self) -> &dyn SourceSettings {
+        match self {
+            Self::Postgres(config) => config,
+            Self::SqlServer(config) => config,
+            Self::Cosmos(config) => config,
+        }
     }
 
-    /// Describes the source's location, such as "database claims at db.example.com".
-    pub(crate) fn location(&self) -> String {
-        self.mode().location()
+    pub(super) fn common_mut(&mut self) -> &mut Settings {
+        match self {
+            Self::Postgres(config) => &mut config.common,
+            Self::SqlServer(config) => &mut config.common,
+            Self::Cosmos(config) => &mut config.common,
+        }
+    }
+
+    /// Returns the settings of a connector that reads PostgreSQL's WAL.
+    pub(crate) fn wal(&self) -> Option<&PostgresSettings> {
+        match self {
+            Self::Postgres(config) if config.polling.is_none() => Some(config),
+            _ => None,
+        }
+    }
+
+    /// Returns the PostgreSQL configuration, or `None` for another database.
+    #[cfg(test)]
+    pub(crate) fn into_postgres(self) -> Option<PostgresSettings> {
+        match self {
+            Self::Postgres(config) => Some(config),
+            _ => None,
+        }
     }
 
     /// Returns the purpose and expiry time of each access token in use.
     pub(crate) fn token_expiries(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
-        self.token_expiries_with(self.mode().database())
-    }
-
-    /// Returns the connector's source.
-    pub(crate) fn source(&self) -> Source<'_> {
-        match self {
-            Self::Postgres(config) => match &config.polling {
-                None => Source::PostgresLog(config),
-                Some(polling) => Source::PostgresPoll(config, polling),
-            },
-            Self::SqlServer(config) => match &config.polling {
-                None => Source::SqlServerCdc(config),
-                Some(polling) => Source::SqlServerPoll(config, polling),
-            },
-            Self::Cosmos(config) => Source::Cosmos(config),
-        }
-    }
-}
-
-impl<'c> RelayMode<'c> {
-    pub(crate) fn common(self) -> &'c Settings {
-        match self {
-            Self::Log(config) => config,
-            Self::Cdc(config) => config,
-            Self::Poll(config) => config.common,
-        }
-    }
-
-    /// See [`Connector::location`].
-    pub(crate) fn location(self) -> String {
-        self.database().location()
-    }
-
-    /// Returns the connection settings, which do not depend on the mode.
-    fn database(self) -> &'c dyn PollSource {
-        match self {
-            Self::Log(config) => &config.source,
-            Self::Cdc(config) => &config.source,
-            Self::Poll(config) => config.source,
-        }
+        self.token_expiries_with(self.source().token_expiry())
     }
 }
 
 impl Settings {
     pub(crate) fn token_expiries_with(
         &self,
-        database: &dyn PollSource,
+        database: Option<SystemTime>,
     ) -> impl Iterator<Item = (&'static str, SystemTime)> + use<> {
         let sink = self.sink.tokens().and_then(|tokens| tokens.expires());
-        let expiries = [("kafka", sink), ("database", database.token_expiry())];
+        let expiries = [("kafka", sink), ("database", database)];
         expiries
             .into_iter()
             .filter_map(|(purpose, expiry)| Some((purpose, expiry?)))
     }
 }
 
-impl<'c> Source<'c> {
-    pub(crate) fn mode(self) -> RelayMode<'c> {
-        let poll =
-            |common, polling, source| RelayMode::Poll(PollConfig::new(common, polling, source));
-        match self {
-            Self::PostgresLog(config) => RelayMode::Log(config),
-            Self::PostgresPoll(config, polling) => poll(&config.common, polling, &config.source),
-            Self::SqlServerCdc(config) => RelayMode::Cdc(config),
-            Self::SqlServerPoll(config, polling) => poll(&config.common, polling, &config.source),
-            Self::Cosmos(config) => poll(&config.common, &config.polling, &config.source),
-        }
+impl SourceSettings for PostgresSettings {
+    fn common(&self) -> &Settings {
+        &self.common
     }
 
-    pub(crate) const fn kind(self) -> SourceKind {
-        match self {
-            Self::PostgresLog(_) => SourceKind::PostgresLog,
-            Self::PostgresPoll(..) => SourceKind::PostgresPoll,
-            Self::SqlServerCdc(_) => SourceKind::SqlServerCdc,
-            Self::SqlServerPoll(..) => SourceKind::SqlServerPoll,
-            Self::Cosmos(_) => SourceKind::Cosmos,
-        }
+    fn kind(&self) -> SourceKind {
+        DatabaseKind::Postgres.source(self.polling.is_some())
+    }
+
+    fn location(&self) -> String {
+        self.source.location()
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        self.source.token_expiry()
+    }
+
+    fn polled(&self) -> Option<PollConfig<'_>> {
+        Some(PollConfig::new(
+            &self.common,
+            self.polling.as_ref()?,
+            &self.source,
+        ))
+    }
+}
+
+impl SourceSettings for SqlServerSettings {
+    fn common(&self) -> &Settings {
+        &self.common
+    }
+
+    fn kind(&self) -> SourceKind {
+        DatabaseKind::SqlServer.source(self.polling.is_some())
+    }
+
+    fn location(&self) -> String {
+        self.source.location()
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        self.source.token_expiry()
+    }
+
+    fn polled(&self) -> Option<PollConfig<'_>> {
+        Some(PollConfig::new(
+            &self.common,
+            self.polling.as_ref()?,
+            &self.source,
+        ))
+    }
+}
+
+impl SourceSettings for CosmosSettings {
+    fn common(&self) -> &Settings {
+        &self.common
+    }
+
+    fn kind(&self) -> SourceKind {
+        SourceKind::Cosmos
+    }
+
+    fn location(&self) -> String {
+        self.source.location()
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        self.source.token_expiry()
+    }
+
+    fn polled(&self) -> Option<PollConfig<'_>> {
+        Some(PollConfig::new(&self.common, &self.polling, &self.source))
+    }
+}
+
+/// Omits the values, because any of them may come from a config provider.
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connector").finish_non_exhaustive()
+    }
+}
+
+/// Omits the values, like [`Connector`].
+impl fmt::Debug for PostgresSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PostgresSettings").finish_non_exhaustive()
+    }
+}
+
+impl Deref for Connector {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        self.source().common()
+    }
+}
+
+impl Deref for SqlServerSettings {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.common
+    }
+}
+
+impl Deref for PostgresSettings {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.common
+    }
+}
+
+impl DerefMut for PostgresSettings {
+    fn deref_mut(&mut self) -> &mut Settings {
+        &mut self.common
     }
 }

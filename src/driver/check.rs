@@ -1,16 +1,30 @@
 //! Combines the findings about a connector's source and sink.
 
-use super::{Output, select};
-use crate::config::Connector;
-use crate::relay::findings::{self, Finding, check_with_sink};
+use super::{Output, SourceDriver, select};
+use crate::config::{Connector, Settings};
+use crate::relay::findings::{self, Finding, GuaranteeReport, check_with_sink};
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {
     let driver = select(config);
     let (mut findings, guarantee) = tokio::join!(
         check_with_sink(config, driver.cleanup_after(), driver.check(output)),
-        Box::pin(findings::check_exactly_once(config.mode()))
+        check_guarantee(config, &*driver)
     );
     findings.extend(guarantee.findings);
     findings
+}
+
+/// Tests what exactly-once delivery needs, if it is requested.
+pub(super) async fn check_guarantee(
+    config: &Settings,
+    driver: &dyn SourceDriver,
+) -> GuaranteeReport {
+    let was_provided = driver.has_delivered_exactly_once();
+    Box::pin(findings::check_exactly_once(
+        config,
+        driver.guarantee(),
+        was_provided,
+    ))
+    .await
 }

@@ -14,7 +14,7 @@ use super::wal::StoredGaps;
 use crate::model::{Finding, SlotName};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    Failure, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
 };
 
 /// The operations of one source. A provided method stands for a feature that the source lacks.
@@ -58,6 +58,16 @@ pub(crate) trait SourceDriver: Send + Sync {
     /// Returns the age of a record after which its row is deleted, if cleanup reads the topics.
     fn cleanup_after(&self) -> Option<Duration> {
         None
+    }
+
+    /// Returns the connector's request for exactly-once delivery.
+    fn guarantee(&self) -> Option<Guarantee> {
+        None
+    }
+
+    /// Returns whether the database remembers that the connector has delivered exactly once.
+    async fn has_delivered_exactly_once(&self) -> bool {
+        false
     }
 
     /// Delivers the events before the target and skips it. Returns a description of the result.

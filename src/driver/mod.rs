@@ -29,27 +29,25 @@ pub(crate) use setup::{SetupRequest, set_up};
 pub(crate) use takeover::Takeover;
 pub(crate) use wal::StoredGaps;
 
-use crate::config::{Connector, PollConfig, Source};
+use crate::config::{Connector, PollConfig, SourceSettings};
 use changes::ChangeDriver;
 use polled::PolledDriver;
 use wal::WalDriver;
 
 /// Returns the driver of a connector's source.
 pub(crate) fn select(connector: &Connector) -> Box<dyn SourceDriver + '_> {
-    match connector.source() {
-        Source::PostgresLog(config) => Box::new(WalDriver(config)),
-        Source::PostgresPoll(config, polling) => Box::new(PolledDriver {
-            config: PollConfig::new(config, polling, &config.source),
-            database: config,
-        }),
-        Source::SqlServerCdc(config) => Box::new(ChangeDriver(config)),
-        Source::SqlServerPoll(config, polling) => Box::new(PolledDriver {
-            config: PollConfig::new(config, polling, &config.source),
-            database: config,
-        }),
-        Source::Cosmos(config) => Box::new(PolledDriver {
-            config: PollConfig::new(&config.common, &config.polling, &config.source),
-            database: config,
-        }),
+    match connector {
+        Connector::Postgres(config) => match config.polled() {
+            Some(polled) => Box::new(PolledDriver::new(polled, config)),
+            None => Box::new(WalDriver(config)),
+        },
+        Connector::SqlServer(config) => match config.polled() {
+            Some(polled) => Box::new(PolledDriver::new(polled, config)),
+            None => Box::new(ChangeDriver(config)),
+        },
+        Connector::Cosmos(config) => {
+            let polled = PollConfig::new(&config.common, &config.polling, &config.source);
+            Box::new(PolledDriver::new(polled, config))
+        }
     }
 }

@@ -15,7 +15,8 @@ use crate::config::PollConfig;
 use crate::model::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    self, Failure, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    self, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop,
+    StoredEvents,
 };
 
 /// What the commands need from a polled database beyond the polling interface.
@@ -49,8 +50,14 @@ pub(super) trait PolledDatabase: Sync {
 }
 
 pub(super) struct PolledDriver<'c> {
-    pub(super) config: PollConfig<'c>,
-    pub(super) database: &'c dyn PolledDatabase,
+    config: PollConfig<'c>,
+    database: &'c dyn PolledDatabase,
+}
+
+impl<'c> PolledDriver<'c> {
+    pub(super) fn new(config: PollConfig<'c>, database: &'c dyn PolledDatabase) -> Self {
+        Self { config, database }
+    }
 }
 
 #[async_trait(?Send)]
@@ -99,6 +106,10 @@ impl SourceDriver for PolledDriver<'_> {
 
     fn stored_events(&self) -> StoredEvents<'_> {
         StoredEvents::Polled(self.config)
+    }
+
+    fn guarantee(&self) -> Option<Guarantee> {
+        Guarantee::for_polling(self.config)
     }
 
     async fn skip(

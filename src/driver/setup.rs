@@ -33,10 +33,13 @@ pub(crate) async fn set_up(
     request: &SetupRequest,
     output: &dyn Output,
 ) -> Result<(), CommandError> {
-    if let Some(warning) = Box::pin(findings::check_namesakes(config.mode())).await {
+    let driver = select(config);
+    if let Some(guarantee) = driver.guarantee()
+        && let Some(warning) = Box::pin(findings::check_namesakes(config, guarantee, None)).await
+    {
         output.notice(&format_args!("warning: {warning}"));
     }
-    select(config).set_up(request, output).await
+    driver.set_up(request, output).await
 }
 
 /// Reports the warnings about other instances, so that `setup` does not prepare a slot or table

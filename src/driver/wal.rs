@@ -22,7 +22,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Finding, SlotName};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    self, Failure, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
@@ -81,6 +81,14 @@ impl SourceDriver for WalDriver<'_> {
 
     fn stored_events(&self) -> StoredEvents<'_> {
         StoredEvents::Wal(self.0)
+    }
+
+    fn guarantee(&self) -> Option<Guarantee> {
+        Guarantee::for_wal(self.0)
+    }
+
+    async fn has_delivered_exactly_once(&self) -> bool {
+        relay::findings::has_delivered_exactly_once(self.0).await
     }
 
     async fn skip(

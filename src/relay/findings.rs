@@ -9,7 +9,9 @@ mod namesakes;
 mod registry;
 mod sink;
 
-pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
+pub(crate) use exactly_once::{
+    GuaranteeReport, Outlook, check_exactly_once, has_delivered_exactly_once,
+};
 pub(crate) use large_objects::check_large_objects;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;

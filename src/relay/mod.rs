@@ -51,6 +51,7 @@ pub use change_tables::{ChangeOffset, ChangeTableStatus, ChangesAdoption};
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 #[doc(hidden)] // public only for benchmarks and tests
 pub use delivery::ack;
+pub(crate) use delivery::exactly_once::Guarantee;
 pub use error::{EventError, SkipError};
 pub(crate) use error::{Failure, RunFailure};
 // For the released `RelayError`.

@@ -147,7 +147,8 @@ pub(crate) struct TransactionEvidence {
     /// The reasons why it may be.
     pub(crate) doubts: Vec<(String, Fix)>,
     pub(crate) has_own_position: bool,
-    pub(crate) is_topic_readable: bool,
+    /// An open reader, if the topic that stores the position can be read.
+    pub(crate) position_reader: Option<super::TopicReader>,
     /// Whether the client may not read the position.
     pub(crate) is_position_hidden: bool,
     /// The topic on which a permission could not be tested.

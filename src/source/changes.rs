@@ -33,11 +33,6 @@ pub(crate) trait ChangeSource: Send + Sync {
 
     fn origin(&self) -> SourceOrigin<'_>;
 
-    /// Returns the expiry time of the current access token, if authentication uses one.
-    fn token_expiry(&self) -> Option<SystemTime> {
-        None
-    }
-
     /// Describes how long changes remain available while nobody reads them.
     fn describe_retention(&self) -> &'static str;
 

@@ -14,7 +14,7 @@ use super::draft::{ConfigDraft, sanitize_name};
 use super::report::Report;
 use super::{InitArgs, Mode, database_error, load_with_secret, preview, usage_error};
 use crate::cli::{Exit, block_on, print_error, print_line};
-use crate::config::{Connector, RelayMode};
+use crate::config::Connector;
 use crate::infer::document::{self, EVENTS_OPTION, Events, Selection};
 use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, KEEP_OPTION, PENDING_OPTION};
@@ -103,7 +103,7 @@ impl InitArgs {
             Ok(counts) => print_line(&counts),
             Err(error) => print_line(&format_args!("The events could not be counted: {error}\n")),
         }
-        if let RelayMode::Poll(config) = config.mode() {
+        if let Some(config) = config.source().polled() {
             print_line(&preview::describe_first_message(config).await);
         }
         Ok(report.finish(&config).await)

@@ -2,22 +2,25 @@
 
 use crate::config::raw::RawConfig;
 use crate::config::reader::ConfigReader;
-use crate::config::{
-    Connector, FirstChange, PostgresSettings, Settings, Source, SqlServerSettings,
-};
+use crate::config::{Connector, FirstChange, PostgresSettings, Settings, SqlServerSettings};
 use crate::router::Place;
 use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
 
 /// Returns the differences from Debezium's behaviour, one sentence each. Records are otherwise
 /// byte-for-byte identical.
 pub(super) fn list_differences(config: &Connector, raw: &RawConfig) -> Vec<String> {
-    match config.source() {
-        Source::PostgresLog(config) => postgres_differences(config, raw),
+    let source = config.source();
+    match (config, source.polled()) {
+        (Connector::Postgres(config), None) => postgres_differences(config, raw),
         // Polling often replaces a WAL-based connector whose consumers stay the same.
-        Source::PostgresPoll(config, _) => record_differences(config).collect(),
-        Source::SqlServerCdc(config) => sql_server_differences(config),
+        (Connector::Postgres(config), Some(_)) => record_differences(config).collect(),
+        (Connector::SqlServer(config), None) => sql_server_differences(config),
         // Debezium does not poll, so there is nothing to compare with.
-        _ => Vec::new(),
+        (_, Some(_)) => Vec::new(),
+        (_, None) => vec![format!(
+            "The differences for {} have not been listed.",
+            source.kind().name()
+        )],
     }
 }
 
@@ -168,7 +171,7 @@ fn table_differences(config: &PostgresSettings) -> Vec<String> {
 
 /// Reports the tables whose changes Debezium sends unmodified, because they prevent startup.
 pub(super) fn check_tables(config: &Connector, reader: &mut ConfigReader<'_>) {
-    let Source::PostgresLog(config) = config.source() else {
+    let Some(config) = config.wal() else {
         return;
     };
     let names = config.source.tables.plain_names().unwrap_or_default();

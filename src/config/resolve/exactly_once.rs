@@ -9,7 +9,7 @@ use super::{ConfigReader, kafka};
 use crate::config::options::exactly_once::{
     BOUNDARY, CONNECTOR_SWITCH, GROUP_ID, OFFSETS_TOPICS, TIMEOUT, WORKER_SWITCH,
 };
-use crate::config::{Connector, Instances, Source};
+use crate::config::{Connector, Instances};
 use crate::model::TopicName;
 use crate::sink::TransactionOptions;
 
@@ -112,19 +112,22 @@ fn known_value<'a>(reader: &ConfigReader<'a>, key: &str) -> Result<Option<&'a st
 /// Returns what prevents this combination of source and sink from delivering exactly once.
 fn find_obstacle(config: &Connector) -> Option<Obstacle> {
     const DEDUPLICATE: &str = "have consumers discard duplicates by event ID";
-    match (config.source(), config.sink.transactions()) {
-        (Source::SqlServerCdc(_) | Source::SqlServerPoll(..) | Source::Cosmos(_), _) => Some(
-            Obstacle::new("only PostgreSQL sources use transactions", DEDUPLICATE),
-        ),
-        (_, Err(lack)) => Some(Obstacle::new(lack.reason, lack.fix)),
-        (Source::PostgresPoll(_, polling), _) if polling.instances != Instances::Single => {
-            Some(Obstacle::new(
-                "several instances publish at the same time",
-                "set outboxd.poll.instances=single",
-            ))
-        }
-        (Source::PostgresLog(_) | Source::PostgresPoll(..), Ok(_)) => None,
+    let source = config.source();
+    if !source.kind().supports_exactly_once() {
+        return Some(Obstacle::new(
+            "only PostgreSQL sources use transactions",
+            DEDUPLICATE,
+        ));
     }
+    if let Err(lack) = config.sink.transactions() {
+        return Some(Obstacle::new(lack.reason, lack.fix));
+    }
+    (source.polled()?.polling.instances != Instances::Single).then(|| {
+        Obstacle::new(
+            "several instances publish at the same time",
+            "set outboxd.poll.instances=single",
+        )
+    })
 }
 
 /// Returns the transactional ID that Kafka Connect gives the connector's only task
@@ -183,7 +186,7 @@ fn warn_about_boundary(reader: &mut ConfigReader<'_>) {
 }
 
 fn limit_polled_rows(reader: &mut ConfigReader<'_>, config: &mut Connector) {
-    let is_polled = matches!(config.source(), Source::PostgresPoll(..));
+    let is_polled = config.source().polled().is_some();
     let limit = &mut config.common_mut().delivery.max_queue_size;
     if is_polled && *limit > MAX_POLLED_ROWS {
         *limit = MAX_POLLED_ROWS;

@@ -7,10 +7,10 @@ fn identity(changes: &[(&str, &str)]) -> ConnectorIdentity {
     let brokers = [("producer.override.bootstrap.servers", "a:1,b:1")];
     let fixture = ConfigFixture::minimal(&[&brokers, changes].concat());
     let loaded = load_connector(&fixture.connector, None, &[], &Environment::default());
-    match loaded.unwrap().config.mode() {
-        RelayMode::Log(config) => config.identity(),
-        RelayMode::Poll(config) => config.identity(),
-        RelayMode::Cdc(_) => unreachable!("the fixture is for PostgreSQL"),
+    let config = loaded.unwrap().config;
+    match config.source().polled() {
+        Some(polled) => polled.identity(),
+        None => config.wal().unwrap().identity(),
     }
 }
 

@@ -2,14 +2,16 @@
 
 use serde_json::json;
 
-use crate::config::{OffsetStore, PostgresSettings, RelayMode};
+use super::WalDriver;
+use crate::config::{OffsetStore, PostgresSettings};
 use crate::driver::CommandError;
+use crate::driver::check::check_guarantee;
 use crate::driver::takeover::{
     GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset,
     set_offset_command, stop_instructions,
 };
 use crate::model::{Lsn, Severity, quantity};
-use crate::relay::findings::{GuaranteeReport, Outlook, check_exactly_once};
+use crate::relay::findings::{GuaranteeReport, Outlook};
 use crate::relay::recovery_command::command;
 use crate::relay::{Adoption, Handover, Rollback};
 
@@ -22,7 +24,7 @@ pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, Command
         )));
     }
     // By now, any transaction that a killed instance left open has ended.
-    let guarantee = Box::pin(check_exactly_once(RelayMode::Log(config))).await;
+    let guarantee = check_guarantee(config, &WalDriver(config)).await;
     Ok(Takeover {
         summary: format_summary(config, &handover, &guarantee),
         blockers: takeover_blockers(config, adoption, &guarantee),

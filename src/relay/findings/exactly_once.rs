@@ -1,12 +1,12 @@
 //! Findings about whether the brokers allow exactly-once delivery.
 
 use super::check_namesakes;
-use crate::config::{PostgresSettings, RelayMode};
+use crate::config::{PostgresSettings, Settings};
 use crate::model::{Finding, Severity};
 use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
 use crate::relay::log::gaps::Stored;
 use crate::sink::{TransactionEvidence, TransactionOptions};
-use crate::source::postgres::{Database, SourceError};
+use crate::source::postgres::Database;
 
 /// How `run` would deliver events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,36 +26,46 @@ pub(crate) struct GuaranteeReport {
 }
 
 /// Tests what exactly-once delivery needs, if it is requested. Stores nothing in any topic.
-pub(crate) async fn check_exactly_once(mode: RelayMode<'_>) -> GuaranteeReport {
-    let (Ok(broker), Some(Guarantee { options, topic, .. })) = (
-        mode.common().sink.transactions(),
-        Guarantee::requested(mode),
-    ) else {
+///
+/// `was_provided` is awaited only if the position cannot be read.
+pub(crate) async fn check_exactly_once(
+    config: &Settings,
+    guarantee: Option<Guarantee>,
+    was_provided: impl Future<Output = bool>,
+) -> GuaranteeReport {
+    let (Ok(broker), Some(guarantee)) = (config.sink.transactions(), guarantee) else {
         return GuaranteeReport {
             outlook: Outlook::NotRequested,
             findings: Vec::new(),
         };
     };
-    let check = broker.check_transactions(&options, &topic, is_own_position);
+    let options = guarantee.options.clone();
+    let check = broker.check_transactions(&options, &guarantee.topic, is_own_position);
     let mut evidence = check.await;
-    if evidence.is_topic_readable {
-        evidence.findings.extend(check_namesakes(mode).await);
+    if let reader @ Some(_) = evidence.position_reader.take() {
+        evidence
+            .findings
+            .extend(check_namesakes(config, guarantee, reader).await);
     }
-    if let RelayMode::Log(config) = mode
-        && evidence.is_position_hidden
-    {
-        evidence.has_own_position = was_provided(config).await.unwrap_or_default();
+    if evidence.is_position_hidden {
+        evidence.has_own_position = was_provided.await;
     }
     build_report(evidence, &options)
 }
 
 /// Returns whether the database remembers exactly-once delivery. Other findings report its errors.
-async fn was_provided(config: &PostgresSettings) -> Result<bool, SourceError> {
-    let database = Database::connect(&config.source).await?;
-    let publication = database.stream_facts(&config.source).await?.publication;
+pub(crate) async fn has_delivered_exactly_once(config: &PostgresSettings) -> bool {
+    let facts = async {
+        Database::connect(&config.source)
+            .await?
+            .stream_facts(&config.source)
+            .await
+    };
+    let publication = facts.await.ok().and_then(|facts| facts.publication);
     let comment = publication.and_then(|publication| publication.comment);
-    let stored = Stored::parse(comment.as_deref(), &config.source.slot);
-    Ok(stored.gaps.exactly_once)
+    Stored::parse(comment.as_deref(), &config.source.slot)
+        .gaps
+        .exactly_once
 }
 
 /// Decides as `run` does: it falls back only if it may, and has stored no position.

@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use crate::config::RelayMode;
+use crate::config::Settings;
 use crate::model::{Finding, advice};
 use crate::relay::delivery::exactly_once::{Guarantee, Writer, namesake_warning};
-use crate::sink::{ConsumedRecord, Span, TimeWindow};
+use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of offsets that are read at the end of each partition.
@@ -37,18 +37,22 @@ impl Search {
     }
 }
 
-/// Warns about a namesake's position in the offsets topic, if exactly-once delivery is requested. One
-/// that precedes all of this connector's is taken for that of an earlier configuration.
-pub(crate) async fn check_namesakes(mode: RelayMode<'_>) -> Option<Finding> {
+/// Warns about a namesake's position in the offsets topic. One that precedes all of this connector's
+/// is taken for that of an earlier configuration. Opens a reader unless the caller has one.
+pub(crate) async fn check_namesakes(
+    config: &Settings,
+    guarantee: Guarantee,
+    reader: Option<TopicReader>,
+) -> Option<Finding> {
     let Guarantee {
         options,
         topic,
         writer,
         ..
-    } = Guarantee::requested(mode)?;
-    let store = mode.common().sink.records().ok()?;
+    } = guarantee;
+    let store = config.sink.records().ok()?;
     let search = Search {
-        key_prefix: format!("[{},", serde_json::json!(mode.common().name)),
+        key_prefix: format!("[{},", serde_json::json!(config.name)),
         key: topic.key,
         writer,
         own_since: None,
@@ -59,7 +63,10 @@ pub(crate) async fn check_namesakes(mode: RelayMode<'_>) -> Option<Finding> {
         ..TimeWindow::default()
     };
     let read = async {
-        let reader = store.open_reader(BROKER_TIMEOUT, None).await?;
+        let reader = match reader {
+            Some(reader) => reader,
+            None => store.open_reader(BROKER_TIMEOUT, None).await?,
+        };
         let spans = vec![(topic.name.clone(), Span::Time(window))];
         reader.read(spans, search, Search::visit).await
     };

@@ -16,7 +16,7 @@ use super::publication_start::PublicationStartCache;
 use super::resumption::Resumption;
 use super::skip_state::SkipState;
 use super::slot_guard::SlotGuard;
-use crate::config::{PostgresSettings, RelayMode};
+use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn, quantity};
 use crate::ops;
 use crate::relay::backoff::StreamProgress;
@@ -92,8 +92,7 @@ impl<'c> WalConnector<'c> {
             gaps,
             outboxes: KnownOutboxes::default(),
             run_id: new_run_id().to_string(),
-            producer: Producer::new(&config.sink)
-                .with_guarantee(Guarantee::requested(RelayMode::Log(config))),
+            producer: Producer::new(&config.sink).with_guarantee(Guarantee::for_wal(config)),
             resumption: Resumption::default(),
             progress: StreamProgress::default(),
             session_timeout: WAL_SENDER_TIMEOUT,

@@ -8,7 +8,7 @@ use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, PollLoop};
 use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
-use crate::config::{Instances, PollConfig, RelayMode};
+use crate::config::{Instances, PollConfig};
 use crate::model::ErrorClass;
 use crate::relay::delivery::exactly_once::{Guarantee, Journal, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
@@ -47,7 +47,7 @@ impl<'c> Publisher<'c> {
             context,
             run_id: new_run_id(),
             producer: Producer::new(&config.common.sink)
-                .with_guarantee(Guarantee::requested(RelayMode::Poll(config))),
+                .with_guarantee(Guarantee::for_polling(config)),
             tables: PolledTables::default(),
             guard: TableGuard::new(config),
             held_topics: HeldTopics::default(),

@@ -269,3 +269,32 @@ fn forbidden_imports_are_reported() {
         );
     }
 }
+
+/// The files and directories that may tell connectors apart by their database.
+const SOURCE_SELECTORS: [&str; 7] = [
+    "config/source.rs",
+    "config/tests/",
+    "config/resolve/read.rs",
+    "config/explain/differences.rs",
+    "driver/mod.rs",
+    "cli/init/",
+    "compat/",
+];
+
+#[test]
+fn only_the_driver_table_and_configuration_match_on_a_connector() {
+    let names_a_variant = |text: &str| {
+        let mut uses = text.match_indices("Connector::");
+        uses.any(|(start, prefix)| {
+            !text[..start].ends_with(char::is_alphanumeric)
+                && text[start + prefix.len()..].starts_with(char::is_uppercase)
+        })
+    };
+    let mut violations = Vec::new();
+    for (file, text) in read_sources() {
+        if names_a_variant(&text) && !SOURCE_SELECTORS.iter().any(|it| file.starts_with(it)) {
+            violations.push(file);
+        }
+    }
+    assert!(violations.is_empty(), "ask the driver in {violations:?}");
+}

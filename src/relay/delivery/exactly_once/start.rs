@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::transactions::Transactions;
 use super::{ExactlyOnce, Journal, Writer, is_own_position, namesake_warning, refusal, restart};
-use crate::config::RelayMode;
+use crate::config::{PollConfig, PostgresSettings, Settings, SourceSettings};
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{
@@ -46,19 +46,20 @@ impl FencedSink {
 }
 
 impl Guarantee {
-    /// Returns the connector's request, if it has one.
-    pub(crate) fn requested(mode: RelayMode<'_>) -> Option<Self> {
-        let (config, location) = (mode.common(), mode.location());
+    /// Returns the request of a connector that reads the WAL, if it has one. The key is Debezium's.
+    pub(crate) fn for_wal(config: &PostgresSettings) -> Option<Self> {
+        let source = format!("{} {}", config.location(), config.source.slot);
+        Self::requested(config, "server", Writer::new(&config.identity(), &source))
+    }
+
+    /// Returns the request of a polling connector, if it has one.
+    pub(crate) fn for_polling(config: PollConfig<'_>) -> Option<Self> {
+        let writer = Writer::new(&config.identity(), &config.source.location());
+        Self::requested(config.common, "outboxd_poll", writer)
+    }
+
+    fn requested(config: &Settings, field: &str, writer: Writer) -> Option<Self> {
         let options = config.transactions.clone()?;
-        // For the WAL, the key is Debezium's.
-        let (field, writer) = match mode {
-            RelayMode::Log(config) => {
-                let source = format!("{location} {}", config.source.slot);
-                ("server", Writer::new(&config.identity(), &source))
-            }
-            RelayMode::Poll(config) => ("outboxd_poll", Writer::new(&config.identity(), &location)),
-            RelayMode::Cdc(_) => return None,
-        };
         let key = json!([config.name, { field: config.topic_prefix }]);
         Some(Self {
             options,

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use self::compare::{Actual, Expected, Outcome, WORKER, golden_dir};
 use self::record::Record;
 use super::changes::ChangeReader;
-use crate::config::{self, Connector, Environment, RelayMode};
+use crate::config::{self, Connector, Environment};
 use crate::model::{
     ColumnFacts, ColumnType, Lsn, Relation, RelationId, TableFacts, TypeNames, TypeOid,
 };
@@ -88,7 +88,7 @@ async fn translate(
     config: &Connector,
     records: &mut Vec<Record>,
 ) -> Result<(), String> {
-    let RelayMode::Log(config) = config.mode() else {
+    let Some(config) = config.wal() else {
         panic!("{}: expected a WAL connector", case.name)
     };
     let mut reader = ChangeReader {

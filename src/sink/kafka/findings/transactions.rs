@@ -9,7 +9,7 @@ use crate::sink::kafka::inspect;
 use crate::sink::kafka::read::{Compaction, KafkaReader};
 use crate::sink::kafka::transactions::probe_transactions;
 use crate::sink::{
-    KafkaOptions, PositionTopic, StoredValue, TransactionEvidence, TransactionOptions,
+    KafkaOptions, PositionTopic, StoredValue, TopicReader, TransactionEvidence, TransactionOptions,
 };
 
 /// The suffix of the transactional ID that is tried. A connector's own ID ends in a number.
@@ -35,7 +35,7 @@ pub(in crate::sink::kafka) async fn check_transactions(
     match KafkaReader::open(kafka, CHECK_TIMEOUT, None).await {
         Ok(reader) => {
             checker.probe_transactions(options).await;
-            checker.probe_topic(&reader, topic).await;
+            checker.probe_topic(reader, topic).await;
         }
         Err(_) => {
             let fix = advice("check again once the brokers respond");
@@ -71,7 +71,7 @@ impl Checker<'_> {
         }
     }
 
-    async fn probe_topic(&mut self, reader: &KafkaReader, topic: &PositionTopic) {
+    async fn probe_topic(&mut self, reader: KafkaReader, topic: &PositionTopic) {
         let name = &topic.name;
         let (denied, may_be_missing) = match topic.read(self.kafka).await {
             Ok(Some(stored)) => return self.probe_existing(reader, topic, &stored).await,
@@ -100,12 +100,12 @@ impl Checker<'_> {
 
     async fn probe_existing(
         &mut self,
-        reader: &KafkaReader,
+        reader: KafkaReader,
         topic: &PositionTopic,
         stored: &StoredValue,
     ) {
         let name = &topic.name;
-        self.evidence.is_topic_readable = true;
+
         self.evidence.has_own_position = stored.value.as_deref().is_some_and(self.is_own_position);
         self.evidence
             .findings
@@ -122,6 +122,7 @@ impl Checker<'_> {
             .compaction(std::slice::from_ref(name))
             .await
             .remove(name);
+        self.evidence.position_reader = Some(TopicReader::new(reader, None));
         if !matches!(compaction, Some(Compaction::Enabled { .. })) {
             self.evidence.untested_topic = Some(name.clone());
         }

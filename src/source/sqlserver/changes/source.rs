@@ -1,7 +1,7 @@
 //! The change tables as a [`ChangeSource`].
 
 use std::error::Error;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -33,10 +33,6 @@ impl ChangeSource for ChangeTableSource {
 
     fn origin(&self) -> SourceOrigin<'_> {
         self.options.origin()
-    }
-
-    fn token_expiry(&self) -> Option<SystemTime> {
-        self.options.token_expiry()
     }
 
     fn describe_retention(&self) -> &'static str {
