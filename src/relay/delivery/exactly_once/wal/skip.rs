@@ -1,0 +1,147 @@
+//! The choice of the rows that a stored position shows to be delivered.
+
+use super::{Divergence, RowMark, Transaction, WalOrigin, not_in_wal};
+use crate::model::{Lsn, Xid};
+use crate::relay::delivery::exactly_once::wal_position::{DebeziumFields, MessageType, OwnFields};
+use crate::relay::error::Failure;
+
+/// The time by which a commit's timestamp can exceed that of a later commit, in microseconds.
+const COMMIT_TIME_TOLERANCE: i64 = 1_000_000;
+
+/// The transaction of the stored position, and its last row that was delivered.
+#[derive(Debug, Clone)]
+pub(super) struct Anchor {
+    xid: u64,
+    commit_time: i64,
+    checksum: u32,
+    /// The commit position, which Debezium does not store.
+    pub(super) commit_lsn: Option<Lsn>,
+    /// The start of the stream that delivered it, which Debezium does not store either.
+    pub(super) start_lsn: Option<Lsn>,
+    /// The position before which all other delivered transactions commit.
+    pub(super) bound: Lsn,
+    pub(super) row: RowMark,
+}
+
+/// The rows that a stream does not send, because they were delivered before.
+#[derive(Debug, Clone)]
+pub(super) enum Skip {
+    Nothing,
+    /// The rows before the anchor, tentatively.
+    Until {
+        anchor: Anchor,
+        has_skipped: bool,
+    },
+    /// The rows of the current transaction, which is the anchor's, up to this one.
+    Through {
+        row: RowMark,
+        start_lsn: Option<Lsn>,
+    },
+    /// The transactions that commit before this position and time.
+    Before {
+        lsn: Lsn,
+        time: i64,
+    },
+}
+
+impl Skip {
+    pub(super) fn until(anchor: Option<Anchor>) -> Self {
+        anchor.map_or(Self::Nothing, |anchor| Self::Until {
+            anchor,
+            has_skipped: false,
+        })
+    }
+
+    pub(super) fn for_own_position(
+        own: &OwnFields,
+        origin: &WalOrigin,
+        position: &[u8],
+        divergence: &mut Option<Divergence>,
+    ) -> Result<Self, Failure> {
+        if own.system_id != origin.system.system_id || own.slot != origin.slot {
+            tracing::warn!(
+                "The position in Kafka belongs to another database system or slot, and is ignored. Delivery \
+                 starts at the slot's position. Connectors that share an offsets topic need different names."
+            );
+            return Ok(Self::Nothing);
+        }
+        let commit_lsn = Lsn::new(own.commit_lsn);
+        let is_beyond_wal = commit_lsn >= origin.system.wal_end;
+        let history = match divergence {
+            Some(divergence) if divergence.is_certain || is_beyond_wal => &divergence.history,
+            _ if !is_beyond_wal => return Ok(Self::until(Some(Anchor::of_own(own)))),
+            _ => {
+                *divergence = Some(Divergence {
+                    position: position.to_vec(),
+                    is_certain: false,
+                    history: Vec::new(),
+                });
+                return Err(not_in_wal());
+            }
+        };
+        let switch = history.iter().find(|it| it.timeline == own.timeline);
+        let Some(lsn) = switch.map(|it| it.end).filter(|end| *end <= commit_lsn) else {
+            tracing::warn!(
+                "The last delivered transaction, which committed at {commit_lsn}, is not in the server's WAL, \
+                 so the database was probably restored. Delivery starts at the slot's position, and events \
+                 after it that were delivered before the restore will be duplicated."
+            );
+            return Ok(Self::Nothing);
+        };
+        tracing::warn!(
+            "The transactions from {lsn} to {commit_lsn} were lost in a failover or restore, but their events \
+             were delivered. Delivery continues with the new timeline."
+        );
+        // The time guards against a copy of the database that diverged on the same timeline.
+        let time = own.commit_time.saturating_add(COMMIT_TIME_TOLERANCE);
+        Ok(Self::Before { lsn, time })
+    }
+}
+
+impl Anchor {
+    fn of_own(own: &OwnFields) -> Self {
+        let commit_lsn = Lsn::new(own.commit_lsn);
+        Self {
+            xid: own.xid.into(),
+            commit_time: own.commit_time,
+            checksum: own.checksum,
+            commit_lsn: Some(commit_lsn),
+            start_lsn: own.start_lsn.map(Lsn::new),
+            bound: commit_lsn,
+            row: RowMark {
+                lsn: Lsn::new(own.row_lsn),
+                number: own.rows,
+            },
+        }
+    }
+
+    /// Of the rows that share the offset's position, only the first is known to be delivered.
+    pub(super) fn of_debezium(fields: DebeziumFields) -> Option<Self> {
+        let lsn = Lsn::new(fields.lsn.min(fields.lsn_proc.unwrap_or(fields.lsn)));
+        let (lsn, number) = match fields.message_type {
+            Some(MessageType::Insert) => (lsn, 1),
+            Some(MessageType::Message) => (lsn.previous(), 1),
+            Some(MessageType::Commit | MessageType::Other) | None => (lsn, 0),
+        };
+        Some(Self {
+            xid: fields.xid?,
+            commit_time: fields.ts_usec?,
+            checksum: 0,
+            commit_lsn: None,
+            start_lsn: None,
+            bound: Lsn::new(fields.lsn_commit.unwrap_or_default()),
+            row: RowMark { lsn, number },
+        })
+    }
+
+    pub(super) fn is(&self, Transaction { begin, checksum }: Transaction) -> bool {
+        let has_same_identity = match begin.xid {
+            Xid::NONE => checksum == self.checksum && self.commit_lsn.is_some(),
+            _ => begin.commit_time.unix_micros() == self.commit_time,
+        };
+        // Debezium may store the ID with its epoch.
+        has_same_identity
+            && u64::from(begin.xid.0) == self.xid & u64::from(u32::MAX)
+            && self.commit_lsn.is_none_or(|lsn| lsn == begin.final_lsn)
+    }
+}
