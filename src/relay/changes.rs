@@ -2,6 +2,7 @@
 //!
 //! It names no database: see `source::changes` for the interface.
 //!
+//! - `config` is what the loop needs from a configuration.
 //! - `reader` manages the connector's lifecycle.
 //! - `read_loop` runs one connection attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
@@ -21,6 +22,8 @@ mod reader;
 mod scan;
 mod skip;
 mod status;
+#[cfg(test)]
+mod tests;
 mod undelivered;
 mod watch;
 

@@ -35,6 +35,8 @@ pub(super) mod standby_check;
 mod stream;
 mod stuck;
 #[cfg(test)]
+pub(super) mod testing;
+#[cfg(test)]
 mod tests;
 mod wait;
 

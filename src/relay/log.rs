@@ -27,6 +27,8 @@ mod slot_guard;
 mod snapshot;
 mod standby_lag;
 mod stream_wait;
+#[cfg(test)]
+mod tests;
 mod upstream;
 
 pub use adopt::Adoption;

@@ -117,4 +117,4 @@ pub(crate) fn check_slot(
 }
 
 #[cfg(test)]
-mod samples;
+pub(super) mod samples;

@@ -84,6 +84,8 @@ pub use session::slot_record::{
 };
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
+#[cfg(test)]
+pub(crate) use slot_server::WaitReporter;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};
 pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};

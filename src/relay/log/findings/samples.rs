@@ -10,7 +10,7 @@ use crate::source::postgres::{
 };
 
 /// Returns the example connector's configuration, with a dedicated role, slot and publication.
-pub(super) fn config() -> PostgresSettings {
+pub(in crate::relay::log) fn config() -> PostgresSettings {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
     let overrides = [
         "bootstrap.servers=localhost:9092",
@@ -28,7 +28,7 @@ pub(super) fn config() -> PostgresSettings {
 }
 
 /// Returns facts with a least-privileged role, an existing publication and an idle slot.
-pub(super) fn facts() -> Facts {
+pub(in crate::relay::log) fn facts() -> Facts {
     let settings = [
         ("wal_level", "logical"),
         ("max_replication_slots", "10"),
