@@ -136,7 +136,8 @@ mod tests {
     fn edited_configuration_keeps_its_transactions() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("shop.properties");
-        let text = "name=shop\ndatabase.hostname=db\ndatabase.user=u\ndatabase.dbname=d\n\
+        let text = "connector.class=PostgresConnector\nname=shop\n\
+            database.hostname=db\ndatabase.user=u\ndatabase.dbname=d\n\
             table.include.list=public.outbox\noutboxd.source.mode=log\nbootstrap.servers=old:9092\n\
             exactly.once.support=required\noutboxd.exactly.once.fallback=none\n\
             producer.override.transaction.timeout.ms=7000\n";
