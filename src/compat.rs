@@ -14,6 +14,7 @@ pub(crate) mod postgres;
 mod reasons;
 pub(crate) mod relay;
 mod renamed;
+pub(crate) mod router;
 pub(crate) mod sink;
 mod tables;
 pub(crate) mod token;

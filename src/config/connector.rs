@@ -22,7 +22,7 @@ pub(crate) struct Settings {
     /// The Connect worker file, if any, used in suggested commands.
     pub(crate) worker: Option<PathBuf>,
     /// The event router's settings.
-    pub(crate) router: router::Options,
+    pub(crate) router: router::RouterSettings,
     /// The transforms applied before and after the router.
     pub(crate) transforms: Arc<router::Chain>,
     /// The settings for expanding JSON payloads, if enabled (`table.expand.json.payload`).
@@ -30,9 +30,11 @@ pub(crate) struct Settings {
     /// The settings for decoding logical decoding messages into event fields
     /// (`DecodeLogicalDecodingMessageContent`).
     pub(crate) decoding: convert::Expansion,
-    /// The converters that serialise records. An Avro converter appears as JSON with schemas;
-    /// [`Self::converters`] names the actual ones.
+    /// The converters that serialise records. For a key or value in [`Self::avro`], the converter
+    /// only selects the column metadata and schema options.
     pub(crate) convert: convert::Options,
+    /// The Avro converters of the key and the value.
+    pub(crate) avro: AvroConverters,
     /// The values of Debezium's context headers, or `None` to omit them
     /// (`extended.headers.enabled`).
     pub(crate) context_headers: Option<ContextHeaders>,
@@ -84,7 +86,9 @@ impl Settings {
 
     /// Returns a one-line description of the sink and its topics.
     pub(crate) fn destination(&self) -> String {
-        let topics = self.transforms.describe_topics(&self.router.route);
+        let topics = self
+            .transforms
+            .describe_topics(&self.router.topic_pattern());
         format!("{}, {topics}", self.sink)
     }
 
@@ -98,13 +102,8 @@ impl Settings {
             Some(avro) if avro.is_delegate => format!("BinaryDataConverter (delegate: {avro})"),
             Some(avro) => avro.to_string(),
         };
-        let key = describe(key, self.avro().key.as_deref());
-        let value = describe(value, self.avro().value.as_deref());
+        let key = describe(key, self.avro.key.as_deref());
+        let value = describe(value, self.avro.value.as_deref());
         format!("key: {key}; value: {value}; headers: {header}")
-    }
-
-    /// Returns the Avro converters, which take precedence over those in [`Self::convert`].
-    pub(crate) fn avro(&self) -> &AvroConverters {
-        &self.transforms.avro
     }
 }

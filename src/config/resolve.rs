@@ -44,7 +44,7 @@ use super::{
     Connector, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, Settings, check,
 };
 use crate::model::{HostPort, Naming};
-use crate::router::TopicMap;
+use crate::router::{RouterSettings, TopicMap};
 use naming::naming;
 
 use read::ResolvedSource;
@@ -87,7 +87,8 @@ pub(super) fn resolve(
     let position_headers = reader.boolean(POSITION_HEADERS);
     let decoding = transforms.read_decoding_options(reader, topic_prefix.as_deref());
     let source = ResolvedSource::resolve(reader, database, decoding.is_some());
-    let mut router = router::options(reader, transforms.router_alias());
+    let router = router::options(reader, transforms.router_alias());
+    let mut router = router.map(|options| RouterSettings::new(options, Arc::default()));
     let message = message::options(reader, transforms.router_alias());
     let trace = tracing::options(reader, transforms);
     let sink = sinks::resolve(reader);
@@ -155,7 +156,6 @@ pub(super) fn resolve(
         chain = Arc::new(chain.with_topic_map(map));
     }
     Arc::make_mut(&mut chain).set_naming(naming(reader));
-    Arc::make_mut(&mut chain).avro = avro?;
     tracing::apply_condition(reader, transforms, Arc::make_mut(&mut chain));
     let topic_prefix = topic_prefix?;
     let logical_name = topic_prefix.clone();
@@ -168,6 +168,7 @@ pub(super) fn resolve(
         expansion: expansion?,
         decoding: decoding.unwrap_or_default(),
         convert: convert?,
+        avro: avro?,
         context_headers: has_context.then_some(ContextHeaders { logical_name }),
         null_headers: !is_server,
         null_values,

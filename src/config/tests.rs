@@ -290,7 +290,7 @@ fn typical_debezium_connector_loads_unchanged() {
             ("payload", "aggregate_type")
         );
         assert_eq!(
-            router.route.route("claim").unwrap().as_str(),
+            router.topic_for("claim").unwrap().as_str(),
             "claims.claim.events"
         );
         let placements: Vec<_> = router
@@ -346,7 +346,7 @@ fn omitted_options_use_debezium_defaults() {
     assert!(source.password.is_none());
     assert_eq!(config.router.key_column, "aggregateid");
     assert_eq!(
-        config.router.route.route("Order").unwrap().as_str(),
+        config.router.topic_for("Order").unwrap().as_str(),
         "outbox.event.Order"
     );
 }

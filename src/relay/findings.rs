@@ -16,13 +16,14 @@ pub(crate) use large_objects::check_large_objects;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;
 pub(crate) use sink::check_with_sink;
-pub use sink::topics;
+pub(crate) use sink::route_values_to_topics;
 
 pub use super::error::PreflightError;
 pub use super::log::findings::{
     SlotUse, check_server, check_standbys, check_synchronous_standby_names, existing_rows_warning,
 };
 pub use crate::compat::relay::{check_database, check_slot, check_slot_history, check_stream};
+pub use crate::compat::router::topics;
 pub use crate::model::{Finding, Fix, Severity};
 pub use crate::sink::kafka::findings::broker::check_broker;
 pub use crate::sink::servicebus::findings::check_service_bus;

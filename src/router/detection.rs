@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Options, Place, Placement};
+use super::{Options, Place, Placement, RouterSettings};
 use crate::model::name_adjustment::FieldNames;
 use crate::model::{Column, Relation, find_common_name};
 
@@ -67,7 +67,7 @@ impl CommonColumns {
     }
 }
 
-impl Options {
+impl RouterSettings {
     /// Returns the options with unconfigured columns detected from `table`. If the table has no key
     /// column, the event id is used as the key.
     pub(crate) fn with_detected_columns(&self, table: &Relation) -> Cow<'_, Self> {
@@ -103,7 +103,9 @@ impl Options {
         }
         Cow::Owned(options)
     }
+}
 
+impl Options {
     /// Replaces adjusted column names, by which Debezium's router knows the columns, with the
     /// table's own.
     fn restore_column_names(&mut self, columns: &[Column], adjustment: FieldNames) {

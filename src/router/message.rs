@@ -1,6 +1,6 @@
 //! The `outboxd.message.*` options, which override parts of the event router's options.
 
-use super::{Options, Selector, TopicTemplate, TraceOptions};
+use super::{Selector, TopicTemplate, TraceOptions};
 use crate::model::name_adjustment::NameAdjustments;
 use crate::model::{KeySource, Naming};
 
@@ -45,17 +45,6 @@ pub(crate) enum MessageKey {
     Selected(Selector),
 }
 
-/// A column's name and the option that specifies it.
-type ConfiguredColumn<'o> = (&'o str, &'static str);
-
-/// The column for each part of a record. `None` means that the part needs no column.
-pub(crate) struct PartColumns<'o> {
-    pub(crate) route: Option<ConfiguredColumn<'o>>,
-    pub(crate) key: Option<ConfiguredColumn<'o>>,
-    pub(crate) payload: ConfiguredColumn<'o>,
-    pub(crate) headers: Option<ConfiguredColumn<'o>>,
-}
-
 impl MessageOptions {
     pub(crate) const TOPIC: &str = "outboxd.message.topic";
     pub(crate) const KEY: &str = "outboxd.message.key";
@@ -92,67 +81,5 @@ impl MessageOptions {
             (_, Some(selector)) => KeySource::Field(selector.path.clone()),
             (_, None) => KeySource::Column,
         }
-    }
-}
-
-impl Options {
-    /// Returns the message options.
-    pub(crate) fn message(&self) -> &MessageOptions {
-        &self.route.message
-    }
-
-    /// Applies the message options. The name of a column that is no longer needed becomes empty.
-    pub(crate) fn set_message(&mut self, message: MessageOptions) {
-        if let Some(topic) = &message.topic {
-            self.route_column = topic.column().unwrap_or_default().to_owned();
-            self.unnamed.route = false;
-        }
-        if let Some(key) = &message.key {
-            self.key_column = match key {
-                MessageKey::None => String::new(),
-                MessageKey::Selected(selector) => selector.column.clone(),
-            };
-            self.unnamed.key = false;
-        }
-        if let Some(value) = &message.value {
-            self.payload_column.clone_from(&value.column);
-            self.unnamed.payload = false;
-        }
-        self.route.message = message.into();
-    }
-
-    /// Returns whether every event has the same topic, so that there is no route column.
-    pub(crate) fn has_fixed_topic(&self) -> bool {
-        self.part_columns().route.is_none()
-    }
-
-    /// Returns the columns for the topic, key, value and selected headers.
-    pub(crate) fn part_columns(&self) -> PartColumns<'_> {
-        let message = self.message();
-        let headers = message.headers.as_ref();
-        PartColumns {
-            route: match &message.topic {
-                None => Some((&self.route_column, "route.by.field")),
-                Some(topic) => topic.column().map(|name| (name, MessageOptions::TOPIC)),
-            },
-            key: match &message.key {
-                None => Some((&self.key_column, "table.field.event.key")),
-                Some(MessageKey::Selected(key)) => Some((&key.column, key.option)),
-                Some(MessageKey::None) => None,
-            },
-            payload: match &message.value {
-                None => (&self.payload_column, "table.field.event.payload"),
-                Some(value) => (&value.column, value.option),
-            },
-            headers: headers.map(|headers| (headers.column.as_str(), headers.option)),
-        }
-    }
-}
-
-impl<'o> PartColumns<'o> {
-    /// Returns the columns that are needed. A column can occur more than once.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = ConfiguredColumn<'o>> + use<'o> {
-        let columns = [self.key, Some(self.payload), self.route, self.headers];
-        columns.into_iter().flatten()
     }
 }

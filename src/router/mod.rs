@@ -12,6 +12,7 @@ mod options;
 mod placement;
 mod plan;
 mod selector;
+mod settings;
 mod signature;
 mod template;
 mod topic;
@@ -32,6 +33,7 @@ pub use options::{MissingColumn, OnUpdate, Options};
 pub use placement::{Place, Placement, PlacementError, parse_placements};
 pub use plan::{ID_HEADER, PlacedColumn, Plan, PlanError};
 pub(crate) use selector::{Selector, SelectorError};
+pub(crate) use settings::RouterSettings;
 pub(crate) use template::TopicTemplate;
 pub use topic::{TopicRoute, TopicRouteError, valid_topic};
 pub use topic_map::{TopicMap, TopicMapError};
@@ -54,7 +56,7 @@ const MAX_CACHED_TOPICS: usize = 10_000;
 
 /// Routes the rows of outbox tables.
 pub struct Router {
-    options: Options,
+    settings: RouterSettings,
     topics: HashMap<Box<[u8]>, Arc<TopicName>>,
 }
 
@@ -125,17 +127,15 @@ pub enum RouteError {
 }
 
 impl Router {
-    /// Creates a router with the given options.
-    pub fn new(options: Options) -> Self {
+    pub(crate) fn with_settings(settings: RouterSettings) -> Self {
         Self {
-            options,
+            settings,
             topics: HashMap::default(),
         }
     }
 
-    /// Returns the router's options.
-    pub fn options(&self) -> &Options {
-        &self.options
+    pub(crate) const fn settings(&self) -> &RouterSettings {
+        &self.settings
     }
 
     /// Builds the routing plan for `relation`. Call this again for each Relation message.
@@ -143,7 +143,7 @@ impl Router {
     /// # Errors
     /// Returns an error if a configured column is missing or the route column is not a string.
     pub fn plan(&self, relation: &Relation) -> Result<Plan, PlanError> {
-        Plan::new(&self.options.with_detected_columns(relation), relation)
+        Plan::resolve(&self.settings.with_detected_columns(relation), relation)
     }
 
     /// Routes a row of the relation that `plan` was built for.
@@ -205,7 +205,7 @@ impl Router {
         if let Some(topic) = self.topics.get(text.as_bytes()) {
             return Ok(Arc::clone(topic));
         }
-        let topic = Arc::new(self.options.route.route(text)?);
+        let topic = Arc::new(self.settings.topic_for(text)?);
         if self.topics.len() >= MAX_CACHED_TOPICS {
             self.topics.clear();
         }
@@ -235,7 +235,7 @@ fn value_at<'r>(row: &Row<'r>, column: usize) -> Value<'r> {
 impl fmt::Debug for Router {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Router")
-            .field("options", &self.options)
+            .field("options", &self.settings)
             .field("topics", &self.topics.len())
             .finish()
     }

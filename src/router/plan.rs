@@ -1,6 +1,6 @@
 //! Routing plans, which resolve the configured column names to column indexes.
 
-use super::{ChainError, MissingColumn, Options, Place};
+use super::{ChainError, MissingColumn, Place, RouterSettings};
 use crate::model::{ErrorClass, MatchError, Relation, TableName, TypeOid};
 
 /// Name of the header that carries the event ID.
@@ -77,7 +77,10 @@ impl Plan {
     ///
     /// # Errors
     /// Returns an error if a column is missing or the route column is not a string column.
-    pub fn new(options: &Options, relation: &Relation) -> Result<Self, PlanError> {
+    pub(crate) fn resolve(
+        options: &RouterSettings,
+        relation: &Relation,
+    ) -> Result<Self, PlanError> {
         let mut inclusion_flags = Vec::with_capacity(relation.columns.len());
         for column in &relation.columns {
             let name = format!("{}.{}", relation.table, column.name);

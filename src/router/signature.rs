@@ -2,18 +2,13 @@
 //!
 //! Its digest is stored and compared across releases, so the text of a configuration must not change.
 
-use super::{Action, Condition, Options, Predicate, Step, TopicRoute};
+use super::{Action, Condition, Predicate, RouterSettings, Step};
 
-impl Options {
+impl RouterSettings {
     pub(crate) fn signature(&self) -> String {
         let column = self.part_columns().route.map(|(name, _)| name);
-        format!("{} {}", column.unwrap_or_default(), self.route.signature())
-    }
-}
-
-impl TopicRoute {
-    fn signature(&self) -> String {
-        format!("{} {self}", self.regex.as_str())
+        let (regex, topic) = (self.route.regex.as_str(), self.topic_pattern());
+        format!("{} {regex} {topic}", column.unwrap_or_default())
     }
 }
 
@@ -21,7 +16,9 @@ impl Step {
     /// Returns `None` for a step that neither moves nor drops a record.
     pub(super) fn signature(&self) -> Option<String> {
         let action = match &self.action {
-            Action::Reroute(route) => route.signature(),
+            Action::Reroute(route) => {
+                format!("{} {}", route.regex.as_str(), route.replacement_text)
+            }
             Action::Map(map) => map.signature(),
             Action::Drop => "drop".to_owned(),
             Action::DropNull => "drop null".to_owned(),

@@ -22,19 +22,9 @@ pub struct TopicRoute {
     pub(super) regex: JavaPattern,
     replacement: JavaReplacement,
     /// The replacement as configured, for display.
-    replacement_text: String,
-    /// The message options, whose topic replaces the pattern. They are all stored here because the
-    /// released [`Options`](super::Options) cannot have another field.
-    pub(super) message: Arc<MessageOptions>,
-}
-
-impl std::fmt::Display for TopicRoute {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.message.topic {
-            Some(template) => template.fmt(f),
-            None => f.write_str(&self.replacement_text),
-        }
-    }
+    pub(super) replacement_text: String,
+    /// Keeps the message options in a released [`Options`](super::Options). Only `compat` uses it.
+    pub(crate) carried_message: Arc<MessageOptions>,
 }
 
 /// An invalid topic pattern or replacement.
@@ -62,21 +52,27 @@ impl TopicRoute {
             regex,
             replacement,
             replacement_text,
-            message: Arc::default(),
+            carried_message: Arc::default(),
         })
     }
 
-    /// Returns the topic for a route value. If the pattern does not match the entire value, the
-    /// value itself is the topic, without any prefix.
-    ///
-    /// # Errors
-    /// Returns an error if matching fails or the topic name is invalid.
-    pub fn route(&self, route_value: &str) -> Result<TopicName, RouteError> {
-        let name = match &self.message.topic {
+    /// Returns the topic for a route value. The message options' topic replaces the pattern.
+    pub(crate) fn topic_for(
+        &self,
+        message: &MessageOptions,
+        route_value: &str,
+    ) -> Result<TopicName, RouteError> {
+        let name = match &message.topic {
             Some(template) => template.render(route_value),
             None => self.rename(route_value).map_err(RouteError::Regex)?,
         };
-        validate(self.message.naming, name)
+        validate(message.naming, name)
+    }
+
+    /// Returns the text that [`Self::topic_for`] fills in.
+    pub(crate) fn topic_pattern(&self, message: &MessageOptions) -> String {
+        let template = message.topic.as_ref();
+        template.map_or_else(|| self.replacement_text.clone(), ToString::to_string)
     }
 
     /// Returns the replacement if the pattern matches the entire name, or the unchanged name
@@ -132,14 +128,30 @@ mod tests {
 
     fn topic(regex: &str, replacement: &str, route_value: &str) -> String {
         let route = TopicRoute::new(regex, replacement).unwrap();
-        route.route(route_value).unwrap().as_str().to_owned()
+        route
+            .topic_for(&MessageOptions::default(), route_value)
+            .unwrap()
+            .as_str()
+            .to_owned()
     }
 
     #[test]
     fn default_route_prefixes_the_value() {
         let route = TopicRoute::default();
-        assert_eq!(route.route("Order").unwrap().as_str(), "outbox.event.Order");
-        assert_eq!(route.route("").unwrap().as_str(), "outbox.event.");
+        assert_eq!(
+            route
+                .topic_for(&MessageOptions::default(), "Order")
+                .unwrap()
+                .as_str(),
+            "outbox.event.Order"
+        );
+        assert_eq!(
+            route
+                .topic_for(&MessageOptions::default(), "")
+                .unwrap()
+                .as_str(),
+            "outbox.event."
+        );
     }
 
     /// Based on the Debezium recordings for `route.topic.*`.
@@ -195,12 +207,21 @@ mod tests {
     #[test]
     fn invalid_topic_is_escaped_and_truncated_in_error() {
         let route = TopicRoute::default();
-        let error = route.route("has space").unwrap_err().to_string();
+        let error = route
+            .topic_for(&MessageOptions::default(), "has space")
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("\"outbox.event.has space\""), "{error}");
         // `.` does not match a line break, so the value itself becomes the topic.
-        let error = route.route("a\nb").unwrap_err().to_string();
+        let error = route
+            .topic_for(&MessageOptions::default(), "a\nb")
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("\"a\\nb\""), "{error}");
-        let error = route.route(&"x".repeat(500)).unwrap_err().to_string();
+        let error = route
+            .topic_for(&MessageOptions::default(), &"x".repeat(500))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains('…') && error.len() < 400, "{error}");
     }
 

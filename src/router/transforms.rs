@@ -18,8 +18,8 @@ pub struct Chain {
     after: Vec<Step>,
     /// The rules for the final topic name.
     naming: Naming,
-    /// The Avro converters, which follow the last transform because they need the final topic.
-    pub(crate) avro: AvroConverters,
+    /// Keeps the Avro converters in a released configuration. Only `compat` uses it.
+    pub(crate) carried_avro: AvroConverters,
     /// The condition under which trace contexts are read.
     tracing: Option<Condition>,
 }
@@ -166,7 +166,7 @@ impl Chain {
     }
 
     /// Describes the topics that records reach if the router sends them to `route`.
-    pub(crate) fn describe_topics(&self, route: &TopicRoute) -> String {
+    pub(crate) fn describe_topics(&self, route: &str) -> String {
         let mut actions = self.after.iter().rev().map(|step| &step.action);
         match actions.find(|it| matches!(it, Action::Map(_) | Action::Reroute(_))) {
             None => format!("topics {route}"),
@@ -185,7 +185,7 @@ impl Chain {
             router,
             after,
             naming: Naming::default(),
-            avro: AvroConverters::default(),
+            carried_avro: AvroConverters::default(),
             tracing: None,
         }
     }

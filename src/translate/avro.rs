@@ -105,10 +105,10 @@ impl EventTranslator {
                 continue;
             };
             if matches!(table.key, KeyEncoder::Avro(..)) {
-                converters.key.clone_from(&self.chain.avro.key);
+                converters.key.clone_from(&self.avro_converters.key);
             }
             if matches!(table.payload, Payload::Avro(_)) {
-                converters.value.clone_from(&self.chain.avro.value);
+                converters.value.clone_from(&self.avro_converters.value);
             }
         }
         converters

@@ -83,7 +83,7 @@ impl EventTranslator {
 
     /// Returns how a record's key is derived from the key column.
     pub(crate) fn key_source(&self) -> KeySource {
-        self.router.options().message().key_source()
+        self.router.settings().message().key_source()
     }
 
     /// Returns the key and the whole payload column, before conversion.

@@ -90,7 +90,7 @@ impl EventTranslator {
         relation: &Relation,
         facts: &TableFacts,
     ) -> Option<LargeObjectColumn> {
-        if self.router.options().message().value_field().is_some() {
+        if self.router.settings().message().value_field().is_some() {
             return None;
         }
         let index = self.router.plan(relation).ok()?.payload_column();

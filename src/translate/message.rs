@@ -34,7 +34,7 @@ pub(crate) struct MessageOutbox {
     pub(crate) decoder: Expansion,
     /// Expands a string payload into a struct.
     pub(crate) expansion: Option<Expansion>,
-    pub(crate) router: router::Options,
+    pub(crate) router: router::RouterSettings,
     pub(crate) converters: convert::Options,
     pub(crate) chain: Arc<Chain>,
     /// The topic before routing.
@@ -79,7 +79,7 @@ impl MessageOutbox {
             .as_ref()
             .map_or(payload, |(schema, data)| (schema, data));
         let route = match parts.route {
-            None => Cow::Owned(options.route.to_string()),
+            None => Cow::Owned(options.topic_pattern()),
             Some((field, option)) => match event.require(field, option)? {
                 (_, Data::Text(route)) => Cow::Borrowed(route.as_str()),
                 (_, Data::Integer(route)) if options.message().topic.is_some() => {

@@ -32,7 +32,7 @@ use smallvec::SmallVec;
 
 use crate::convert::{self, Expansion, Schema};
 use crate::model::{
-    Header, NameFilter, RelationId, TableName, TableSelection, TopicName, TypeNames,
+    AvroConverters, Header, NameFilter, RelationId, TableName, TableSelection, TopicName, TypeNames,
 };
 use crate::router::{self, Chain, Router};
 use avro::{AvroSerializers, Form};
@@ -70,6 +70,7 @@ const MAX_RETAINED_ARENA_BYTES: usize = 1024 * 1024;
 pub(crate) struct EventTranslator {
     router: Router,
     converters: convert::Options,
+    avro_converters: AvroConverters,
     expansion: Option<Expansion>,
     chain: Arc<Chain>,
     topic_prefix: String,
@@ -110,8 +111,9 @@ type EncodedHeader = (String, Option<Vec<u8>>);
 
 /// The configuration of a [`EventTranslator`].
 pub(crate) struct TranslatorConfig<'c> {
-    pub(crate) router: router::Options,
+    pub(crate) router: router::RouterSettings,
     pub(crate) converters: convert::Options,
+    pub(crate) avro: AvroConverters,
     pub(crate) expansion: Option<Expansion>,
     pub(crate) chain: Arc<Chain>,
     pub(crate) topic_prefix: String,
@@ -162,7 +164,7 @@ impl EventTranslator {
             message_ids: id_source.map(|it| Box::new(MessageIds::new(it, &config.topic_prefix))),
             trace: TraceHeaders::new(&config.router, &config.chain, &config.topic_prefix)
                 .map(Box::new),
-            router: Router::new(config.router),
+            router: Router::with_settings(config.router),
             converters: config.converters,
             expansion: config.expansion,
             topic_prefix: config.topic_prefix,
@@ -182,8 +184,9 @@ impl EventTranslator {
                 names: Default::default(),
                 expansion_warnings: Default::default(),
                 selected_headers: SelectedHeaders::new(config.is_same_header),
-                avro: AvroSerializers::new(&config.chain.avro),
+                avro: AvroSerializers::new(&config.avro),
             },
+            avro_converters: config.avro,
             chain: config.chain,
             arena: Vec::new(),
             last_transform: None,

@@ -104,7 +104,7 @@ impl OutboxTableBuilder<'_> {
         let plan = self.router.plan(relation)?;
         let converters = self.converters;
         let column = |index| self.columns(relation, facts).column(index);
-        let adjustments = self.router.options().message().adjustments;
+        let adjustments = self.router.settings().message().adjustments;
         let source = self.source_topics.topic(self.topic_prefix, &relation.table);
         let source = adjustments.adjust_schema(&source);
         let field_name = |index| (adjustments.columns.adjust(&column_name(relation, index))).into();
@@ -123,7 +123,7 @@ impl OutboxTableBuilder<'_> {
         // An unsupported primary key type does not disqualify the table, because the old key is
         // rarely needed.
         let key_fields = key_fields.filter_map(|(index, _)| Some((index, column(index).ok()?)));
-        let message = self.router.options().message();
+        let message = self.router.settings().message();
         self.columns(relation, facts).check_types(&plan, message)?;
         let key = self.key_encoder(relation, facts, &plan)?;
         let payload = match message.value_field() {
@@ -185,7 +185,7 @@ impl OutboxTableBuilder<'_> {
         plan: &Plan,
         source: &str,
     ) -> Result<Option<Envelope>, TableProblem> {
-        if !self.router.options().has_envelope() {
+        if !self.router.settings().has_envelope() {
             return Ok(None);
         }
         let columns = self.columns(relation, facts);
@@ -236,7 +236,7 @@ impl OutboxTableBuilder<'_> {
     fn encoded_columns(&self, plan: &Plan) -> impl Iterator<Item = (&Converter, usize)> {
         let converters = self.converters;
         let headers = plan.headers().iter();
-        let message = self.router.options().message();
+        let message = self.router.settings().message();
         let is_key_column = message.key_source() == KeySource::Column;
         let is_value_column = message.value_field().is_none();
         [

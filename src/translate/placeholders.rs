@@ -25,7 +25,7 @@ impl EventTranslator {
             facts,
             modes: &self.converters.modes,
         };
-        let options = self.router.options();
+        let options = self.router.settings();
         let schema = |index| Some(columns.column(index).ok()?.schema().clone());
         let payload = match options.message().value_field() {
             Some(_) => Some(Schema::text()),

@@ -21,10 +21,8 @@ const JSON: Converter = Converter::Json {
 /// Returns a configuration with these values of the topic, key, value and headers options.
 fn config([topic, key, value, headers]: [&str; 4]) -> TranslatorConfig<'static> {
     let selector = |option, text| Selector::parse(option, text).ok();
-    let mut router = router::Options {
-        placements: parse_placements("kind:header").unwrap(),
-        ..router::Options::default()
-    };
+    let mut router = router::RouterSettings::default();
+    router.placements = parse_placements("kind:header").unwrap();
     router.set_message(MessageOptions {
         topic: Some(TopicTemplate::parse(topic, Naming::Kafka).unwrap()),
         key: match key {
@@ -43,6 +41,7 @@ fn config([topic, key, value, headers]: [&str; 4]) -> TranslatorConfig<'static> 
             header: Converter::plain(Role::Header),
             modes: Modes::default(),
         },
+        avro: Default::default(),
         expansion: None,
         chain: Arc::default(),
         topic_prefix: "shop".to_owned(),

@@ -26,7 +26,11 @@ pub(super) struct TraceHeaders {
 
 impl TraceHeaders {
     /// Returns `None` unless the connector is configured for tracing.
-    pub(super) fn new(router: &router::Options, chain: &Chain, topic_prefix: &str) -> Option<Self> {
+    pub(super) fn new(
+        router: &router::RouterSettings,
+        chain: &Chain,
+        topic_prefix: &str,
+    ) -> Option<Self> {
         let options = router.message().trace.clone()?;
         let diagnostic_id = options.has_diagnostic_id.then_some(DIAGNOSTIC_ID_HEADER);
         let names = [TRACEPARENT_HEADER, TRACESTATE_HEADER].into_iter();

@@ -41,7 +41,7 @@ impl RecordFormatter {
         }
         Self {
             partition_counts,
-            decoder: RefCell::new(RecordDecoder::new(config.avro())),
+            decoder: RefCell::new(RecordDecoder::new(&config.avro)),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Converts between the released configuration types and the core's.
 
+use std::sync::Arc;
+
 use super::{AnyConfig, Common, Config, CosmosConfig, SqlServerConfig};
 use crate::config::{
     ConfigErrors, Connector, CosmosSettings, PostgresSettings, Settings, SqlServerSettings,
@@ -42,14 +44,15 @@ fn refuse(settings: &Settings, key: &str) -> ConfigErrors {
     )
 }
 
-fn to_common(settings: Settings) -> Result<Common, ConfigErrors> {
+fn to_common(mut settings: Settings) -> Result<Common, ConfigErrors> {
+    Arc::make_mut(&mut settings.transforms).carried_avro = settings.avro.clone();
     let sink = SinkOptions::from_driver(&*settings.sink, settings.transactions.as_ref());
     let sink = sink.ok_or_else(|| refuse(&settings, "outboxd.sink.type"))?;
     Ok(Common {
         name: settings.name,
         file: settings.file,
         worker: settings.worker,
-        router: settings.router,
+        router: settings.router.into(),
         transforms: settings.transforms,
         expansion: settings.expansion,
         decoding: settings.decoding,
@@ -79,7 +82,8 @@ impl From<&Common> for Settings {
             name: common.name,
             file: common.file,
             worker: common.worker,
-            router: common.router,
+            router: common.router.into(),
+            avro: common.transforms.carried_avro.clone(),
             transforms: common.transforms,
             expansion: common.expansion,
             decoding: common.decoding,

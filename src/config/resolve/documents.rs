@@ -155,7 +155,7 @@ fn condition(reader: &mut ConfigReader<'_>, key: &str) -> Option<Condition> {
 pub(super) fn apply_router_defaults(
     reader: &ConfigReader<'_>,
     topic: Option<TopicName>,
-    router: &mut router::Options,
+    router: &mut router::RouterSettings,
 ) {
     let auto_detect = std::mem::take(&mut router.unnamed);
     let name = |key| reader.text(key).unwrap_or_default();
@@ -198,7 +198,7 @@ pub(super) fn apply_router_defaults(
 }
 
 /// Tells the source which properties make up an event's row.
-pub(super) fn set_columns(source: &mut CosmosOptions, router: &router::Options) {
+pub(super) fn set_columns(source: &mut CosmosOptions, router: &router::RouterSettings) {
     let parts = router.part_columns();
     let part_columns = parts.iter().map(|(column, _)| column);
     let router_columns = [router.id_column.as_str()].into_iter().chain(part_columns);

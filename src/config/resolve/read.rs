@@ -56,7 +56,7 @@ pub(super) fn apply_router_defaults(
     reader: &ConfigReader<'_>,
     database: DatabaseKind,
     source: Option<&ResolvedSource>,
-    router: &mut router::Options,
+    router: &mut router::RouterSettings,
 ) {
     if database == DatabaseKind::Cosmos {
         let topic = source.and_then(|source| source.topic(None));
@@ -118,7 +118,7 @@ impl ResolvedSource {
     }
 
     /// Passes the document properties that the router uses to a Cosmos DB source.
-    pub(super) fn set_router_columns(&mut self, router: &router::Options) {
+    pub(super) fn set_router_columns(&mut self, router: &router::RouterSettings) {
         if let Self::Cosmos { source, .. } = self {
             documents::set_columns(source, router);
         }

@@ -41,7 +41,7 @@ pub(super) fn outboxes(
     reader: &mut ConfigReader<'_>,
     lists: TableSelection,
     chain: &Arc<Chain>,
-    router: &router::Options,
+    router: &router::RouterSettings,
     changes: ChangeContext,
 ) -> TableSelection {
     // The ID column is excluded because every table has one. If column names are auto-detected,
@@ -99,11 +99,11 @@ fn route_table<'c>(
 fn find_unknown_transform<'c>(
     chain: &'c Chain,
     mut change: TransformRecord<'c>,
-    router: &router::Options,
+    router: &router::RouterSettings,
 ) -> Option<Arc<str>> {
     let mut result = chain.apply_before_router(&mut change).map(|_| true);
     if result.is_ok()
-        && let Ok(topic) = router.route.route("events")
+        && let Ok(topic) = router.topic_for("events")
     {
         change.topic = topic.as_str().to_owned();
         result = chain.apply_after_router(&mut change);

@@ -103,7 +103,7 @@ fn unset_variable_in_a_topic_is_named() {
         let config = topic(reference(&problem.remedy))
             .variable(name, "prod")
             .config();
-        assert_eq!(config.router.route.route("a").unwrap().as_str(), "prod.a");
+        assert_eq!(config.router.topic_for("a").unwrap().as_str(), "prod.a");
     }
 }
 

@@ -29,7 +29,7 @@ fn confluent(properties: &str) -> ConfigFixture {
 fn value_converter(fixture: &ConfigFixture) -> Arc<AvroConverter> {
     fixture
         .config_ignoring_warnings()
-        .avro()
+        .avro
         .value
         .clone()
         .unwrap()
@@ -87,7 +87,7 @@ fn framing_follows_the_defaults_of_each_version() {
         let fixture =
             fixture(APICURIO, V2_URL).set(&format!("outboxd.apicurio.converter.version={version}"));
         assert_eq!(
-            fixture.config().avro().value.as_ref().unwrap().framing,
+            fixture.config().avro.value.as_ref().unwrap().framing,
             expected
         );
     }
@@ -212,7 +212,7 @@ fn worker_files_and_delegates_configure_avro() {
     let fixture =
         ConfigFixture::minimal(&[("outboxd.apicurio.converter.version", "2")]).worker(&worker);
     let config = fixture.config();
-    let [key, value] = [&config.avro().key, &config.avro().value].map(|it| it.clone().unwrap());
+    let [key, value] = [&config.avro.key, &config.avro.value].map(|it| it.clone().unwrap());
     assert!(key.is_key && key.is_confluent() && !key.is_delegate);
     assert_eq!(
         (value.is_delegate, value.framing),
@@ -237,7 +237,7 @@ fn debezium_server_selects_the_converter_by_its_url() {
         warnings.retain(|warning| !warning.contains("duplicate key"));
         assert_eq!(warnings, [""; 0]);
         let config = fixture.config_ignoring_warnings();
-        let apis: Vec<_> = config.avro().iter().map(|it| it.registry.api).collect();
+        let apis: Vec<_> = config.avro.iter().map(|it| it.registry.api).collect();
         assert_eq!(apis, [api, api]);
     }
     let json = server_fixture(&format!(

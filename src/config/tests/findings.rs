@@ -484,8 +484,8 @@ fn unresolved_placeholders_are_never_used_as_values() {
     assert!(password_fixture.warnings()[0].contains("use ${env:SECRET}"));
     let replacement = "transforms.outbox.route.topic.replacement";
     let topic_fixture = ConfigFixture::minimal(&[(replacement, "${SECRET}.${routedByValue}")]);
-    let route = topic_fixture.config_ignoring_warnings().common.router.route;
-    assert_eq!(route.route("claim").unwrap().as_str(), "hunter2.claim");
+    let route = topic_fixture.config_ignoring_warnings().common.router;
+    assert_eq!(route.topic_for("claim").unwrap().as_str(), "hunter2.claim");
     for text in ["p$a${b}c{d}", "$$x", "{a}", "${", "100%"] {
         let config = ConfigFixture::minimal(&[("database.password", text)]).config();
         assert_eq!(password(&config.source.password), text);

@@ -17,7 +17,7 @@ fn options_apply_to_every_source() {
         ];
         let config = connector(source, &changes).load().unwrap().config;
         let router = &config.router;
-        assert_eq!(router.route.route("a").unwrap().as_str(), "shop.a");
+        assert_eq!(router.topic_for("a").unwrap().as_str(), "shop.a");
         let columns = router.part_columns().iter().map(|(name, _)| name);
         assert_eq!(Vec::from_iter(columns), ["Body", "Body", "Kind", "Meta"]);
     }

@@ -39,7 +39,7 @@ fn server_file_is_equivalent_to_connector_file() {
     assert_eq!(config.topic_prefix, "claims-db");
     assert_eq!(password(&config.source.password), "hunter2");
     assert_eq!(config.http.as_ref().map(|http| http.port), Some(8099));
-    let topic = config.router.route.route("claim").unwrap();
+    let topic = config.router.topic_for("claim").unwrap();
     assert_eq!(topic.as_str(), "claims.claim.events");
     let (servers, properties) = kafka_settings(&config);
     assert_eq!(servers, "broker:9092");

@@ -61,6 +61,7 @@ fn build_rules<'c>(
     TranslatorConfig {
         router: config.router.clone(),
         converters: config.convert.clone(),
+        avro: config.avro.clone(),
         expansion: config.expansion,
         chain: Arc::clone(&config.transforms),
         topic_prefix: config.topic_prefix.clone(),

@@ -31,7 +31,7 @@ pub(crate) async fn check_registries(
             .filter(|is_sent| *is_sent)?;
         chain.destination(record.topic).ok()
     };
-    let checks = config.avro().iter().map(|converter| {
+    let checks = config.avro.iter().map(|converter| {
         let converter = Arc::clone(converter);
         let topics = routed_topics.iter().filter_map(destination);
         let topics: Vec<TopicName> = topics.take(MAX_TOPICS).collect();

@@ -21,7 +21,7 @@ pub(crate) async fn check_with_sink(
     let (scope_tx, scope_rx) = oneshot::channel();
     let source = async {
         let (mut findings, route_values) = database.await;
-        let (topics, routing_findings) = topics(&config.router, &route_values);
+        let (topics, routing_findings) = route_values_to_topics(&config.router, &route_values);
         // A sink without destinations does not wait for the scope.
         let _ = scope_tx.send(CheckScope {
             topics: topics.clone(),
@@ -45,11 +45,14 @@ pub(crate) async fn check_with_sink(
 
 /// Returns the topics for these routing values, and a finding for each value that cannot be routed.
 /// A fixed topic needs no values.
-pub fn topics(router: &router::Options, values: &[String]) -> (Vec<TopicName>, Vec<Finding>) {
+pub(crate) fn route_values_to_topics(
+    router: &router::RouterSettings,
+    values: &[String],
+) -> (Vec<TopicName>, Vec<Finding>) {
     let (mut topics, mut findings) = (BTreeSet::new(), Vec::new());
     let fixed = router.has_fixed_topic().then_some("");
     for value in values.iter().map(String::as_str).chain(fixed) {
-        match router.route.route(value) {
+        match router.topic_for(value) {
             Ok(topic) => {
                 topics.insert(topic);
             }

@@ -68,7 +68,7 @@ impl Gaps {
         servers: Arc<dyn SlotServer>,
         status: &ConnectorStatus,
     ) -> Self {
-        let destination = format!("{} {}", config.sink, config.router.route);
+        let destination = format!("{} {}", config.sink, config.router.topic_pattern());
         let mut tracker = Tracker::default();
         tracker.settings = Settings {
             slot: config.source.slot.to_string(),

@@ -20,7 +20,7 @@ impl OutboxTableBuilder<'_> {
         plan: &Plan,
     ) -> Result<KeyEncoder, TableProblem> {
         let (converter, index) = (&self.converters.key, plan.key_column());
-        let message = self.router.options().message();
+        let message = self.router.settings().message();
         if let Some(avro) = &self.avro.key
             && message.key_source() != KeySource::None
         {
@@ -57,7 +57,7 @@ impl OutboxTableBuilder<'_> {
         let avro = avro.filter(|avro| envelope.is_some() || avro.accepts(column.schema()));
         let options = PayloadOptions {
             name,
-            tombstone_on_empty: self.router.options().tombstone_on_empty,
+            tombstone_on_empty: self.router.settings().tombstone_on_empty,
             expansion: self.expansion,
             envelope,
         };

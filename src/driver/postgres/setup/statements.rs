@@ -143,7 +143,7 @@ fn resolve_tables<'f>(
 }
 
 /// Returns the DDL from sql/outbox.sql, with the column names from the router options.
-pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::Options) -> String {
+pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::RouterSettings) -> String {
     let sql = extract_statement(OUTBOX_SQL, "CREATE TABLE IF NOT EXISTS public.outbox");
     let (_, body) = sql.split_once('(').unwrap_or_default();
     let body = body.trim_end_matches(';').trim_end().trim_end_matches(')');

@@ -65,7 +65,7 @@ impl HeartbeatRecord {
             key: convert::heartbeat::key_of(&config.topic_prefix),
             headers,
             converters: converters.clone(),
-            avro: AvroSerializers::new(config.avro()),
+            avro: AvroSerializers::new(&config.avro),
         }))
     }
 

@@ -12,7 +12,7 @@ use crate::router::{self, CommonColumns, Place};
 /// The settings that determine the form of keys and values.
 #[derive(Clone)]
 pub(super) struct EventForm {
-    router: router::Options,
+    router: router::RouterSettings,
     is_expanded: bool,
     /// Whether events can be logical decoding messages, whose fields can be objects.
     has_messages: bool,

@@ -281,7 +281,7 @@ fn default_finding(relation: &Relation, column: &str) -> Finding {
 }
 
 /// Lists the columns that every event is built from, each with the option that specifies it.
-pub(super) fn describe_event_columns(router: &router::Options) -> String {
+pub(super) fn describe_event_columns(router: &router::RouterSettings) -> String {
     let parts = router.part_columns();
     let columns = [parts.route, parts.key, Some(parts.payload), parts.headers];
     let columns = columns.into_iter().flatten();
@@ -290,7 +290,7 @@ pub(super) fn describe_event_columns(router: &router::Options) -> String {
 }
 
 /// Returns the columns that the router requires, each with the option that specifies it.
-pub(super) fn required_columns(router: &router::Options) -> Vec<(&str, &'static str)> {
+pub(super) fn required_columns(router: &router::RouterSettings) -> Vec<(&str, &'static str)> {
     let mut required = vec![(router.id_column.as_str(), "table.field.event.id")];
     required.extend(router.part_columns().iter());
     if router.missing_column == MissingColumn::Error {

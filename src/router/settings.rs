@@ -1,0 +1,120 @@
+//! The router's complete settings: Debezium's options and outboxd's message options.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use super::{MessageKey, MessageOptions, Options, RouteError};
+use crate::model::TopicName;
+
+/// The settings that select a row's topic, key, value and headers.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RouterSettings {
+    options: Options,
+    message: Arc<MessageOptions>,
+}
+
+impl Deref for RouterSettings {
+    type Target = Options;
+
+    fn deref(&self) -> &Options {
+        &self.options
+    }
+}
+
+impl DerefMut for RouterSettings {
+    fn deref_mut(&mut self) -> &mut Options {
+        &mut self.options
+    }
+}
+
+impl RouterSettings {
+    /// Combines options whose columns already follow the message options.
+    pub(crate) const fn new(options: Options, message: Arc<MessageOptions>) -> Self {
+        Self { options, message }
+    }
+
+    /// Returns the topic for a route value. If `route.topic.regex` does not match the entire value,
+    /// the value itself is the topic, without any prefix.
+    ///
+    /// # Errors
+    /// Returns an error if matching fails or the topic name is invalid.
+    pub(crate) fn topic_for(&self, route_value: &str) -> Result<TopicName, RouteError> {
+        self.route.topic_for(&self.message, route_value)
+    }
+
+    /// Returns the template or replacement that forms topic names, as configured.
+    pub(crate) fn topic_pattern(&self) -> String {
+        self.route.topic_pattern(&self.message)
+    }
+
+    /// Returns the message options.
+    pub(crate) fn message(&self) -> &MessageOptions {
+        &self.message
+    }
+
+    /// Applies the message options. The name of a column that is no longer needed becomes empty.
+    pub(crate) fn set_message(&mut self, message: MessageOptions) {
+        if let Some(topic) = &message.topic {
+            self.route_column = topic.column().unwrap_or_default().to_owned();
+            self.unnamed.route = false;
+        }
+        if let Some(key) = &message.key {
+            self.key_column = match key {
+                MessageKey::None => String::new(),
+                MessageKey::Selected(selector) => selector.column.clone(),
+            };
+            self.unnamed.key = false;
+        }
+        if let Some(value) = &message.value {
+            self.payload_column.clone_from(&value.column);
+            self.unnamed.payload = false;
+        }
+        self.message = message.into();
+    }
+
+    /// Returns whether every event has the same topic, so that there is no route column.
+    pub(crate) fn has_fixed_topic(&self) -> bool {
+        self.part_columns().route.is_none()
+    }
+
+    /// Returns the columns for the topic, key, value and selected headers.
+    pub(crate) fn part_columns(&self) -> PartColumns<'_> {
+        let message = self.message();
+        let headers = message.headers.as_ref();
+        PartColumns {
+            route: match &message.topic {
+                None => Some((&self.route_column, "route.by.field")),
+                Some(topic) => topic.column().map(|name| (name, MessageOptions::TOPIC)),
+            },
+            key: match &message.key {
+                None => Some((&self.key_column, "table.field.event.key")),
+                Some(MessageKey::Selected(key)) => Some((&key.column, key.option)),
+                Some(MessageKey::None) => None,
+            },
+            payload: match &message.value {
+                None => (&self.payload_column, "table.field.event.payload"),
+                Some(value) => (&value.column, value.option),
+            },
+            headers: headers.map(|headers| (headers.column.as_str(), headers.option)),
+        }
+    }
+}
+
+/// A column's name and the option that specifies it.
+type ConfiguredColumn<'o> = (&'o str, &'static str);
+
+/// The column for each part of a record. `None` means that the part needs no column.
+pub(crate) struct PartColumns<'o> {
+    pub(crate) route: Option<ConfiguredColumn<'o>>,
+    pub(crate) key: Option<ConfiguredColumn<'o>>,
+    pub(crate) payload: ConfiguredColumn<'o>,
+    pub(crate) headers: Option<ConfiguredColumn<'o>>,
+}
+
+impl<'o> PartColumns<'o> {
+    /// Returns the columns that are needed. A column can occur more than once.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = ConfiguredColumn<'o>> + use<'o> {
+        let columns = [self.key, Some(self.payload), self.route, self.headers];
+        columns.into_iter().flatten()
+    }
+}
