@@ -16,5 +16,6 @@ pub(crate) mod relay;
 mod renamed;
 pub(crate) mod router;
 pub(crate) mod sink;
+mod sources;
 mod tables;
 pub(crate) mod token;

@@ -103,7 +103,12 @@ impl<'c> PolledConfig<'c> {
             PolledSource::SqlServer(options) => options,
             PolledSource::Cosmos(options) => options,
         };
-        PollConfig::new(settings, self.polling, source)
+        PollConfig {
+            common: settings,
+            polling: self.polling,
+            mapping: &source.origin().tables.carried.mapping,
+            source,
+        }
     }
 }
 

@@ -24,6 +24,7 @@ impl From<RouterSettings> for Options {
 
 impl Router {
     /// Creates a router with the given options.
+    #[cfg_attr(test, deprecated = "the core uses `with_settings`")]
     pub fn new(options: Options) -> Self {
         Self::with_settings(options.into())
     }
@@ -50,6 +51,7 @@ impl TopicRoute {
     ///
     /// # Errors
     /// Returns an error if matching fails or the topic name is invalid.
+    #[cfg_attr(test, deprecated = "the core uses `RouterSettings::topic_for`")]
     pub fn route(&self, route_value: &str) -> Result<TopicName, RouteError> {
         self.topic_for(&self.carried_message, route_value)
     }

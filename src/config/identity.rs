@@ -32,7 +32,7 @@ impl PostgresSettings {
 impl PollConfig<'_> {
     pub(crate) fn identity(&self) -> ConnectorIdentity {
         let tables = self.source.origin().tables;
-        let (mapping, documents) = (tables.mapping(), &tables.mapping().documents);
+        let (mapping, documents) = (self.mapping, &self.mapping.documents);
         let conditions = [
             self.polling.queue.columns.processed.clone(),
             mapping.states.as_ref().map(|it| it.pending.to_string()),

@@ -7,9 +7,9 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
-use crate::model::{DatabaseKind, SourceKind};
-use crate::source::cosmos::CosmosOptions;
-use crate::source::poll::{PollSource, Polling};
+use crate::model::{DatabaseKind, GapAuditOptions, MappingOptions, Predicate, SourceKind};
+use crate::source::cosmos::CosmosSource;
+use crate::source::poll::{MappableSource, Mapped, PollSource, Polling};
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 
@@ -29,7 +29,7 @@ pub(crate) enum Connector {
 #[derive(Clone)]
 pub(crate) struct CosmosSettings {
     /// The source settings.
-    pub(crate) source: CosmosOptions,
+    pub(crate) source: Mapped<CosmosSource>,
     /// The polling settings.
     pub(crate) polling: Polling,
     /// The source-independent settings.
@@ -40,7 +40,7 @@ pub(crate) struct CosmosSettings {
 #[derive(Clone)]
 pub(crate) struct SqlServerSettings {
     /// The source settings.
-    pub(crate) source: SqlServerOptions,
+    pub(crate) source: Mapped<SqlServerOptions>,
     /// The polling settings, or `None` to read the change tables.
     pub(crate) polling: Option<Polling>,
     /// The settings for reading change tables.
@@ -53,12 +53,16 @@ pub(crate) struct SqlServerSettings {
 #[derive(Clone)]
 pub(crate) struct PostgresSettings {
     /// The source settings.
-    pub(crate) source: SourceOptions,
+    pub(crate) source: Mapped<SourceOptions>,
     /// The polling settings, or `None` to read the WAL.
     pub(crate) polling: Option<Polling>,
     /// The minimum age of a record before its outbox row is deleted, or `None` to keep all rows
     /// (`outboxd.cleanup.after`).
     pub(crate) cleanup_after: Option<Duration>,
+    /// The rows that the initial snapshot sends (`outboxd.snapshot.filter`).
+    pub(crate) snapshot_filter: Option<Predicate>,
+    /// The settings for auditing the rows of a gap in the WAL.
+    pub(crate) gap_audit: GapAuditOptions,
     /// The source-independent settings.
     pub(crate) common: Settings,
 }
@@ -84,6 +88,7 @@ pub(crate) trait SourceSettings {
 pub(crate) struct PollConfig<'c> {
     pub(crate) common: &'c Settings,
     pub(crate) polling: &'c Polling,
+    pub(crate) mapping: &'c MappingOptions,
     pub(crate) source: &'c dyn PollSource,
 }
 
@@ -91,9 +96,10 @@ impl<'c> PollConfig<'c> {
     pub(crate) fn new(
         common: &'c Settings,
         polling: &'c Polling,
-        source: &'c dyn PollSource,
+        source: &'c Mapped<impl MappableSource>,
     ) -> Self {
         Self {
+            mapping: &source.mapping,
             common,
             polling,
             source,

@@ -353,7 +353,8 @@ fn omitted_options_use_debezium_defaults() {
 
 #[test]
 fn sslrootcert_affects_sslmode_as_in_libpq() {
-    let tls = |changes: &[(&str, &str)]| ConfigFixture::minimal(changes).config().source.tls;
+    let tls =
+        |changes: &[(&str, &str)]| ConfigFixture::minimal(changes).config().source.options.tls;
     let root_cert_key = "database.sslrootcert";
     let system = tls(&[(root_cert_key, "system")]);
     assert_eq!(

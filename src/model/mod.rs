@@ -91,12 +91,13 @@ pub(crate) use size::format_size;
 pub use slot::{SlotView, WalStatus};
 pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub(crate) use sql_fragment::{Assignment, Predicate, ValueKind};
+pub(crate) use table::{
+    CarriedSettings, MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, UserType,
+    WorkTable,
+};
 pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
     TableFilterError, TableKind, TableSelection, UnmatchedEntry,
-};
-pub(crate) use table::{
-    MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, UserType, WorkTable,
 };
 pub(crate) use test_hooks::{client_address, scale_check_interval, scale_interval, scale_limit};
 pub(crate) use time_zone::{Zone, ZoneSetting};

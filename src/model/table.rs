@@ -10,7 +10,7 @@ mod work_table;
 pub use facts::{ColumnFacts, TableFacts};
 pub(crate) use facts::{TypeName, TypeNames, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
-pub(crate) use mapping::{MappingOptions, StateOptions};
+pub(crate) use mapping::{CarriedSettings, MappingOptions, StateOptions};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};
 pub(crate) use source_topics::SourceTopics;
 pub(crate) use work_table::WorkTable;

@@ -30,7 +30,7 @@ impl ChangeConfig for SqlServerSettings {
 impl SqlServerSettings {
     fn change_tables(&self) -> ChangeTableSource {
         ChangeTableSource {
-            options: self.source.clone(),
+            options: self.source.options.clone(),
             connector: self.name.clone(),
             position_table: self.changes.kept_in.clone(),
             starts_at_oldest: self.changes.first == FirstChange::Oldest,

@@ -27,7 +27,7 @@ impl PlannedTable {
         polling: &Polling,
     ) -> Result<Result<Vec<Self>, String>, Failure> {
         let role = Some(config.source.user.as_str());
-        let facts = database.polled_tables(&config.source, role).await?;
+        let facts = database.polled_outboxes(&config.source, role).await?;
         let mut translator = translator(config, "")?;
         let mut tables = Vec::with_capacity(facts.tables.len());
         for outbox in facts.tables {
@@ -38,7 +38,7 @@ impl PlannedTable {
             let key = translator.plan(relation.id).map(|plan| plan.key_column());
             let key = key.and_then(|key| relation.columns.get(key));
             let key = key.map_or("", |column| &column.name);
-            let configured = config.source.tables.mapping();
+            let configured = &config.source.mapping;
             let schema_plan = database
                 .plan_mapping(&outbox, key, &polling.queue, configured)
                 .await?;

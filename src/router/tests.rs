@@ -58,7 +58,7 @@ fn row_with_route(value: Value<'_>) -> Row<'_> {
 
 #[test]
 fn row_maps_to_topic_key_value_and_headers() {
-    let mut router = Router::new(options("type:header:eventType"));
+    let mut router = Router::with_settings(options("type:header:eventType").into());
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
     let routed = router.route(&plan, &row).unwrap();
@@ -74,7 +74,8 @@ fn row_maps_to_topic_key_value_and_headers() {
 /// Based on the recording `header-same-twice`.
 #[test]
 fn headers_keep_the_configured_order_and_may_repeat() {
-    let mut router = Router::new(options("type:header,type:header:t2,aggregate_id:header:id"));
+    let mut router =
+        Router::with_settings(options("type:header,type:header:t2,aggregate_id:header:id").into());
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
     let headers: Vec<_> = router.route(&plan, &row).unwrap().headers().collect();
@@ -92,7 +93,7 @@ fn headers_keep_the_configured_order_and_may_repeat() {
 
 #[test]
 fn nulls_are_allowed_except_in_the_route_column() {
-    let mut router = Router::new(options("type:header"));
+    let mut router = Router::with_settings(options("type:header").into());
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new([Value::Null, ROW[1], Value::Null, Value::Null, Value::Null]);
     let routed = router.route(&plan, &row).unwrap();
@@ -113,7 +114,7 @@ fn nulls_are_allowed_except_in_the_route_column() {
 
 #[test]
 fn topic_cache_is_reused_and_bounded() {
-    let mut router = Router::new(options("type:header"));
+    let mut router = Router::with_settings(options("type:header").into());
     let plan = router.plan(&outbox()).unwrap();
     let mut resolve = |value: &str| {
         let row = row_with_route(Value::Text(value.as_bytes()));
@@ -133,7 +134,7 @@ fn topic_cache_is_reused_and_bounded() {
 
 #[test]
 fn invalid_topic_is_poison_and_not_cached() {
-    let mut router = Router::new(options("type:header"));
+    let mut router = Router::with_settings(options("type:header").into());
     let plan = router.plan(&outbox()).unwrap();
     let error = router
         .route(&plan, &row_with_route(Value::Text(b"has space")))
@@ -152,7 +153,7 @@ fn invalid_topic_is_poison_and_not_cached() {
 
 #[test]
 fn column_count_mismatch_is_fatal() {
-    let mut router = Router::new(options("type:header"));
+    let mut router = Router::with_settings(options("type:header").into());
     let plan = router.plan(&outbox()).unwrap();
     let error = router.route(&plan, &Row::new([Value::Null])).unwrap_err();
     assert_eq!(error.class(), ErrorClass::Fatal);
@@ -177,7 +178,9 @@ fn missing_column_error_lists_option_and_available_columns() {
     for (option, mutate) in cases {
         let mut options = options("type:header");
         mutate(&mut options);
-        let error = Router::new(options).plan(&outbox()).unwrap_err();
+        let error = Router::with_settings(options.into())
+            .plan(&outbox())
+            .unwrap_err();
         assert_eq!(error.class(), ErrorClass::Fatal);
         assert_eq!(
             error.to_string(),

@@ -11,6 +11,7 @@ mod facts;
 pub(crate) mod findings;
 mod held;
 mod interface;
+mod mapped;
 mod mapping;
 pub(crate) mod numbered;
 mod options;
@@ -33,6 +34,7 @@ pub(crate) use digest::{RowDigest, RowHasher};
 pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
 pub use interface::{EventPlanner, Inspection, PollSession, PollSource, RequestCharge};
+pub(crate) use mapped::{MappableSource, Mapped};
 pub(crate) use mapping::DoubtfulRow;
 #[cfg(test)]
 pub(in crate::source) use mapping::tests;

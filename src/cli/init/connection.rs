@@ -22,7 +22,12 @@ pub(super) async fn connect(
 ) -> Result<Box<dyn Surveyor>, String> {
     let finding = match config {
         Connector::Postgres(config) => {
-            match postgres::Database::connect_with(&config.source, postgres::Backend::Any).await {
+            match postgres::Database::connect_with(
+                &config.source,
+                postgres::Backend::for_polling(&config.source.mapping),
+            )
+            .await
+            {
                 Ok(database) => return Ok(Box::new(database)),
                 Err(error) => findings::diagnose_login(&error, &config.source),
             }

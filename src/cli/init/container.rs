@@ -152,7 +152,7 @@ async fn connect(address: &ContainerAddress, draft: &ConfigDraft) -> Result<Data
     let Connector::Cosmos(config) = load(address, Path::new("/dev/null"), &overrides)? else {
         return Err(usage_error("--database does not name a Cosmos DB account"));
     };
-    let result = Box::pin(Database::connect(&config.source)).await;
+    let result = Box::pin(Database::open(config.source.clone())).await;
     result
         .map_err(|error| print_error(&config.source.diagnose(&error, error.class()), Exit::Failed))
 }

@@ -13,20 +13,24 @@ use crate::sink::SinkOptions;
 pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigErrors> {
     #[allow(unreachable_patterns, reason = "sources added later need no adapter")]
     Ok(match connector {
-        Connector::Postgres(it) => AnyConfig::Postgres(Config {
-            source: it.source,
-            polling: it.polling,
-            cleanup_after: it.cleanup_after,
-            common: to_common(it.common)?,
-        }),
+        Connector::Postgres(mut it) => {
+            let carried = Arc::make_mut(&mut it.source.tables.carried);
+            (carried.snapshot_filter, carried.gap_audit) = (it.snapshot_filter, it.gap_audit);
+            AnyConfig::Postgres(Config {
+                source: it.source.into(),
+                polling: it.polling,
+                cleanup_after: it.cleanup_after,
+                common: to_common(it.common)?,
+            })
+        }
         Connector::SqlServer(it) => AnyConfig::SqlServer(SqlServerConfig {
-            source: it.source,
+            source: it.source.into(),
             polling: it.polling,
             changes: it.changes,
             common: to_common(it.common)?,
         }),
         Connector::Cosmos(it) => AnyConfig::Cosmos(CosmosConfig {
-            source: it.source,
+            source: it.source.into(),
             polling: it.polling,
             common: to_common(it.common)?,
         }),
@@ -110,9 +114,11 @@ impl From<&Common> for Settings {
 impl From<&Config> for PostgresSettings {
     fn from(config: &Config) -> Self {
         Self {
-            source: config.source.clone(),
+            source: (&config.source).into(),
             polling: config.polling.clone(),
             cleanup_after: config.cleanup_after,
+            snapshot_filter: config.source.tables.carried.snapshot_filter.clone(),
+            gap_audit: config.source.tables.carried.gap_audit,
             common: (&config.common).into(),
         }
     }
@@ -121,7 +127,7 @@ impl From<&Config> for PostgresSettings {
 impl From<&SqlServerConfig> for SqlServerSettings {
     fn from(config: &SqlServerConfig) -> Self {
         Self {
-            source: config.source.clone(),
+            source: (&config.source).into(),
             polling: config.polling.clone(),
             changes: config.changes.clone(),
             common: (&config.common).into(),
@@ -135,7 +141,7 @@ impl From<&AnyConfig> for Connector {
             AnyConfig::Postgres(config) => Self::Postgres(config.into()),
             AnyConfig::SqlServer(config) => Self::SqlServer(config.into()),
             AnyConfig::Cosmos(config) => Self::Cosmos(CosmosSettings {
-                source: config.source.clone(),
+                source: (&config.source).into(),
                 polling: config.polling.clone(),
                 common: (&config.common).into(),
             }),

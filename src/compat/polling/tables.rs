@@ -70,13 +70,18 @@ impl PolledTables {
         ) = match (database, config.source) {
             (PolledDatabase::Postgres(inner), PolledSource::Postgres(config)) => (
                 inner
-                    .inspect_polled_tables(&config.source, polling, planner)
+                    .inspect_polled_tables(&(&config.source).into(), polling, planner)
                     .await?,
                 inner.polled_tables(&config.source, None).await?.tables,
             ),
             (PolledDatabase::SqlServer(inner), PolledSource::SqlServer(options)) => (
                 inner
-                    .inspect_polled_tables(&options.tables, polling, planner)
+                    .inspect_polled_tables(
+                        &options.tables,
+                        &options.tables.carried.mapping,
+                        polling,
+                        planner,
+                    )
                     .await?,
                 inner.outboxes(&options.tables).await?.tables,
             ),

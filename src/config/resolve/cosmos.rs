@@ -9,7 +9,10 @@ use crate::config::{OnRefusal, Polling};
 use crate::model::{
     MappingOptions, Renewal, TableSelection, TopicName, parse_endpoint, split_scheme,
 };
-use crate::source::cosmos::{CosmosCredentials, CosmosOptions, EventTracker, OutboxOptions};
+use crate::source::cosmos::{
+    CosmosCredentials, CosmosOptions, CosmosSource, EventTracker, OutboxOptions,
+};
+use crate::source::poll::Mapped;
 use crate::source::postgres::{Keep, TableFilter};
 use crate::token::{Azure, AzureIdentity, Provider, Tokens};
 
@@ -26,7 +29,7 @@ const SCOPE: &str = "https://cosmos.azure.com/.default";
 pub(super) fn options(
     reader: &mut ConfigReader<'_>,
     polling: Option<&Polling>,
-) -> Option<(CosmosOptions, TopicName)> {
+) -> Option<(Mapped<CosmosSource>, TopicName)> {
     let endpoint = endpoint(reader);
     let login = login(reader);
     let database = reader.required(
@@ -58,11 +61,11 @@ pub(super) fn options(
         CosmosAuth::Tokens(_) => Ok(CosmosCredentials::clone(previous)),
     });
     let (names, documents) = documents?;
-    let mut tables = TableSelection::new(TableFilter::new(None, None).ok()?);
-    tables.set_mapping(MappingOptions {
+    let tables = TableSelection::new(TableFilter::new(None, None).ok()?);
+    let mapping = MappingOptions {
         documents,
         ..MappingOptions::default()
-    });
+    };
     let options = CosmosOptions {
         endpoint,
         login,
@@ -84,8 +87,8 @@ pub(super) fn options(
         },
         memory: EventTracker::default(),
     };
-    options.set_client(client);
-    Some((options, topic))
+    let options = CosmosSource { options, client };
+    Some((Mapped { options, mapping }, topic))
 }
 
 fn endpoint(reader: &mut ConfigReader<'_>) -> Option<String> {

@@ -6,7 +6,8 @@ use crate::model::{
     PropertyPath, TopicName,
 };
 use crate::router::{self, MessageOptions, Place, Placement, TopicTemplate};
-use crate::source::cosmos::{CREATED_AT_COLUMN, CosmosOptions, PARTITION_KEY, PropertyNames};
+use crate::source::cosmos::{CREATED_AT_COLUMN, CosmosSource, PARTITION_KEY, PropertyNames};
+use crate::source::poll::Mapped;
 
 /// The option that distinguishes events from other documents, such as `Type=OutboxEvent`.
 const EVENTS: &str = "outboxd.cosmos.events";
@@ -198,7 +199,7 @@ pub(super) fn apply_router_defaults(
 }
 
 /// Tells the source which properties make up an event's row.
-pub(super) fn set_columns(source: &mut CosmosOptions, router: &router::RouterSettings) {
+pub(super) fn set_columns(source: &mut Mapped<CosmosSource>, router: &router::RouterSettings) {
     let parts = router.part_columns();
     let part_columns = parts.iter().map(|(column, _)| column);
     let router_columns = [router.id_column.as_str()].into_iter().chain(part_columns);
@@ -213,7 +214,5 @@ pub(super) fn set_columns(source: &mut CosmosOptions, router: &router::RouterSet
             source.columns.push(column.to_owned());
         }
     }
-    let mut mapping = source.tables.mapping().clone();
-    mapping.documents.payload = Some(PropertyPath::new(parts.payload.0));
-    source.tables.set_mapping(mapping);
+    source.mapping.documents.payload = Some(PropertyPath::new(parts.payload.0));
 }

@@ -15,15 +15,7 @@ pub(super) fn options(
     polling: Option<&Polling>,
 ) -> MappingOptions {
     let Some(polling) = polling else {
-        let key = MappingOptions::SNAPSHOT_FILTER;
-        return MappingOptions {
-            snapshot_filter: reader
-                .is_applicable(key)
-                .then(|| predicate(reader, key, database))
-                .flatten(),
-            gap_audit: super::gaps::audit_options(reader),
-            ..MappingOptions::default()
-        };
+        return MappingOptions::default();
     };
     let order_by = column_list(reader, MappingOptions::ORDER_BY);
     if !order_by.is_empty() && polling.queue.columns.order.is_some() {
@@ -40,6 +32,18 @@ pub(super) fn options(
         time_zone: time_zone(reader, database),
         ..MappingOptions::default()
     }
+}
+
+/// Resolves the filter of the initial snapshot, for a source that has one.
+pub(super) fn snapshot_filter(
+    reader: &mut ConfigReader<'_>,
+    database: DatabaseKind,
+) -> Option<Predicate> {
+    let key = MappingOptions::SNAPSHOT_FILTER;
+    reader
+        .is_applicable(key)
+        .then(|| predicate(reader, key, database))
+        .flatten()
 }
 
 fn lease_table(reader: &mut ConfigReader<'_>) -> Option<TableName> {

@@ -2,30 +2,35 @@
 
 use std::time::Duration;
 
-use super::{ConfigReader, cleanup, cosmos, documents, mapping, polling, source, sqlserver};
+use super::{ConfigReader, cleanup, cosmos, documents, gaps, mapping, polling, source, sqlserver};
 use crate::config::{
     ChangeTables, Connector, CosmosSettings, Polling, PostgresSettings, Settings, SqlServerSettings,
 };
-use crate::model::{ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName};
+use crate::model::{
+    ConnectorClass, DatabaseKind, GapAuditOptions, Predicate, SourceKind, TableSelection, TopicName,
+};
 use crate::router;
-use crate::source::cosmos::CosmosOptions;
+use crate::source::cosmos::CosmosSource;
+use crate::source::poll::Mapped;
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 
 /// A source and its read options.
 pub(super) enum ResolvedSource {
     Postgres {
-        source: Box<SourceOptions>,
+        source: Box<Mapped<SourceOptions>>,
         polling: Option<Polling>,
         cleanup_after: Option<Duration>,
+        snapshot_filter: Option<Predicate>,
+        gap_audit: GapAuditOptions,
     },
     SqlServer {
-        source: Box<SqlServerOptions>,
+        source: Box<Mapped<SqlServerOptions>>,
         polling: Option<Polling>,
         changes: ChangeTables,
     },
     Cosmos {
-        source: Box<CosmosOptions>,
+        source: Box<Mapped<CosmosSource>>,
         polling: Polling,
         /// The default topic for the container's events.
         topic: TopicName,
@@ -76,20 +81,26 @@ impl ResolvedSource {
                 let polling = polling::options(reader);
                 let mapping = mapping::options(reader, database, polling.iter().flatten().next());
                 let cleanup_after = cleanup::retention(reader);
-                let mut source = source::options(reader, has_messages)?;
-                source.tables.set_mapping(mapping);
+                let snapshot_filter = mapping::snapshot_filter(reader, database);
+                let gap_audit = gaps::audit_options(reader);
+                let options = source::options(reader, has_messages)?;
+                let source = Mapped { options, mapping };
                 Self::Postgres {
                     source: Box::new(source),
                     polling: polling?,
                     cleanup_after: cleanup_after?,
+                    snapshot_filter,
+                    gap_audit,
                 }
             }
             DatabaseKind::SqlServer => {
                 let polling = polling::options(reader);
                 let (source, changes) = (sqlserver::options(reader), sqlserver::changes(reader));
                 let mapping = mapping::options(reader, database, polling.iter().flatten().next());
-                let mut source = source?;
-                source.tables.set_mapping(mapping);
+                let source = Mapped {
+                    options: source?,
+                    mapping,
+                };
                 Self::SqlServer {
                     source: Box::new(source),
                     polling: polling?,
@@ -138,10 +149,14 @@ impl ResolvedSource {
                 source,
                 polling,
                 cleanup_after,
+                snapshot_filter,
+                gap_audit,
             } => Connector::Postgres(PostgresSettings {
                 source: *source,
                 polling,
                 cleanup_after,
+                snapshot_filter,
+                gap_audit,
                 common,
             }),
             Self::SqlServer {

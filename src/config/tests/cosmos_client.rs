@@ -20,7 +20,7 @@ fn throughput_control_is_read_like_microsofts_connector() {
         threshold: Some(0.25),
         priority: Some("Low"),
     };
-    assert_eq!(config.source.client().throughput, expected);
+    assert_eq!(config.source.client.throughput, expected);
     assert_eq!(warnings, []);
 }
 
@@ -44,7 +44,7 @@ fn options_without_effect_cause_one_warning() {
         ),
     ] {
         let (config, warnings) = load_cosmos(&with_lines(lines));
-        let control = config.source.client().throughput;
+        let control = config.source.client.throughput;
         assert_eq!(control, ThroughputControl::default());
         assert_eq!(warnings.len(), 1, "{lines}: {warnings:?}");
         assert!(warnings[0].to_string().contains(expected), "{warnings:?}");

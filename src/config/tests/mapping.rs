@@ -48,5 +48,5 @@ fn sql_mapping_keeps_delivered_rows_unless_told_otherwise() {
 #[test]
 fn column_lists_accept_quoted_names() {
     let config = load_polled(&[("outboxd.poll.order.by", r#""CreatedAt" , [Id]"#)]).unwrap();
-    assert_eq!(config.source.tables.mapping().order_by, ["CreatedAt", "Id"]);
+    assert_eq!(config.source.mapping.order_by, ["CreatedAt", "Id"]);
 }

@@ -24,7 +24,7 @@ fn source(changes: &[(&str, &str)]) -> SqlServerOptions {
     let loaded = sql_server_fixture(changes).load().unwrap();
     assert_eq!(loaded.warnings, [], "{changes:?}");
     match loaded.config {
-        Connector::SqlServer(config) => config.source,
+        Connector::SqlServer(config) => config.source.options,
         _ => panic!("expected a SQL Server configuration"),
     }
 }

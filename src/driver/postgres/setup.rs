@@ -172,7 +172,7 @@ impl Setup<'_> {
         let options = self.connection_options()?;
         let plan_future = async {
             let backend = match config.polling {
-                Some(_) => Backend::Any,
+                Some(_) => Backend::for_polling(&config.source.mapping),
                 None => Backend::Dedicated,
             };
             let database = Database::connect_with(&options, backend).await?;
@@ -213,7 +213,7 @@ impl Setup<'_> {
     fn connection_options(&self) -> Result<SourceOptions, String> {
         let source = &self.config.source;
         let Some(url) = &self.request.login_url else {
-            return Ok(source.clone());
+            return Ok(source.options.clone());
         };
         let password = std::env::var("PGPASSWORD").ok().map(SecretString::from);
         source

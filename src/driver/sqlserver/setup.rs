@@ -5,6 +5,7 @@ use crate::driver::Output;
 use crate::driver::setup::{check_new_table, sql_comment};
 use crate::model::{StateOptions, TableName, quantity};
 use crate::relay::preview_retention;
+use crate::source::poll::Mapped;
 use crate::source::poll::{Keep, QueueOptions};
 use crate::source::sqlserver::{
     Database, SqlServerLogin, SqlServerOptions, bracketed, literal, quoted,
@@ -19,8 +20,8 @@ const TEMPLATE_POSITION_TABLE: &str = "dbo.outboxd_position";
 
 /// Returns whether the polling script creates missing tables. A mapping describes a table that
 /// exists, and the template's index may not fit it.
-fn creates_tables(options: &SqlServerOptions) -> bool {
-    let mapping = options.tables.mapping();
+fn creates_tables(options: &Mapped<SqlServerOptions>) -> bool {
+    let mapping = &options.mapping;
     mapping.states.is_none()
         && mapping.due.is_none()
         && mapping.identity.is_empty()
@@ -28,7 +29,10 @@ fn creates_tables(options: &SqlServerOptions) -> bool {
 }
 
 /// Warns if the polling script would create a table next to one with nearly the same name.
-pub(super) async fn warn_of_misspelt_tables(options: &SqlServerOptions, output: &dyn Output) {
+pub(super) async fn warn_of_misspelt_tables(
+    options: &Mapped<SqlServerOptions>,
+    output: &dyn Output,
+) {
     if !creates_tables(options) {
         return;
     }
@@ -53,7 +57,7 @@ pub(super) async fn warn_of_misspelt_tables(options: &SqlServerOptions, output: 
 
 /// Writes the setup script for polled tables.
 pub(super) fn write_polling_script(
-    options: &SqlServerOptions,
+    options: &Mapped<SqlServerOptions>,
     queue: &QueueOptions,
     output: &dyn Output,
 ) {
@@ -63,7 +67,7 @@ pub(super) fn write_polling_script(
         options.database
     )));
     let tables = resolve_tables(options);
-    let mapping = options.tables.mapping();
+    let mapping = &options.mapping;
     for table in tables.iter().filter(|_| creates_tables(options)) {
         let names = [(TEMPLATE_TABLE, quoted(table))];
         output.line(&format_args!("\n{}", substitute(MESSAGES_SQL, &names)));

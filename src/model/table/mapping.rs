@@ -21,13 +21,17 @@ pub(crate) struct MappingOptions {
     pub(crate) lease_table: Option<TableName>,
     /// The zones of timestamp columns that store none (`outboxd.poll.time.zone`).
     pub(crate) time_zone: ZoneSetting,
-    /// The rows that the initial snapshot sends, if the table is read from the WAL instead
-    /// (`outboxd.snapshot.filter`).
-    pub(crate) snapshot_filter: Option<Predicate>,
-    /// The settings for auditing the rows of a gap in the WAL.
-    pub(crate) gap_audit: GapAuditOptions,
     /// The mapping of a Cosmos DB container, which takes the place of the other fields.
     pub(crate) documents: DocumentOptions,
+}
+
+/// The settings for which the released source options have no field. They travel in the released
+/// [`TableSelection`](super::TableSelection), and only released functions read them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CarriedSettings {
+    pub(crate) mapping: MappingOptions,
+    pub(crate) snapshot_filter: Option<Predicate>,
+    pub(crate) gap_audit: GapAuditOptions,
 }
 
 /// The states of a row and the transitions between them, as SQL. Each field is the option of the

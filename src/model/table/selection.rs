@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use fancy_regex::Regex;
 
 use crate::model::{
-    MappingOptions, MatchError, PatternList, SourceTopics, TableFilter, TableName, UnmatchedEntry,
+    CarriedSettings, MatchError, PatternList, SourceTopics, TableFilter, TableName, UnmatchedEntry,
     WorkTable,
 };
 
@@ -27,8 +27,7 @@ pub struct TableSelection {
     heartbeat_tables: Vec<TableRef>,
     /// The signal table (`signal.data.collection`).
     signal_table: Option<TableRef>,
-    /// The mapping of the tables, if they are polled.
-    mapping: Arc<MappingOptions>,
+    pub(crate) carried: Arc<CarriedSettings>,
     source_topics: SourceTopics,
     /// The SQL Server security policies that are declared not to restrict the connector's user.
     trusted_policies: Vec<String>,
@@ -122,7 +121,7 @@ impl TableSelection {
             disposition: DispositionResolver::new(|_| Ok(Disposition::Routed)),
             heartbeat_tables: Vec::new(),
             signal_table: None,
-            mapping: Arc::default(),
+            carried: Arc::default(),
             source_topics: SourceTopics::default(),
             trusted_policies: Vec::new(),
         }
@@ -139,14 +138,6 @@ impl TableSelection {
 
     pub(crate) fn set_source_topics(&mut self, topics: SourceTopics) {
         self.source_topics = topics;
-    }
-
-    pub(crate) fn mapping(&self) -> &MappingOptions {
-        &self.mapping
-    }
-
-    pub(crate) fn set_mapping(&mut self, mapping: MappingOptions) {
-        self.mapping = Arc::new(mapping);
     }
 
     pub(crate) fn trusts_policy(&self, policy: &TableName) -> bool {

@@ -22,7 +22,7 @@ pub(in crate::relay) struct Limits {
 
 impl Limits {
     pub(in crate::relay) fn new(config: &PostgresSettings) -> Self {
-        let max_bytes = config.source.tables.mapping().gap_audit.max_bytes;
+        let max_bytes = config.gap_audit.max_bytes;
         Self {
             rows: scale_limit((config.delivery.max_queue_bytes / BYTES_PER_ROW).max(MIN_ROWS)),
             table_bytes: max_bytes,

@@ -61,7 +61,7 @@ impl TestConnector {
         settings.sink = Arc::new(sink.clone());
         sink.acknowledge(usize::MAX);
         let log = MemoryLog {
-            tables: config.source.tables,
+            tables: config.source.options.tables,
             state: Default::default(),
         };
         let event = |&id: &&'static str| (if id == POISON { "a b!" } else { "claim" }, id);

@@ -16,13 +16,15 @@ pub(crate) async fn check_large_objects(config: &PostgresSettings) -> Vec<Findin
 }
 
 async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Failure> {
-    let database = Database::connect_with(&config.source, Backend::Any).await?;
+    let database =
+        Database::connect_with(&config.source, Backend::for_polling(&config.source.mapping))
+            .await?;
     let mut findings = Vec::new();
     if !database.has_large_objects().await? {
         return Ok(findings);
     }
     let translator = translator(config, "")?;
-    for outbox in database.polled_tables(&config.source, None).await?.tables {
+    for outbox in database.polled_outboxes(&config.source, None).await?.tables {
         let column = translator.large_object_column(&outbox.relation(), &outbox.facts);
         let Some(column) = column.filter(|column| !column.is_certain()) else {
             continue;

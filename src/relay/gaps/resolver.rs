@@ -166,7 +166,7 @@ impl Resolver {
 
     /// Returns the reason that a gap must not be audited automatically.
     fn find_refusal(&self, gap: &Gap, schedule: &Schedule) -> Option<String> {
-        let is_disabled = self.config.source.tables.mapping().gap_audit.max_bytes == 0;
+        let is_disabled = self.config.gap_audit.max_bytes == 0;
         // The rows of a backfill were acknowledged, so only the statistics remain to be checked.
         if is_disabled && !gap.has_backfill(BackfillState::Sent) {
             return Some(format!(

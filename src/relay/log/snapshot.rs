@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::first_start::{PendingSnapshot, persist_slot};
 use super::prepare::PreparedStream;
 use crate::config::{DeliveryOptions, PoisonPolicy};
-use crate::model::{ErrorClass, UnsentReason, quantity};
+use crate::model::{ErrorClass, Predicate, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
@@ -23,6 +23,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// slot is created only after every row is acknowledged.
 pub(crate) struct InitialSnapshot<'c> {
     pub(crate) source: &'c SourceOptions,
+    /// The condition on the rows to send (`outboxd.snapshot.filter`).
+    pub(crate) filter: Option<&'c Predicate>,
     pub(crate) prepared: &'c PreparedStream,
     pub(crate) poison: &'c PoisonPolicy,
     pub(crate) limits: DeliveryOptions,
@@ -62,7 +64,7 @@ impl InitialSnapshot<'_> {
         sent_rows: &mut u64,
     ) -> Result<(), Failure> {
         let (source, status, total) = (self.source, self.status, rows.total);
-        let count = match source.tables.mapping().snapshot_filter {
+        let count = match self.filter {
             Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
             None => rows.count.clone(),
         };
@@ -85,7 +87,7 @@ impl InitialSnapshot<'_> {
         let session = status.alive_during(persist).await?;
         // From this point on, the rows are never resent.
         let sent_rows = std::mem::take(sent_rows);
-        if source.tables.mapping().snapshot_filter.is_some() {
+        if self.filter.is_some() {
             status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
         }
         status.alive_during(remember_slot(&session, source)).await?;
@@ -113,7 +115,7 @@ impl InitialSnapshot<'_> {
             .session()
             .outboxes_with_data(&self.prepared.tables)
             .await?;
-        let filter = self.source.tables.mapping().snapshot_filter.as_ref();
+        let filter = self.filter;
         let selections = outboxes.iter().map(|outbox| RowSelection {
             conditions: (publication.and_then(|publication| publication.row_filter(outbox)))
                 .into_iter()

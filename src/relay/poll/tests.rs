@@ -57,7 +57,12 @@ impl TestConnector {
 
     fn poll_config(&self) -> PollConfig<'_> {
         let polling = self.config.polling.as_ref().unwrap();
-        PollConfig::new(&self.config, polling, &self.table)
+        PollConfig {
+            common: &self.config,
+            polling,
+            mapping: &self.config.source.mapping,
+            source: &self.table,
+        }
     }
 
     /// Runs one instance until this many rows are marked, and returns the IDs of all marked rows.

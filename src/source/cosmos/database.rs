@@ -11,9 +11,10 @@ use super::lease_document::LeaseDocument;
 use super::throughput::ThroughputLimit;
 use super::{
     Account, BacklogStats, CREATED_AT_COLUMN, ClientOptions, Container, CosmosError, CosmosOptions,
-    EventDocument, KeyPaths, Lease, Outbox,
+    CosmosSource, EventDocument, KeyPaths, Lease, Outbox,
 };
 use crate::model::{Column, ColumnFacts, ColumnType, Relation, RelationId, TableName, TypeOid};
+use crate::source::poll::Mapped;
 use crate::source::poll::numbered::{QueryResult, QueuedRow, RowQuery};
 use crate::source::poll::{Backlog, HeldRows, Share, Sharing, TableMapping, TimeColumn};
 use crate::source::table::{DeliveredRows, RowCondition, Table};
@@ -22,7 +23,7 @@ use crate::source::table::{DeliveredRows, RowCondition, Table};
 /// sent or used for routing.
 pub struct Database {
     outbox: Outbox,
-    options: CosmosOptions,
+    source: Mapped<CosmosSource>,
     pub(super) conformity: ConformityWatch,
     settings: ContainerSettings,
     lease: AutoRenewedLease,
@@ -51,13 +52,14 @@ impl Database {
     ///
     /// # Errors
     /// Fails if the server rejects the request or is unavailable.
-    pub async fn connect(options: &CosmosOptions) -> Result<Self, CosmosError> {
+    pub(crate) async fn open(source: Mapped<CosmosSource>) -> Result<Self, CosmosError> {
+        let options = &source;
         let credentials = match &options.renewal {
             Some(renewal) => renewal.read(&options.login).map_err(CosmosError::Key)?,
             None => options.login.clone(),
         };
-        let client = options.client();
-        let account = Account::with_options(&options.endpoint, &credentials, &client)?;
+        let client = &options.client;
+        let account = Account::with_options(&options.endpoint, &credentials, client)?;
         let container = Container::new(account, &options.database, &options.container);
         let settings = ContainerSettings::from_json(&container.settings().await?)?;
         let holder = options.memory.lease_holder();
@@ -78,16 +80,16 @@ impl Database {
                 options.outbox.clone(),
                 options.memory.clone(),
             )
-            .with_mapping(&options.tables.mapping().documents),
+            .with_mapping(&options.mapping.documents),
             conformity: ConformityWatch::default(),
-            options: options.clone(),
+            source,
             settings,
         })
     }
 
     /// Returns the account endpoint.
     pub fn server(&self) -> &str {
-        &self.options.endpoint
+        &self.source.endpoint
     }
 
     /// Returns the container's settings.
@@ -97,7 +99,11 @@ impl Database {
 
     /// Returns the source options.
     pub fn options(&self) -> &CosmosOptions {
-        &self.options
+        &self.source
+    }
+
+    pub(super) fn source(&self) -> &Mapped<CosmosSource> {
+        &self.source
     }
 
     pub(crate) fn outbox(&self) -> &Outbox {
@@ -136,7 +142,7 @@ impl Database {
 
     /// Returns the container as a table with one text column per property.
     pub(crate) fn to_table(&self) -> Table {
-        let names = &self.options.columns;
+        let names = &self.source.columns;
         let column = |name: &String| Column {
             name: name.clone(),
             type_oid: TypeOid::TEXT,
@@ -153,8 +159,8 @@ impl Database {
             relation: Relation {
                 id: RELATION_ID,
                 table: TableName {
-                    schema: self.options.database.clone(),
-                    name: self.options.container.clone(),
+                    schema: self.source.database.clone(),
+                    name: self.source.container.clone(),
                 },
                 columns: names.iter().map(column).collect(),
             },
@@ -168,8 +174,8 @@ impl Database {
 
     /// Returns the table mapping used to poll the container.
     pub(crate) fn mapping(&self, table: Table, key: &str) -> TableMapping {
-        let names = &self.options.outbox.names;
-        let columns = &self.options.columns;
+        let names = &self.source.outbox.names;
+        let columns = &self.source.columns;
         let created_index = columns.iter().position(|name| name == CREATED_AT_COLUMN);
         TableMapping {
             created: created_index.map(|index| TimeColumn {
@@ -177,7 +183,7 @@ impl Database {
                 index,
             }),
             attempts: Some(names.attempts.clone()),
-            ..TableMapping::without_sql(table, key, self.options.outbox.max_attempts)
+            ..TableMapping::without_sql(table, key, self.source.outbox.max_attempts)
         }
     }
 

@@ -57,7 +57,7 @@ mod tracker;
 
 pub use account::{Account, CosmosCredentials};
 pub use backlog::BacklogStats;
-pub(crate) use client_options::{ClientOptions, ThroughputControl};
+pub(crate) use client_options::{ClientOptions, CosmosSource, ThroughputControl};
 pub(crate) use conformity::{NSERVICEBUS_REFUSAL, is_nservicebus_record};
 pub use container::{Container, FetchedDocument, PatchOperation, PatchOutcome, Query, Range};
 pub use database::{ContainerSettings, Database};

@@ -13,9 +13,13 @@ use crate::model::{Finding, advice};
 impl Database {
     /// Checks the permissions to mark events and to hold the lease.
     pub(super) async fn check_write_permissions(&self) -> Finding {
-        let options = self.options();
+        let options = self.source();
         let events = &options.container;
-        let leases = options.client().lease_container.unwrap_or(events.clone());
+        let leases = options
+            .client
+            .lease_container
+            .clone()
+            .unwrap_or(events.clone());
         let (_, key) = self.settings().key.build_document("outboxd-check");
         let lease = self.lease().document();
         let probes = async {

@@ -7,13 +7,13 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 
-use super::{CosmosCredentials, CosmosOptions, Database, RowReader};
-use crate::model::{ConnectorIdentity, ErrorClass, Finding, RelationId};
+use super::{CosmosCredentials, CosmosOptions, CosmosSource, Database, RowReader};
+use crate::model::{ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Peer, PollSession,
-    PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle,
-    RowId, Share, Sharing, StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, MappableSource,
+    Mapped, Peer, PollSession, PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection,
+    RequestCharge, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
@@ -52,13 +52,31 @@ impl PollSource for CosmosOptions {
         }
     }
 
+    /// Serves the released API. The core connects through [`Mapped`].
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        let database = Database::connect(self).await?;
-        Ok(Box::new(Session { database }))
+        self.with_carried_client()
+            .connect_mapped(&self.tables.carried.mapping)
+            .await
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
         findings::diagnose(error, class)
+    }
+}
+
+#[async_trait]
+impl MappableSource for CosmosSource {
+    fn base(&self) -> &dyn PollSource {
+        &self.options
+    }
+
+    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
+        let database = Database::open(Mapped {
+            options: self.clone(),
+            mapping: mapping.clone(),
+        })
+        .await?;
+        Ok(Box::new(Session { database }))
     }
 }
 

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use super::mapping::DocumentMapping;
-use super::{CosmosOptions, is_synthetic_column};
+use super::{CosmosSource, is_synthetic_column};
 use crate::model::PropertyPath;
+use crate::source::poll::Mapped;
 
 /// The result of comparing the configured property names with sample documents. Names are
 /// case-sensitive, and a query with a wrong name silently returns no results.
@@ -38,8 +39,12 @@ impl NameMismatch {
 
     /// Returns the setting that would match the documents, or `None` if the name is a part of a
     /// condition or of the event router's options. `all` are the mismatches of the same document.
-    pub(super) fn suggest_setting(&self, all: &[Self], options: &CosmosOptions) -> Option<String> {
-        let (names, documents) = (&options.outbox.names, &options.tables.mapping().documents);
+    pub(super) fn suggest_setting(
+        &self,
+        all: &[Self],
+        options: &Mapped<CosmosSource>,
+    ) -> Option<String> {
+        let (names, documents) = (&options.outbox.names, &options.mapping.documents);
         let actual = |name: &str| {
             let mismatch = all.iter().find(|candidate| candidate.wanted == name);
             let found = mismatch.and_then(|candidate| candidate.found.clone());

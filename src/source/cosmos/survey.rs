@@ -4,14 +4,15 @@ use serde_json::Value;
 
 use super::mapping::{DocumentMapping, exclude_leases};
 use super::sample::Sample;
-use super::{CosmosError, CosmosOptions, Database, Query, SampleEnd};
+use super::{CosmosError, CosmosSource, Database, Query, SampleEnd};
+use crate::source::poll::Mapped;
 use crate::source::table::survey::{SAMPLE_ROWS, SEARCH_TIMEOUT};
 
-impl CosmosOptions {
+impl Mapped<CosmosSource> {
     /// Returns the query conditions for pending, postponed, delivered and ignored events, and for
     /// other documents. A class that the mapping does not have is `None`.
     pub(crate) fn document_classes(&self) -> [Option<String>; 5] {
-        let documents = &self.tables.mapping().documents;
+        let documents = &self.mapping.documents;
         let mapping = DocumentMapping::new(&self.outbox, documents);
         let (events, pending) = (mapping.events.sql(), mapping.pending_sql());
         let is_not_due = documents.due.as_ref().map(|due| due.complement_sql());

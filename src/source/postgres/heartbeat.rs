@@ -9,6 +9,7 @@ use crate::source::{DatabaseError, HeartbeatTarget};
 pub(crate) struct HeartbeatServer {
     options: SourceOptions,
     server: Server,
+    backend: Backend,
 }
 
 impl HeartbeatServer {
@@ -16,7 +17,12 @@ impl HeartbeatServer {
         Self {
             options: options.clone(),
             server: server.clone(),
+            backend: Backend::Any,
         }
+    }
+
+    pub(super) fn with_backend(self, backend: Backend) -> Self {
+        Self { backend, ..self }
     }
 }
 
@@ -24,7 +30,7 @@ impl HeartbeatServer {
 impl HeartbeatTarget for HeartbeatServer {
     /// Opens a new session each time, because an idle one would delay a smart shutdown.
     async fn execute(&self, statement: &str) -> Result<(), DatabaseError> {
-        let session = Database::connect_to_with(&self.options, &self.server, Backend::Any).await?;
+        let session = Database::connect_to_with(&self.options, &self.server, self.backend).await?;
         Ok(session.heartbeat(statement).await?)
     }
 }

@@ -20,15 +20,16 @@ use super::queue::MatchedTables;
 use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::{
-    ConnectorIdentity, ErrorClass, Finding, RelationId, Severity, TableName, advice,
+    ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId, Severity, TableName, advice,
 };
 use crate::source::poll::findings::{
     check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
-    OpenTransaction, Peer, PollSession, PollSource, Polling, Purge, PurgedPage, QueueProblem,
-    ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
+    MappableSource, Mapped, OpenTransaction, Peer, PollSession, PollSource, Polling, Purge,
+    PurgedPage, QueueProblem, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
+    StrandedPage, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
@@ -42,7 +43,7 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Session {
     database: Database,
-    options: SourceOptions,
+    options: Mapped<SourceOptions>,
     /// The task that detects a smart shutdown, which would wait for this session indefinitely.
     shutdown_watch: Mutex<JoinSet<SourceError>>,
     matched_tables: tokio::sync::Mutex<MatchedTables>,
@@ -66,7 +67,7 @@ impl Session {
     }
 
     fn lease_table(&self) -> Option<&TableName> {
-        self.options.tables.mapping().lease_table.as_ref()
+        self.options.mapping.lease_table.as_ref()
     }
 }
 
@@ -95,19 +96,9 @@ impl PollSource for SourceOptions {
         }
     }
 
+    /// Serves the released API. The core connects through [`Mapped`].
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        let database = Database::connect_with(self, Backend::Any).await?;
-        // Every command must evaluate the mapping's SQL in the same time zone as `run`.
-        database.set_response_timeout(Some(SETUP_TIMEOUT));
-        database.set(TEXT_FORMAT).await?;
-        database.set_response_timeout(None);
-        Ok(Box::new(Session {
-            database,
-            options: self.clone(),
-            shutdown_watch: Mutex::default(),
-            matched_tables: tokio::sync::Mutex::default(),
-            coordination: Coordination::new().into(),
-        }))
+        self.connect_mapped(&self.tables.carried.mapping).await
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
@@ -122,15 +113,40 @@ impl PollSource for SourceOptions {
     }
 }
 
+#[async_trait]
+impl MappableSource for SourceOptions {
+    fn base(&self) -> &dyn PollSource {
+        self
+    }
+
+    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
+        let database = Database::connect_with(self, Backend::for_polling(mapping)).await?;
+        // Every command must evaluate the mapping's SQL in the same time zone as `run`.
+        database.set_response_timeout(Some(SETUP_TIMEOUT));
+        database.set(TEXT_FORMAT).await?;
+        database.set_response_timeout(None);
+        Ok(Box::new(Session {
+            database,
+            options: Mapped {
+                options: self.clone(),
+                mapping: mapping.clone(),
+            },
+            shutdown_watch: Mutex::default(),
+            matched_tables: tokio::sync::Mutex::default(),
+            coordination: Coordination::new().into(),
+        }))
+    }
+}
+
 impl Database {
     /// See [`PollSession::inspect`].
     pub(crate) async fn inspect_polled_tables(
         &self,
-        options: &SourceOptions,
+        options: &Mapped<SourceOptions>,
         polling: &Polling,
         planner: &mut dyn EventPlanner,
     ) -> Result<Inspection> {
-        let outboxes = self.polled_tables(options, None).await?;
+        let outboxes = self.polled_outboxes(options, None).await?;
         let mut findings =
             unmatched_entries(&outboxes.tables, &outboxes.unmatched, &options.database);
         // With `off`, a statement fails if any policy applies, even one that permits every row.
@@ -140,7 +156,7 @@ impl Database {
             .any(|it| it.row_security == RowSecurity::Open);
         self.set(&[("row_security", &has_open_policy.to_string())])
             .await?;
-        let (lease_table, count) = (&options.tables.mapping().lease_table, outboxes.tables.len());
+        let (lease_table, count) = (&options.mapping.lease_table, outboxes.tables.len());
         let results =
             coordination::check(self, lease_table.as_ref(), polling.instances, count).await?;
         let can_coordinate = results.iter().all(|it| it.severity < Severity::Wait);
@@ -151,7 +167,7 @@ impl Database {
             let Some(events) = planner.plan(&table, &mut findings) else {
                 continue;
             };
-            let configured = options.tables.mapping();
+            let configured = &options.mapping;
             match self
                 .map_table(outbox, &events.key, &polling.queue, configured)
                 .await?
@@ -310,10 +326,10 @@ impl PollSession for Session {
     }
 
     fn heartbeat_target(&self) -> Option<Box<dyn HeartbeatTarget>> {
-        Some(Box::new(HeartbeatServer::new(
-            &self.options,
-            self.database.server(),
-        )))
+        Some(Box::new(
+            HeartbeatServer::new(&self.options, self.database.server())
+                .with_backend(Backend::for_polling(&self.options.mapping)),
+        ))
     }
 
     async fn identify(&self, connector: &ConnectorIdentity) -> Result<()> {

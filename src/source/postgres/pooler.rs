@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::database::SETUP_TIMEOUT;
 use super::{Database, SourceError, SourceOptions};
+use crate::model::MappingOptions;
 
 /// Number of probe rounds. On a busy pool of two connections, each round fails to detect the
 /// pooler with a probability of at most 25%.
@@ -25,6 +26,17 @@ pub(crate) enum Backend {
     Dedicated,
     /// A pooler in transaction mode is accepted, which is sufficient for polling.
     Any,
+    /// Like `Any`, and the session holds no locks, because a lease table coordinates the instances.
+    AnyWithLeases,
+}
+
+impl Backend {
+    pub(crate) const fn for_polling(mapping: &MappingOptions) -> Self {
+        match mapping.lease_table {
+            Some(_) => Self::AnyWithLeases,
+            None => Self::Any,
+        }
+    }
 }
 
 impl Database {
@@ -44,8 +56,7 @@ impl Database {
             return Ok(false);
         }
         // With leases nothing depends on the answer, and assuming the worst needs no probe.
-        let has_leases = options.tables.mapping().lease_table.is_some();
-        if !(has_leases && backend == Backend::Any) {
+        if backend != Backend::AnyWithLeases {
             let (other, _) = Self::log_in(options, self.server()).await?;
             other.set_response_timeout(Some(SETUP_TIMEOUT));
             if !self.shares_its_process_with(&other).await? {

@@ -11,14 +11,16 @@ use super::queue::in_column_zone;
 use super::{
     Database, RowReader, SqlServerError, SqlServerLogin, SqlServerOptions, TableUse, delivered,
 };
-use crate::model::{ConnectorIdentity, ErrorClass, Finding, RelationId, Severity, TableSelection};
+use crate::model::{
+    ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId, Severity, TableSelection,
+};
 use crate::source::poll::findings::{
     check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Peer, PollSession,
-    PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
-    Sharing, StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, MappableSource, Peer,
+    PollSession, PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId,
+    Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::sql::SqlDatabase;
 use crate::source::sql::backlog::count_rejected;
@@ -31,6 +33,7 @@ type Result<T> = std::result::Result<T, DatabaseError>;
 struct Session {
     database: Database,
     tables: TableSelection,
+    mapping: MappingOptions,
 }
 
 #[async_trait]
@@ -58,15 +61,28 @@ impl PollSource for SqlServerOptions {
         }
     }
 
+    /// Serves the released API. The core connects through `Mapped`.
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        Ok(Box::new(Session {
-            database: Database::connect(self).await?,
-            tables: self.tables.clone(),
-        }))
+        self.connect_mapped(&self.tables.carried.mapping).await
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
         findings::diagnose(error, class)
+    }
+}
+
+#[async_trait]
+impl MappableSource for SqlServerOptions {
+    fn base(&self) -> &dyn PollSource {
+        self
+    }
+
+    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
+        Ok(Box::new(Session {
+            database: Database::connect(self).await?,
+            tables: self.tables.clone(),
+            mapping: mapping.clone(),
+        }))
     }
 }
 
@@ -75,6 +91,7 @@ impl Database {
     pub(crate) async fn inspect_polled_tables(
         &self,
         selection: &TableSelection,
+        configured: &MappingOptions,
         polling: &Polling,
         planner: &mut dyn EventPlanner,
     ) -> Result<Inspection> {
@@ -88,7 +105,7 @@ impl Database {
                 continue;
             };
             match self
-                .map_table(outbox, &events.key, &polling.queue, selection.mapping())
+                .map_table(outbox, &events.key, &polling.queue, configured)
                 .await?
             {
                 Ok(mut mapping) => {
@@ -105,7 +122,7 @@ impl Database {
                     let report = self.report_table(&mapping).await?;
                     let mut results = findings::check(&mapping, report, polling);
                     results.extend(zone_findings);
-                    results.extend(check_zone_setting(&mapping, &selection.mapping().time_zone));
+                    results.extend(check_zone_setting(&mapping, &configured.time_zone));
                     mapping.is_known_usable = results.iter().all(|it| it.severity < Severity::Wait);
                     findings.extend(results);
                     tables.push(mapping);
@@ -133,7 +150,7 @@ impl PollSession for Session {
         planner: &mut dyn EventPlanner,
     ) -> Result<Inspection> {
         self.database
-            .inspect_polled_tables(&self.tables, polling, planner)
+            .inspect_polled_tables(&self.tables, &self.mapping, polling, planner)
             .await
     }
 

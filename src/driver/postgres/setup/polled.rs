@@ -50,7 +50,7 @@ impl PollSetupState {
             Ok(tables) => tables,
             Err(reason) => return Ok(Err(reason)),
         };
-        let lease_name = config.source.tables.mapping().lease_table.as_ref();
+        let lease_name = config.source.mapping.lease_table.as_ref();
         let mut lease_table = LeaseTable::default();
         if let Some(name) = lease_name {
             lease_table = database
@@ -133,7 +133,7 @@ pub(super) fn plan_steps(
 ) -> Result<Vec<SetupStep>, String> {
     let mut steps = vec![role_step(facts, config)];
     steps.push(connect_step(facts, config));
-    let lease_name = config.source.tables.mapping().lease_table.as_ref();
+    let lease_name = config.source.mapping.lease_table.as_ref();
     steps.extend(lease_name.map(|name| {
         let state = facts.map_or_else(LeaseTable::default, |facts| facts.lease_table);
         SetupStep {
@@ -178,7 +178,7 @@ pub(super) fn plan_steps(
     if !existing_tables.is_empty() {
         return Ok(steps);
     }
-    if config.source.tables.mapping().states.is_some() {
+    if config.source.mapping.states.is_some() {
         return Err(
             "outboxd.poll.pending describes an existing table, but none was found; check table.include.list, and \
              that setup can connect to the database"

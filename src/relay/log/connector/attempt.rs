@@ -193,6 +193,7 @@ impl WalConnector<'_> {
         let delivery = self.producer.open(limits, self.status).await?;
         let snapshot = InitialSnapshot {
             source,
+            filter: self.config.snapshot_filter.as_ref(),
             prepared,
             poison: &self.config.poison,
             limits: self.config.delivery,

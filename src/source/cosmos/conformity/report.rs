@@ -59,9 +59,9 @@ impl Survey {
     }
 
     fn report_no_events(&self, database: &Database) -> Finding {
-        let (name, options) = (container_name(database), database.options());
+        let (name, options) = (container_name(database), database.source());
         let names = &options.outbox.names;
-        let reason = match options.tables.mapping().documents.events {
+        let reason = match options.mapping.documents.events {
             None => format!("no document has {}={}", names.kind, names.events),
             Some(_) => "no document matches outboxd.cosmos.events".to_owned(),
         };
@@ -164,7 +164,7 @@ fn report_mismatch(database: &Database, mismatch: &NameMismatch, all: &[NameMism
             format!("replace {wanted} with the right property in the configuration"),
         ),
     };
-    let setting = mismatch.suggest_setting(all, database.options());
+    let setting = mismatch.suggest_setting(all, database.source());
     Finding::error(
         message,
         advice(setting.map_or(fix, |it| format!("set {it}"))),

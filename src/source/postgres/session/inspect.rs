@@ -25,6 +25,7 @@ pub use slot::{SlotFacts, SlotHolder};
 pub use table::OtherTable;
 
 use crate::model::TableName;
+use crate::source::poll::Mapped;
 use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::{Database, Server, SourceError, SourceOptions, UnmatchedEntry};
 use crate::source::table::{CapturedTable, OutboxFacts};
@@ -145,14 +146,14 @@ impl Database {
     ///
     /// # Errors
     /// Fails if the catalog cannot be read.
-    pub async fn polled_tables(
+    pub(crate) async fn polled_outboxes(
         &self,
-        options: &SourceOptions,
+        options: &Mapped<SourceOptions>,
         role: Option<&str>,
     ) -> Result<StreamFacts, SourceError> {
         let mut all_tables = self.tables().await?;
         // A pattern for outboxes can also match its name.
-        let lease_table = options.tables.mapping().lease_table.as_ref();
+        let lease_table = options.mapping.lease_table.as_ref();
         all_tables.retain(|table| Some(&table.name) != lease_table);
         self.collect_table_facts(options, all_tables, None, None, role)
             .await
