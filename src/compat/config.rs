@@ -1,6 +1,8 @@
 //! The released configuration types, which are exhaustive, and the functions that load them.
 
 mod conversion;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -9,6 +9,7 @@ mod isolation;
 mod kills;
 mod large;
 mod late_requests;
+mod library;
 mod namesakes;
 mod poison;
 mod polling;
