@@ -2,7 +2,7 @@
 
 use super::SqlDatabase;
 use super::conditions::join;
-use crate::model::{Column, Finding, KeySource, MappingOptions, ValueKind, advice};
+use crate::model::{Column, Finding, KeySource, MappingOptions, Severity, ValueKind, advice};
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::{TableMapping, Transition};
 
@@ -14,6 +14,9 @@ const STATUS_SAMPLE_ROWS: usize = 1000;
 
 /// The checks of one table that need a particular server. Each returns the reason for a failure.
 pub(in crate::source) trait Validator<D: SqlDatabase> {
+    /// The severity of a value that its column cannot hold. Its transition may never be needed.
+    const UNFIT_VALUE: Severity;
+
     async fn check_condition(
         &self,
         database: &D,
@@ -27,15 +30,20 @@ pub(in crate::source) trait Validator<D: SqlDatabase> {
         set_list: &str,
     ) -> Result<Option<String>, D::Error>;
 
+    /// Finds a value that does not fit, if [`Self::check_transition`] does not notice that.
+    fn check_values(&self, _transition: &Transition) -> Option<String> {
+        None
+    }
+
     /// Returns an expression that gives a value the column's type.
     fn convert(&self, column: &Column, value: &str) -> String;
 }
 
 /// Checks each configured predicate and assignment, and evaluates the mark on a sample.
-pub(in crate::source) async fn validate<D: SqlDatabase>(
+pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
     database: &D,
     table: &TableMapping,
-    validator: &impl Validator<D>,
+    validator: &V,
 ) -> Result<Vec<Finding>, D::Error> {
     let sql = D::sql(table);
     let mut conditions = Vec::from_iter(
@@ -61,12 +69,20 @@ pub(in crate::source) async fn validate<D: SqlDatabase>(
         let reason = validator
             .check_transition(database, transition, &set_list)
             .await?;
-        let reason = reason.or_else(|| check_nulls(table, transition));
-        findings.extend(reason.map(|reason| invalid_sql(table, transition.option, &reason)));
+        let invalid = |reason: String| invalid_sql(table, transition.option, &reason);
+        let unfit_value = || {
+            let reason = validator.check_values(transition);
+            let finding = invalid(reason.or_else(|| check_nulls(table, transition))?);
+            Some(Finding {
+                severity: V::UNFIT_VALUE,
+                ..finding
+            })
+        };
+        findings.extend(reason.map(invalid).or_else(unfit_value));
     }
     if let Some(mark) = table.mark_transition()
         && mark.is_configured()
-        && findings.is_empty()
+        && findings.iter().all(|it| it.severity < Severity::Error)
         && !table.has_write_hooks
     {
         findings.extend(evaluate_mark(database, table, mark, validator).await?);

@@ -34,7 +34,7 @@ async fn counting_attempts_needs_update_even_if_delivered_rows_are_deleted() {
     let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
     let mut setup = polling_setup(&mock);
     setup.set("outboxd.poll.keep.days", "0");
-    assert_fix_restores(&mock, &setup, "UPDATE ON [dbo].[OutboxMessages]", 3);
+    assert_fix_restores(&mock, &setup, "UPDATE ON [dbo].[OutboxMessages]", 0);
     mock.assert_no_unknown_statements();
 }
 

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::{Assignment, Column, Finding, TypeOid, ValueKind};
+use crate::model::{Assignment, Column, Finding, Severity, TypeOid, ValueKind};
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::sql::validation::{OPERATION, validate};
@@ -19,6 +19,9 @@ impl TableMapping {
 struct TableValidator(String);
 
 impl Validator<Database> for TableValidator {
+    /// Earlier releases start with such a mapping.
+    const UNFIT_VALUE: Severity = Severity::Warning;
+
     async fn check_condition(
         &self,
         database: &Database,
@@ -34,12 +37,15 @@ impl Validator<Database> for TableValidator {
     async fn check_transition(
         &self,
         database: &Database,
-        transition: &Transition,
+        _: &Transition,
         set_list: &str,
     ) -> Result<Option<String>, SourceError> {
         let update = format!("UPDATE {} SET {set_list} WHERE false", self.0);
-        let reason = analyse(database, &update).await?;
-        Ok(reason.or_else(|| transition.configured().find_map(check_length)))
+        analyse(database, &update).await
+    }
+
+    fn check_values(&self, transition: &Transition) -> Option<String> {
+        transition.configured().find_map(check_length)
     }
 
     fn convert(&self, column: &Column, value: &str) -> String {

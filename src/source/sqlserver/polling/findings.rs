@@ -128,8 +128,17 @@ pub(super) fn check(table: &TableMapping, report: TableReport, polling: &Polling
         missing_privileges.push("DELETE".to_owned());
     }
     if !missing_privileges.is_empty() {
+        // If delivered rows are deleted, only a rejection updates a conventional table.
+        let can_deliver = table.keep() == Keep::NotAtAll
+            && !table.has_sql_states()
+            && missing_privileges == facts.not_updatable;
+        let finding = if can_deliver {
+            Finding::warning
+        } else {
+            Finding::error
+        };
         let missing_privileges = missing_privileges.join(", ");
-        results.push(Finding::error(
+        results.push(finding(
             format!(
                 "User {} lacks privileges on table {name}: {missing_privileges}.",
                 facts.role

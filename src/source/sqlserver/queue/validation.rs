@@ -3,7 +3,7 @@
 use super::Database;
 use super::columns::CatalogColumn;
 use super::dialect::{READ_HINTS, bracketed, quoted};
-use crate::model::{Column, Finding, ValueKind};
+use crate::model::{Column, Finding, Severity, ValueKind};
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::sql::validation::{OPERATION, SAMPLE_ROWS, validate};
 use crate::source::sql::{SqlDatabase, Validator};
@@ -45,6 +45,8 @@ impl TableValidator<'_> {
 }
 
 impl Validator<Database> for TableValidator<'_> {
+    const UNFIT_VALUE: Severity = Severity::Error;
+
     async fn check_condition(
         &self,
         database: &Database,
