@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::ConnectorInfo;
 use super::connect::EventFinder;
@@ -333,8 +335,7 @@ impl ConnectorStatus {
         self.shared
             .metrics
             .record_client_statistics(&self.shared.registry, &statistics);
-        let client = self.shared.client.lock();
-        *client.unwrap_or_else(PoisonError::into_inner) = Some(statistics);
+        *self.shared.client.lock() = Some(statistics);
     }
 
     /// Records the expiry time of the token used for `purpose`.
@@ -390,15 +391,14 @@ impl ConnectorStatus {
             tables,
             ..
         } = &*self.shared;
-        let mut tables = tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = tables.lock();
         let backlog = Arc::clone(tables.entry(table.to_owned()).or_default());
         QueueMetrics::register(registry, &info.name, table, backlog)
     }
 
     /// Removes a table that is no longer polled from the status.
     pub(crate) fn remove_table(&self, table: &str) {
-        let tables = self.shared.tables.lock();
-        tables.unwrap_or_else(PoisonError::into_inner).remove(table);
+        self.shared.tables.lock().remove(table);
     }
 
     /// Registers the metrics of a table whose delivered rows are deleted.
@@ -418,16 +418,13 @@ impl ConnectorStatus {
     }
 
     pub(super) fn capture_view(&self) -> Option<CaptureView> {
-        let capture = self.shared.capture.lock();
-        *capture.unwrap_or_else(PoisonError::into_inner)
+        *self.shared.capture.lock()
     }
 
     /// Returns the backlog of each polled table.
     pub(super) fn tables(&self) -> Vec<(String, TableBacklog)> {
         let tables = self.shared.tables.lock();
-        let tables = tables.unwrap_or_else(PoisonError::into_inner);
-        let snapshot =
-            |backlog: &Mutex<TableBacklog>| *backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshot = |backlog: &Mutex<TableBacklog>| *backlog.lock();
         tables
             .iter()
             .map(|(table, backlog)| (table.clone(), snapshot(backlog)))
@@ -467,18 +464,15 @@ impl ConnectorStatus {
     }
 
     pub(super) fn gap_watch(&self) -> MutexGuard<'_, GapWatch> {
-        let gaps = self.shared.gaps.lock();
-        gaps.unwrap_or_else(PoisonError::into_inner)
+        self.shared.gaps.lock()
     }
 
     pub(super) fn recent_errors(&self) -> MutexGuard<'_, RecentErrors> {
-        let recent_errors = self.shared.recent_errors.lock();
-        recent_errors.unwrap_or_else(PoisonError::into_inner)
+        self.shared.recent_errors.lock()
     }
 
     pub(super) fn client_statistics(&self) -> Option<ClientStatistics> {
-        let client = self.shared.client.lock();
-        client.unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.client.lock().clone()
     }
 
     /// Returns the Kafka cluster id, once the client has received it.
@@ -487,18 +481,15 @@ impl ConnectorStatus {
     }
 
     pub(super) fn slot_watch(&self) -> MutexGuard<'_, SlotWatch> {
-        let slot = self.shared.slot.lock();
-        slot.unwrap_or_else(PoisonError::into_inner)
+        self.shared.slot.lock()
     }
 
     pub(super) fn trend(&self) -> MutexGuard<'_, Trend> {
-        let trend = self.shared.trend.lock();
-        trend.unwrap_or_else(PoisonError::into_inner)
+        self.shared.trend.lock()
     }
 
     pub(super) fn interruptions(&self) -> MutexGuard<'_, Interruptions> {
-        let interruptions = self.shared.interruptions.lock();
-        interruptions.unwrap_or_else(PoisonError::into_inner)
+        self.shared.interruptions.lock()
     }
 
     /// Returns a one-line summary of the connector's state.

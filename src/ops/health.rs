@@ -1,8 +1,9 @@
 //! Liveness and readiness of a connector.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::model::{Cause, Problem};
 
@@ -150,12 +151,11 @@ impl Health {
     }
 
     fn lock_state(&self) -> MutexGuard<'_, TimedState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn standby_problem(&self) -> MutexGuard<'_, Option<Problem>> {
-        let problem = self.standby_problem.lock();
-        problem.unwrap_or_else(PoisonError::into_inner)
+        self.standby_problem.lock()
     }
 
     /// Returns the age of the oldest unacknowledged event.

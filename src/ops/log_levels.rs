@@ -1,8 +1,8 @@
 //! Log level changes at runtime.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tracing_subscriber::{EnvFilter, reload};
 
 /// The process-wide log filter and its reload handle.
@@ -23,12 +23,12 @@ pub(super) fn register<S: 'static>(directives: String, handle: reload::Handle<En
         modules: BTreeMap::new(),
         apply: Box::new(move |filter| handle.reload(filter)),
     };
-    *FILTER.lock().unwrap_or_else(PoisonError::into_inner) = Some(filter);
+    *FILTER.lock() = Some(filter);
 }
 
 /// Returns the per-module levels that were set at runtime.
 pub(super) fn module_levels() -> BTreeMap<String, String> {
-    let filter = FILTER.lock().unwrap_or_else(PoisonError::into_inner);
+    let filter = FILTER.lock();
     let modules = filter.as_ref().map(|filter| filter.modules.clone());
     modules.unwrap_or_default()
 }
@@ -38,7 +38,7 @@ pub(super) fn module_levels() -> BTreeMap<String, String> {
 /// # Errors
 /// Fails if the module or the level is invalid, or if logging is not initialised.
 pub(super) fn set(module: Option<&str>, level: &str) -> Result<(), String> {
-    let mut filter = FILTER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut filter = FILTER.lock();
     let Some(filter) = filter.as_mut() else {
         return Err("logging is not initialised".to_owned());
     };

@@ -1,8 +1,9 @@
 //! Aggregated health and metrics of all connectors in the process.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::metrics::Metrics;
@@ -78,10 +79,7 @@ impl Monitor {
         let class = class_name.and_then(|name| ConnectorClass::find(name.trim()));
         let class = class.unwrap_or(database.class());
         let connector = ConnectorStatus::new(info, class, Arc::clone(&self.metrics));
-        self.connectors
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(connector.clone());
+        self.connectors.lock().push(connector.clone());
         connector
     }
 
@@ -178,10 +176,7 @@ impl Monitor {
     }
 
     pub(super) fn connectors(&self) -> Vec<ConnectorStatus> {
-        self.connectors
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.connectors.lock().clone()
     }
 }
 

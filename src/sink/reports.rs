@@ -1,9 +1,9 @@
 //! Delivery reports and producer status, shared between a sink and the relay.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -102,10 +102,7 @@ impl Reports {
     /// Stores the statistics that the client emits every few seconds.
     pub fn set_statistics(&self, mut statistics: ClientStatistics) {
         statistics.cluster_id = self.state().cluster_id.clone();
-        let mut slot = self
-            .statistics
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.statistics.lock();
         *slot = Some(statistics);
         self.has_statistics.store(true, Ordering::Release);
     }
@@ -115,10 +112,7 @@ impl Reports {
         if !self.has_statistics.swap(false, Ordering::AcqRel) {
             return None;
         }
-        let mut slot = self
-            .statistics
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.statistics.lock();
         slot.take()
     }
 
@@ -207,7 +201,7 @@ impl Reports {
     }
 
     fn state(&self) -> MutexGuard<'_, ReportState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Records a terminal failure. The first failure of the highest rank is kept.

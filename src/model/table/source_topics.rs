@@ -1,7 +1,9 @@
 //! The topic that Debezium gives a table's changes before any transform runs.
 
 use std::fmt::Display;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 /// The maximum length of a Kafka topic name, at which Debezium truncates.
 const MAX_LENGTH: usize = 249;
@@ -25,7 +27,7 @@ impl SourceTopics {
     /// Replaces the configured database name with the server's spelling of it.
     pub(crate) fn correct_database(&self, name: &str) {
         if let Some(database) = &self.database {
-            name.clone_into(&mut database.write().unwrap_or_else(PoisonError::into_inner));
+            name.clone_into(&mut database.write());
         }
     }
 
@@ -34,7 +36,7 @@ impl SourceTopics {
         let Some(database) = &self.database else {
             return format!("{prefix}.{table}");
         };
-        let database = database.read().unwrap_or_else(PoisonError::into_inner);
+        let database = database.read();
         let name = format!("{prefix}.{database}.{table}");
         let is_valid = |c: &char| c.is_ascii_alphanumeric() || ".-".contains(*c);
         let sanitise = |unit: u16| char::from_u32(unit.into()).filter(is_valid).unwrap_or('_');

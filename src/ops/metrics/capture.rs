@@ -1,8 +1,9 @@
 //! Metrics for SQL Server change data capture.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use metrics::{Gauge, gauge, with_local_recorder};
+use parking_lot::Mutex;
 
 use super::names::{CAPTURE_AGE, CAPTURE_LATENCY, CHANGES_LAG, CHANGES_RETENTION};
 use super::{Metrics, u64_to_f64};
@@ -46,6 +47,6 @@ impl CaptureMetrics {
         self.lag.set(or_nan(view.map(|view| view.lag)));
         self.retention
             .set(or_nan(view.and_then(|view| view.retention)));
-        *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = view;
+        *self.latest.lock() = view;
     }
 }

@@ -11,12 +11,12 @@ mod stranded;
 mod table;
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use metrics::{Counter, counter, gauge, with_local_recorder};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use metrics_process::Collector;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::ConnectorInfo;
 use super::interruptions::{InterruptionKind, InterruptionTotals};
@@ -223,7 +223,7 @@ impl ConnectorMetrics {
     }
 
     fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicCounter>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 
     /// Counts the events under their reason, and in the counter that only some reasons have.
@@ -290,7 +290,7 @@ impl ConnectorMetrics {
         registry: &Metrics,
         statistics: &ClientStatistics,
     ) {
-        let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut client = self.client.lock();
         with_local_recorder(&registry.recorder, || client.update(statistics));
     }
 

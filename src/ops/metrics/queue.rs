@@ -1,9 +1,10 @@
 //! Metrics for polled tables.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram, with_local_recorder};
@@ -129,7 +130,7 @@ impl QueueMetrics {
         self.pending_rows.set(u64_to_f64(pending));
         self.dead_rows.set(u64_to_f64(dead));
         self.lag.set(oldest);
-        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut backlog = self.backlog.lock();
         *backlog = TableBacklog {
             pending_rows: pending,
             dead_rows: dead,
@@ -143,10 +144,7 @@ impl QueueMetrics {
 
     /// Adds the number of rows that are waiting for a retry to the recorded backlog.
     pub(crate) fn set_rejected_rows(&self, rows: usize) {
-        self.backlog
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .rejected_rows = rows;
+        self.backlog.lock().rejected_rows = rows;
     }
 
     /// Records the stranded rows. Their number is unknown if a partial search has found none.
@@ -157,7 +155,7 @@ impl QueueMetrics {
         is_partial: bool,
     ) {
         let total = (total > 0 || !is_partial).then_some(total);
-        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut backlog = self.backlog.lock();
         (backlog.stranded_rows, backlog.stranded_rows_partial) = (total, is_partial);
         match total {
             Some(total) => self.stranded.set(total, by_state, is_partial),

@@ -1,13 +1,14 @@
 //! Sends spans to the collector with OpenTelemetry's OTLP exporter and outboxd's HTTP client.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use opentelemetry_otlp::{Protocol, WithExportConfig, WithHttpConfig};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use parking_lot::Mutex;
 use prost::Message;
 use ureq::Agent;
 use ureq::http::{HeaderMap, Uri, header};
@@ -78,8 +79,7 @@ impl CollectorClient {
     /// Returns a warning if the collector did not accept the request.
     pub(super) fn export(&self, spans: Vec<SpanData>) -> Result<usize, Finding> {
         let result = futures_executor::block_on(self.exporter.export(spans));
-        let response = self.transport.last_response.lock();
-        let response = response.unwrap_or_else(PoisonError::into_inner).take();
+        let response = self.transport.last_response.lock().take();
         let (reason, status) = match (response, result) {
             (Some(Ok(response)), Ok(())) => {
                 return Ok(self.count_rejected(response.body()).unwrap_or_default());
@@ -163,8 +163,7 @@ impl Transport {
 impl HttpClient for Transport {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let response = self.send(request).map_err(|error| error.to_string());
-        let last_response = self.last_response.lock();
-        *last_response.unwrap_or_else(PoisonError::into_inner) = Some(response.clone());
+        *self.last_response.lock() = Some(response.clone());
         Ok(response?)
     }
 }

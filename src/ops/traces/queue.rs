@@ -1,8 +1,9 @@
 //! The bounded queue between the relays and the exporter's thread.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// A queue that is read in batches. It allocates only as much memory as it has needed.
 pub(super) struct SpanQueue<T> {
@@ -34,7 +35,7 @@ impl<T> SpanQueue<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Appends a span. Returns false if the queue is full.
@@ -56,10 +57,9 @@ impl<T> SpanQueue<T> {
     pub(super) fn next_batch(&self, delay: Duration) -> Option<Vec<T>> {
         let should_wait =
             |state: &mut QueueState<T>| state.spans.len() < self.batch_size && !state.is_closed;
-        let result = self
-            .batch_ready
-            .wait_timeout_while(self.lock(), delay, should_wait);
-        let (mut state, _) = result.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
+        self.batch_ready
+            .wait_while_for(&mut state, should_wait, delay);
         let count = state.spans.len().min(self.batch_size);
         (count > 0 || !state.is_closed).then(|| state.spans.drain(..count).collect())
     }

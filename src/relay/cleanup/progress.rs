@@ -1,7 +1,9 @@
 //! Tracks the cleanup read position in each topic and selects the records to read next.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::survey::Survey;
 use crate::model::RelationId;
@@ -31,12 +33,12 @@ pub(super) struct TopicProgress {
 
 impl CleanupProgress {
     pub(super) fn with<T>(&self, topic: &str, f: impl FnOnce(&mut TopicProgress) -> T) -> T {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock();
         f(topics.entry(topic.to_owned()).or_default())
     }
 
     pub(super) fn surveys(&self) -> MutexGuard<'_, HashMap<RelationId, Survey>> {
-        self.surveys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.surveys.lock()
     }
 }
 

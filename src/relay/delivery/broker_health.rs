@@ -1,8 +1,9 @@
 //! The most recently observed reason for stalled delivery.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::model::{Cause, Problem};
@@ -144,7 +145,7 @@ impl BrokerHealth {
     }
 
     fn state(&self) -> MutexGuard<'_, BrokerState> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

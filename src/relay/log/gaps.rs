@@ -16,10 +16,11 @@ mod tracker;
 
 use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -105,7 +106,7 @@ impl Gaps {
     }
 
     fn tracker(&self) -> MutexGuard<'_, Tracker> {
-        lock(&self.0.tracker)
+        self.0.tracker.lock()
     }
 
     /// Locks the tracker for a change that invalidates the observations in progress.
@@ -118,7 +119,7 @@ impl Gaps {
     /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
     pub(super) fn set_facts(&self, stream: &StreamFacts, excluded: Vec<Exclusion>) {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
-        *lock(&self.0.retains_wal) = Some(has_slot);
+        *self.0.retains_wal.lock() = Some(has_slot);
         let stored = Stored::from_facts(stream, &self.source().slot).gaps.open;
         let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
         if stored.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
@@ -170,7 +171,7 @@ impl Gaps {
 
     /// Records that this process has created or completed the publication, and created the slot.
     pub(super) fn on_slot_created(&self) {
-        *lock(&self.0.retains_wal) = Some(true);
+        *self.0.retains_wal.lock() = Some(true);
         let mut tracker = self.tracker_for_change();
         tracker.is_unpublished = false;
         tracker.outboxes.set_excluded(Vec::new());
@@ -178,7 +179,7 @@ impl Gaps {
 
     /// Returns whether the server retains WAL for the slot, or `None` before the first inspection.
     pub(super) fn retains_wal(&self) -> Option<bool> {
-        *lock(&self.0.retains_wal)
+        *self.0.retains_wal.lock()
     }
 
     /// Returns the last known position of the slot.
@@ -489,8 +490,4 @@ pub(super) async fn record_skip(
         }
     };
     ignore_deferrable_error(Stored::update(database, source, change).await.map(drop))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,9 @@
 //! Schedules the search for stranded rows between the polls of a running instance.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::backlog::failed_search;
 use super::change_log::ChangeLog;
@@ -25,7 +27,7 @@ pub(super) struct SearchBudget(Arc<Mutex<Option<Instant>>>);
 impl SearchBudget {
     /// Accounts for a page, and returns the time at which its table can have the next.
     fn spend(&self, duration: Duration, now: Instant) -> Instant {
-        let mut spent_until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spent_until = self.0.lock();
         let start = spent_until.map_or(now, |until| until.max(now));
         *spent_until.insert(start + scale_interval(duration * PAGE_PAUSE))
     }

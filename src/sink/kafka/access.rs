@@ -1,10 +1,11 @@
 //! Kafka client configuration, credentials and detection of credential changes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rdkafka::ClientConfig;
 use rdkafka::ClientContext;
 use rdkafka::admin::AdminClient;
@@ -166,7 +167,9 @@ impl KafkaAuth {
             backoff: ExponentialBackoff::new(Self::CHECK_INTERVAL, Self::MAX_TOKEN_BACKOFF)
                 .after(1),
         };
-        lock(&self.0.failure)
+        self.0
+            .failure
+            .lock()
             .get_or_insert(initial_state)
             .last_failed_at = now;
         self.0.is_rejected.store(true, Ordering::Relaxed);
@@ -178,7 +181,7 @@ impl KafkaAuth {
             return false;
         }
         let now = Instant::now();
-        let mut failure = lock(&self.0.failure);
+        let mut failure = self.0.failure.lock();
         match failure.as_mut() {
             Some(state) if now.duration_since(state.last_failed_at) <= Self::FAILURE_EXPIRY => {
                 let is_due = now >= state.next_check;
@@ -198,7 +201,7 @@ impl KafkaAuth {
     /// Returns `true` if a new token is available. Otherwise requests one, with exponential
     /// backoff.
     fn has_new_token(&self) -> bool {
-        let current = lock(&self.0.token).clone();
+        let current = self.0.token.lock().clone();
         let (Some(tokens), Some(current)) = (&self.0.tokens, current) else {
             return false;
         };
@@ -206,7 +209,7 @@ impl KafkaAuth {
             return true;
         }
         let now = Instant::now();
-        if let Some(state) = lock(&self.0.failure).as_mut()
+        if let Some(state) = self.0.failure.lock().as_mut()
             && now >= state.next_token_request
         {
             tokens.replace(&current);
@@ -223,17 +226,13 @@ impl KafkaAuth {
         )?;
         let token = tokens.try_get()?;
         let lifetime = token.expires.duration_since(std::time::UNIX_EPOCH)?;
-        *lock(&self.0.token) = Some(Arc::clone(&token));
+        *self.0.token.lock() = Some(Arc::clone(&token));
         Ok(OAuthToken {
             token: token.secret.expose_secret().to_owned(),
             principal_name: token.principal.clone(),
             lifetime_ms: i64::try_from(lifetime.as_millis())?,
         })
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A client context that only logs at debug level. See [`KafkaClientSettings::quiet_context`].

@@ -7,10 +7,11 @@
 
 use std::collections::HashMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::DeliveryResult;
@@ -34,12 +35,11 @@ pub(super) struct CreationErrors(Mutex<HashMap<String, RDKafkaErrorCode>>);
 
 impl CreationErrors {
     pub(super) fn get(&self, topic: &str) -> Option<RDKafkaErrorCode> {
-        let errors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        errors.get(topic).copied()
+        self.0.lock().get(topic).copied()
     }
 
     fn set(&self, topic: &str, code: RDKafkaErrorCode) {
-        let mut errors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.0.lock();
         errors.insert(topic.to_owned(), code);
     }
 }

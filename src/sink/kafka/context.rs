@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -102,8 +103,7 @@ impl DeliveryContext {
     }
 
     pub(super) fn throttles(&self) -> MutexGuard<'_, Throttles> {
-        let throttles = self.throttles.lock();
-        throttles.unwrap_or_else(PoisonError::into_inner)
+        self.throttles.lock()
     }
 
     /// Explains why a request went unanswered.
@@ -179,8 +179,7 @@ impl DeliveryContext {
     }
 
     fn errors(&self) -> MutexGuard<'_, ClientErrors> {
-        let errors = self.errors.lock();
-        errors.unwrap_or_else(PoisonError::into_inner)
+        self.errors.lock()
     }
 
     /// Returns a topic that is known to exist.
@@ -324,8 +323,7 @@ impl ClientContext for DeliveryContext {
         self.reports
             .set_statistics(convert_statistics(&statistics, &throttles));
         if let Some(throttle) = throttles.longest()
-            && let Ok(mut log_limit) = self.throttle_log_limit.lock()
-            && log_limit.check(now).is_some()
+            && self.throttle_log_limit.lock().check(now).is_some()
         {
             let _guard = self.span.enter();
             tracing::info!("Delivery is slowed down: {throttle}.");

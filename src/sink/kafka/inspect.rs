@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rdkafka::admin::{AdminOptions, ResourceSpecifier};
 use rdkafka::client::OAuthToken;
 use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
@@ -191,10 +191,7 @@ struct ErrorCollector {
 
 impl ErrorCollector {
     fn errors(&self) -> Vec<(RDKafkaErrorCode, String)> {
-        self.errors
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.errors.lock().clone()
     }
 
     fn reasons(&self) -> Vec<String> {
@@ -289,7 +286,7 @@ impl ClientContext for ErrorCollector {
         let code = error
             .rdkafka_error_code()
             .unwrap_or(RDKafkaErrorCode::Unknown);
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         if errors.iter().all(|(seen_code, _)| *seen_code != code) {
             errors.push((code, reason.to_owned()));
         }

@@ -1,9 +1,9 @@
 //! Partition selection and admission control for the first record of each partition.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use foldhash::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::producer::Partitioner;
 
 use crate::sink::partition_of;
@@ -103,7 +103,7 @@ impl OrderedPartitioner {
     }
 
     fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicState>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 }
 

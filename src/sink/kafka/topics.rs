@@ -1,9 +1,10 @@
 //! Background lookup and creation of topics before their first record is sent.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
 use rdkafka::error::RDKafkaErrorCode;
 use tokio::task::JoinSet;
@@ -58,8 +59,7 @@ impl TopicCache {
             return Some(*count);
         }
         while self.tasks.try_join_next().is_some() {}
-        let results =
-            std::mem::take(&mut *self.results.lock().unwrap_or_else(PoisonError::into_inner));
+        let results = std::mem::take(&mut *self.results.lock());
         self.partition_counts.extend(results);
         if let Some(count) = self.partition_counts.get(topic) {
             return Some(*count);
@@ -73,7 +73,7 @@ impl TopicCache {
             let (results, reports) = (Arc::clone(&self.results), Arc::clone(&self.reports));
             self.tasks.spawn(async move {
                 let counts = lookup.run().await;
-                let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut results = results.lock();
                 results.extend(counts);
                 reports.wake();
             });

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fe2o3_amqp::connection::ConnectionHandle;
@@ -14,6 +14,7 @@ use fe2o3_amqp::{Connection, Sender, Session};
 use fe2o3_amqp_cbs::client::CbsClient;
 use openssl::ssl::{SslConnector, SslMethod, SslVersion};
 use openssl::x509::store::X509StoreBuilder;
+use parking_lot::MutexGuard;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -32,7 +33,7 @@ pub(super) struct NamespaceClient {
     amqp_connection: Mutex<Option<AmqpConnection>>,
     is_closed: AtomicBool,
     /// The current credential, which can be reloaded at runtime.
-    credential: std::sync::Mutex<ServiceBusCredential>,
+    credential: parking_lot::Mutex<ServiceBusCredential>,
 }
 
 struct AmqpConnection {
@@ -93,7 +94,7 @@ impl Link {
 impl NamespaceClient {
     pub(super) fn new(options: ServiceBusOptions) -> Self {
         Self {
-            credential: std::sync::Mutex::new(options.credential.clone()),
+            credential: parking_lot::Mutex::new(options.credential.clone()),
             options,
             amqp_connection: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -291,9 +292,7 @@ impl NamespaceClient {
     }
 
     fn credential(&self) -> MutexGuard<'_, ServiceBusCredential> {
-        self.credential
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.credential.lock()
     }
 
     fn address(&self) -> String {

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
 use ureq::Agent;
@@ -189,11 +190,7 @@ impl Account {
 
     fn with_state<T>(&self, f: impl FnOnce(&mut AccountState) -> T) -> T {
         // Poisoning is harmless: nothing panics under the lock, and the fields are independent.
-        f(&mut self
-            .inner
-            .state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.inner.state.lock())
     }
 
     /// Sends a request, retrying for up to 30 seconds while the server is throttling or

@@ -1,8 +1,8 @@
 //! Paces requests so that they consume no more than a number of request units per second.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The time for which unused request units are saved up. It absorbs late timers, and is short
@@ -66,7 +66,7 @@ impl Budget {
 
     /// Locks the state and adds the request units that have accrued.
     fn refill(&self) -> MutexGuard<'_, BudgetState> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let now = Instant::now();
         let seconds = (now - std::mem::replace(&mut state.refilled_at, now)).as_secs_f64();
         state.balance = state.rate.map_or(0.0, |rate| {

@@ -1,7 +1,6 @@
 //! Limits the requests in flight, and lowers the limit while the server is throttling.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// A limit that is halved by throttling, and grows by one with each round of successful requests.
@@ -47,7 +46,7 @@ impl ConcurrencyLimit {
     }
 
     fn lock(&self) -> MutexGuard<'_, LimitState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits until another request may be sent.

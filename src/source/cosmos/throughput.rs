@@ -1,8 +1,8 @@
 //! Derives the request-unit budget from the options and the provisioned throughput.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use super::request::Request;
@@ -39,8 +39,7 @@ impl ThroughputLimit {
     }
 
     fn last_lookup(&self) -> MutexGuard<'_, Option<Lookup>> {
-        let lookup = self.last_lookup.lock();
-        lookup.unwrap_or_else(PoisonError::into_inner)
+        self.last_lookup.lock()
     }
 
     /// Reads the provisioned throughput if the budget depends on it and it may have changed.

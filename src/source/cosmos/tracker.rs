@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::ClientOptions;
 use super::event::{EventDocument, SortKey};
@@ -62,7 +64,7 @@ impl EventTracker {
     }
 
     pub(super) fn with_state<T>(&self, f: impl FnOnce(&mut TrackerState) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.0.lock())
     }
 }
 

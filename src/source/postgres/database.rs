@@ -6,9 +6,10 @@ mod shared_backend;
 mod tests;
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use postgres_protocol::escape::escape_identifier;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -222,14 +223,13 @@ impl Database {
     /// Limits the wait for each response. A proxy that has stopped forwarding still answers TCP
     /// keepalives, and the server's own timeouts are then never reported.
     pub(super) fn set_response_timeout(&self, timeout: Option<Duration>) {
-        let stored = self.response_timeout.lock();
-        *stored.unwrap_or_else(PoisonError::into_inner) = timeout;
+        *self.response_timeout.lock() = timeout;
     }
 
     /// Has a statement run before each later request in text format, in the same transaction. It
     /// must return no rows, and can veto the request by failing. [`Self::query`] is not guarded.
     pub(super) fn set_guard(&self, statement: String) {
-        *self.guard.lock().unwrap_or_else(PoisonError::into_inner) = statement;
+        *self.guard.lock() = statement;
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -4,11 +4,11 @@ pub(super) mod coordination;
 mod findings;
 
 use std::error::Error;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream, StreamExt};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
@@ -52,8 +52,7 @@ struct Session {
 
 impl Session {
     fn shutdown_watch(&self) -> MutexGuard<'_, JoinSet<SourceError>> {
-        let watch = self.shutdown_watch.lock();
-        watch.unwrap_or_else(PoisonError::into_inner)
+        self.shutdown_watch.lock()
     }
 
     /// Renews the lease, if there is one. Fails if it is lost or the server is shutting down, so

@@ -1,7 +1,9 @@
 //! A bounded cache of the registry's responses.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::convert::avro::{AvroSchema, SelectedSchema};
 use crate::model::{SchemaRejection, TopicName};
@@ -40,7 +42,7 @@ pub(crate) struct SchemaCache(Arc<Mutex<[SchemaIds; 2]>>);
 impl SchemaCache {
     /// Returns the IDs of keys and of values, in that order.
     pub(super) fn lock(&self) -> MutexGuard<'_, [SchemaIds; 2]> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {

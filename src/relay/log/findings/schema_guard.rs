@@ -1,6 +1,8 @@
 //! Defers schema errors until the events written before the schema change are delivered.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::model::{Finding, Lsn, Problem};
 use crate::relay::delivery::SchemaWatch;
@@ -67,7 +69,7 @@ impl SchemaGuard {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<SchemaProblem>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource};
 use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
 
@@ -127,8 +128,7 @@ impl KafkaReader {
         wait_for_token(&self.0.settings).await?;
         let clients = Arc::clone(&self.0);
         run_blocking(move |is_cancelled| {
-            let slot = clients.consumers.lock();
-            let mut slot = slot.unwrap_or_else(PoisonError::into_inner);
+            let mut slot = clients.consumers.lock();
             let consumers = match slot.take() {
                 Some(consumers) => consumers,
                 None => Consumers::open_with(&clients.settings, clients.limits)?,
@@ -193,7 +193,7 @@ fn compaction_of(config: &ConfigResource) -> Compaction {
 impl Drop for Clients {
     fn drop(&mut self) {
         // Closing a client blocks, which would delay delivery on the connector's thread.
-        let consumers = self.consumers.get_mut().ok().and_then(Option::take);
+        let consumers = self.consumers.get_mut().take();
         let clients = (consumers, self.admin.take());
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn_blocking(move || drop(clients));

@@ -2,7 +2,6 @@
 
 use std::future::ready;
 use std::io;
-use std::sync::PoisonError;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
@@ -176,10 +175,7 @@ impl Database {
         operation: &'static str,
         work: impl Future<Output = T> + Unpin,
     ) -> Result<T, SourceError> {
-        let limit = *self
-            .response_timeout
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let limit = *self.response_timeout.lock();
         let Some(limit) = limit else {
             return Ok(work.await);
         };

@@ -6,9 +6,10 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio_postgres::types::{ToSql, Type};
 
@@ -42,7 +43,7 @@ pub(super) type Turn = OwnedMutexGuard<Transaction>;
 
 impl SharedBackend {
     fn settings_statement(&self) -> String {
-        let settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let settings = self.settings.lock();
         let settings = settings.iter().map(|(name, value)| (*name, value.as_str()));
         apply_statement(settings, Scope::Transaction)
     }
@@ -63,11 +64,8 @@ impl Database {
             let sql = apply_statement(settings.iter().copied(), Scope::Session);
             return self.execute_verbatim("setting up the session", &sql).await;
         };
-        let stored = shared.settings.lock();
         let settings = settings.iter().map(|(name, it)| (*name, (*it).to_owned()));
-        stored
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend(settings);
+        shared.settings.lock().extend(settings);
         Ok(())
     }
 
@@ -113,7 +111,7 @@ impl Database {
             }
             prefix += &shared.settings_statement();
         }
-        prefix += &self.guard.lock().unwrap_or_else(PoisonError::into_inner);
+        prefix += &self.guard.lock();
         Ok(match prefix.is_empty() {
             true => (sql.into(), turn),
             false => ((prefix + sql).into(), turn),

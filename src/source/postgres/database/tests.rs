@@ -1,8 +1,9 @@
 //! A session without a server, which records its statements for the snapshot tests.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio_postgres::NoTls;
 

@@ -1,9 +1,9 @@
 //! Read-only access to the stored rows of an outbox table.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Database;
 use super::columns::{declared_types, table_columns};
@@ -56,9 +56,7 @@ impl RowReader {
     }
 
     fn lock_scan(&self) -> MutexGuard<'_, Option<TableScan>> {
-        self.current_scan
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.current_scan.lock()
     }
 
     /// Returns the number of selected rows.

@@ -1,7 +1,8 @@
 //! Records how a session uses each table, so that every read can be checked for restrictions.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Database;
 use super::restrictions::{Restrictions, TableUse, check_policy_visibility};
@@ -25,7 +26,7 @@ impl TableUses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TableName, TableUse>> {
-        self.uses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.uses.lock()
     }
 
     pub(in crate::source::sqlserver) fn declare(&self, table: &TableName, usage: TableUse) {
@@ -44,8 +45,8 @@ impl TableUses {
 
     /// Returns whether the declared use of a table, if any, includes reading this column.
     pub(super) fn may_read(&self, table: &TableName, column: &str) -> bool {
-        let uses = self.lock();
-        uses.get(table)
+        self.lock()
+            .get(table)
             .is_none_or(|usage| usage.read.iter().any(|it| it == column))
     }
 
