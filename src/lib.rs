@@ -24,6 +24,7 @@
 //! `tests/it/architecture.rs` enforces. It also maps each delivery rule to the implementing file.
 
 pub mod cli;
+mod clock;
 mod compat;
 pub mod config;
 pub mod convert;

@@ -8,6 +8,8 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use crate::clock;
+
 /// How urgently a problem needs a person. The names are those of the alerts' `severity` label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProblemSeverity {
@@ -135,7 +137,7 @@ impl Problem {
     pub(crate) fn new(cause: Cause, detail: impl Into<String>) -> Self {
         Self {
             cause,
-            since: SystemTime::now(),
+            since: clock::wall_time(),
             detail: detail.into(),
         }
     }

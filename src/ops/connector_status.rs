@@ -23,6 +23,7 @@ use super::slot_watch::SlotWatch;
 use super::status_summary::{StatusInput, StatusSummary};
 use super::traces::Tracer;
 use super::trend::{Trend, TrendSample};
+use crate::clock;
 use crate::model::{
     CaptureView, Cause, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView,
     Problem, SlotView, UnsentReason,
@@ -72,7 +73,7 @@ impl ConnectorStatus {
         };
         let shared = StatusInner {
             metrics: registry.register_connector(&info, class.database),
-            health: Health::new(info.max_unacknowledged, pause_cause, Instant::now()),
+            health: Health::new(info.max_unacknowledged, pause_cause, clock::now()),
             control: Control::default(),
             counters: ActivityCounters::default(),
             info,
@@ -145,7 +146,7 @@ impl ConnectorStatus {
     /// Records that the relay loop is alive. Must be called at least every 10 s; the liveness check
     /// fails after 30 s without a call.
     pub fn record_alive(&self) {
-        self.shared.health.record_alive(Instant::now());
+        self.shared.health.record_alive(clock::now());
     }
 
     /// Awaits a future while reporting the connector as alive. Use this for waits of unbounded
@@ -327,7 +328,7 @@ impl ConnectorStatus {
     /// Records an error that interrupted delivery.
     pub(crate) fn record_problem(&self, class: ErrorClass, problem: &Problem) {
         self.shared.metrics.record_error(class);
-        self.recent_errors().add(class, problem, SystemTime::now());
+        self.recent_errors().add(class, problem, clock::wall_time());
     }
 
     /// Records the Kafka client's statistics.
@@ -369,10 +370,10 @@ impl ConnectorStatus {
 
     /// Records the state of the slot. `None` means that the slot does not exist.
     pub fn record_slot(&self, view: Option<&SlotView>) {
-        let inactive_duration = self.slot_watch().record(view, Instant::now());
+        let inactive_duration = self.slot_watch().record(view, clock::now());
         self.shared
             .metrics
-            .record_slot(view, inactive_duration, SystemTime::now());
+            .record_slot(view, inactive_duration, clock::wall_time());
     }
 
     /// Records that a slot query failed or was incomplete. Observations from before the query
@@ -536,7 +537,7 @@ impl ConnectorStatus {
         let debezium_sample = self
             .shared
             .counters
-            .debezium_sample(streaming, SystemTime::now());
+            .debezium_sample(streaming, clock::wall_time());
         self.shared
             .metrics
             .update_health(&health_sample, &debezium_sample);
@@ -545,9 +546,9 @@ impl ConnectorStatus {
     /// Adds a point to the trend.
     pub(super) fn sample(&self) {
         let counters = &self.shared.counters;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = clock::wall_time().duration_since(UNIX_EPOCH);
         // Do not record stale slot values as a current sample.
-        let (retained_wal, confirmed_lag) = match self.slot_watch().last(Instant::now()) {
+        let (retained_wal, confirmed_lag) = match self.slot_watch().last(clock::now()) {
             Some(observation) if !observation.is_stale => observation
                 .view
                 .map_or((None, None), |view| (view.retained_wal, view.confirmed_lag)),

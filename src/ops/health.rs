@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::clock;
 use crate::model::{Cause, Problem};
 
 /// The lifecycle state of a connector.
@@ -99,7 +100,7 @@ impl Health {
             oldest_enqueued_at: AtomicU64::new(NO_EVENT),
             state: Mutex::new(TimedState {
                 state: ConnectorHealthState::Starting(None),
-                since: SystemTime::now(),
+                since: clock::wall_time(),
                 last_problem: None,
             }),
             standby_problem: Mutex::default(),
@@ -125,7 +126,7 @@ impl Health {
         let mut current = self.lock_state();
         if let Some(next) = next(&current.state) {
             if std::mem::discriminant(&next) != std::mem::discriminant(&current.state) {
-                current.since = SystemTime::now();
+                current.since = clock::wall_time();
             }
             match (next.problem(), &next) {
                 (Some(problem), _) => {

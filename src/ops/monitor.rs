@@ -1,7 +1,7 @@
 //! Aggregated health and metrics of all connectors in the process.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::metrics::Metrics;
 use super::overview::{ConnectorHistory, ConnectorState, Overview, unix_seconds};
 use super::{ConnectorInfo, ConnectorStatus, trend};
+use crate::clock;
 use crate::model::{ConnectorClass, DatabaseKind};
 
 /// The registry of all connectors in the process.
@@ -60,7 +61,7 @@ impl Monitor {
         Self {
             metrics: Arc::new(metrics),
             connectors: Arc::default(),
-            started_at: Instant::now(),
+            started_at: clock::now(),
         }
     }
 
@@ -85,7 +86,7 @@ impl Monitor {
 
     /// Renders all metrics in the Prometheus text format.
     pub fn metrics(&self) -> String {
-        let now = Instant::now();
+        let now = clock::now();
         for connector in self.connectors() {
             connector.update_interruptions(now);
             connector.refresh_metrics(now);
@@ -95,25 +96,25 @@ impl Monitor {
 
     /// Checks that every relay loop is running. If one has stalled, a restart may help.
     pub fn live(&self) -> HealthResponse {
-        let now = Instant::now();
+        let now = clock::now();
         self.check_all(|connector| connector.live(now))
     }
 
     /// Checks that every connector is streaming and delivering.
     pub fn ready(&self) -> HealthResponse {
-        let now = Instant::now();
+        let now = clock::now();
         self.check_all(|connector| connector.ready(now))
     }
 
     /// Checks that every connector is delivering or is on standby.
     pub fn ready_or_standby(&self) -> HealthResponse {
-        let now = Instant::now();
+        let now = clock::now();
         self.check_all(|connector| connector.ready_or_standby(now))
     }
 
     /// Returns the error and interruption history of the process, for troubleshooting.
     pub fn report(&self) -> ProcessReport {
-        let now = Instant::now();
+        let now = clock::now();
         let connectors = self.connectors();
         ProcessReport {
             version: env!("CARGO_PKG_VERSION"),
@@ -128,11 +129,11 @@ impl Monitor {
 
     /// Returns the current state of all connectors and their trends over the last hour.
     pub fn overview(&self) -> ProcessOverview {
-        let now = Instant::now();
+        let now = clock::now();
         let connectors = self.connectors();
         ProcessOverview {
             version: env!("CARGO_PKG_VERSION"),
-            now: unix_seconds(SystemTime::now()),
+            now: unix_seconds(clock::wall_time()),
             up_seconds: self.up_seconds(now),
             connectors: connectors
                 .iter()
@@ -147,14 +148,14 @@ impl Monitor {
 
     /// Aggregates metrics between scrapes and samples the trends. Runs until dropped.
     pub async fn upkeep(self) {
-        let mut last_sampled_at = Instant::now();
+        let mut last_sampled_at = clock::now();
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.metrics.upkeep();
             for connector in self.connectors() {
-                connector.update_interruptions(Instant::now());
+                connector.update_interruptions(clock::now());
             }
-            if last_sampled_at.elapsed() >= trend::SAMPLE_INTERVAL {
+            if clock::elapsed(last_sampled_at) >= trend::SAMPLE_INTERVAL {
                 // Advance by a fixed step, so that a late tick does not cause drift.
                 last_sampled_at += trend::SAMPLE_INTERVAL;
                 for connector in self.connectors() {

@@ -13,6 +13,7 @@ use super::slot_watch::SlotObservation;
 use super::status_summary::StatusSummary;
 use super::trend::Point;
 use super::{ConnectorStatus, Runbook};
+use crate::clock;
 use crate::model::{CaptureView, Cause, ClientStatistics, GapState, GapView, Problem};
 
 /// Maximum number of topics listed in an overview.
@@ -260,7 +261,7 @@ impl ConnectorStatus {
             further_topics,
             seconds_since_last_event: self
                 .counters()
-                .since_last_event(SystemTime::now())
+                .since_last_event(clock::wall_time())
                 .as_ref()
                 .map(Duration::as_secs_f64),
             in_flight_events,

@@ -1,10 +1,9 @@
 //! The variants of the readiness check, which the query of `/health/ready` selects.
 
-use std::time::Instant;
-
 use serde::Deserialize;
 
 use super::{HealthResponse, Monitor};
+use crate::clock;
 
 /// The query parameters of `/health/ready`.
 #[derive(Deserialize)]
@@ -31,7 +30,7 @@ impl ReadinessQuery {
         // `any` is meant for rolling updates, in which the old replica still holds every slot.
         let mut health = match self.standbyok.unwrap_or(is_any_enough) {
             true if is_any_enough => {
-                monitor.check_all(|connector| connector.ready_to_take_over(Instant::now()))
+                monitor.check_all(|connector| connector.ready_to_take_over(clock::now()))
             }
             true => monitor.ready_or_standby(),
             false => monitor.ready(),

@@ -19,7 +19,7 @@ mod proof;
 mod survey;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -34,6 +34,7 @@ use survey::{CleanupTable, Surveyor};
 use super::audit::proof::connector_name;
 use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error, unix_millis};
 use super::error::Failure;
+use crate::clock;
 use crate::config::{PoisonPolicy, PostgresSettings};
 use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
 use crate::ops::ConnectorStatus;
@@ -77,17 +78,17 @@ pub(super) fn start(
 impl CleanupTask {
     async fn run(self) {
         let mut warnings = RepeatLimiter::default();
-        let mut last_success = SystemTime::now();
+        let mut last_success = clock::wall_time();
         loop {
             match self.clean(last_success).await {
                 Ok(()) => {
                     warnings.reset();
-                    last_success = SystemTime::now();
+                    last_success = clock::wall_time();
                 }
                 Err(_) if self.gaps.has_open() => {}
                 Err(error) => {
                     let message = ErrorChain(&error).to_string();
-                    if warnings.is_due(&message, Instant::now()) {
+                    if warnings.is_due(&message, clock::now()) {
                         tracing::warn!(
                             "Could not delete delivered rows: {message}. Delivery continues, and cleanup will be retried."
                         );
@@ -104,7 +105,7 @@ impl CleanupTask {
         let source = &self.config.source;
         let database = Database::connect(source).await?;
         database.prepare_for_cleaning().await?;
-        let until = unix_millis(SystemTime::now()) - self.delay_millis();
+        let until = unix_millis(clock::wall_time()) - self.delay_millis();
         let mut translator = translation::translator(&self.config, "")?;
         let delivered_topics = self.status.delivered_topics();
         let surveyor = Surveyor::new(self, &database, delivered_topics.len());
@@ -136,7 +137,7 @@ impl CleanupTask {
         }
         for table in &mut tables {
             surveyor.settle(&mut translator, table).await?;
-            table.metrics.record_cleanup(SystemTime::now());
+            table.metrics.record_cleanup(clock::wall_time());
         }
         Ok(())
     }
@@ -198,12 +199,12 @@ impl CleanupTask {
         // Completing this future closes the channel, which stops the reader.
         let delete_rows = async move {
             while let Some(records) = batches.recv().await {
-                let started_at = Instant::now();
+                let started_at = clock::now();
                 self.require_no_gap()?;
                 let deleted = batch_deleter.delete_verified_rows(&records).await?;
                 self.gaps.on_cleanup(deleted);
                 // Sleep for as long as the deletion took, to leave capacity for other clients.
-                sleep(started_at.elapsed()).await;
+                sleep(clock::elapsed(started_at)).await;
             }
             Ok::<_, Failure>(())
         };
@@ -211,7 +212,7 @@ impl CleanupTask {
         deletion?;
         deleter.report_unverified_rows();
         let mut states = states?;
-        let now = unix_millis(SystemTime::now());
+        let now = unix_millis(clock::wall_time());
         for (topic, span) in spans {
             let state = states.remove(&topic).unwrap_or_default();
             let partitions = state.partitions.iter();

@@ -47,6 +47,7 @@ use std::time::Instant;
 use tokio::task::JoinSet;
 
 use super::error::Failure;
+use crate::clock;
 use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, ConfirmedLsn, Problem, Sequence};
 use crate::ops::ConnectorStatus;
@@ -126,7 +127,7 @@ impl Delivery {
     /// Updates the timestamp applied to newly enqueued records. Called once per loop iteration, to
     /// avoid reading the clock for every event.
     pub(super) fn tick(&mut self) {
-        self.batches.tick(Instant::now());
+        self.batches.tick(clock::now());
     }
 
     /// Returns the range of records that contains the rejected one.

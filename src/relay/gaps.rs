@@ -14,13 +14,12 @@ mod retention;
 mod sample;
 mod schedule;
 
-use std::time::UNIX_EPOCH;
-
 pub(crate) use audit::{GapAudit, Progress};
 pub(super) use resolver::start;
 
 use super::error::Failure;
 use super::log::gaps::{Dismissal, Gap, Stored, decode};
+use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{Finding, GapView, advice, sql};
 use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
@@ -132,7 +131,7 @@ pub(crate) async fn dismiss_gap(
     let database = Database::connect(&config.source).await?;
     let dismissal = Dismissal {
         id,
-        time: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
+        time: clock::unix_time().as_secs(),
         reason: reason.to_owned(),
     };
     let mut was_open = false;

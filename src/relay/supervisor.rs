@@ -1,10 +1,11 @@
 //! Runs a relay's attempts and retries them according to the error class (rule R9).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::error::{Failure, RunFailure};
 use super::stop::Stop;
+use crate::clock;
 use crate::config::{OnFatal, Settings};
 use crate::model::{ErrorClass, RepeatLimiter, scale_interval};
 use crate::ops::{self, DesiredState, Runbook};
@@ -163,7 +164,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             ErrorClass::Retry | ErrorClass::Rewind => {
                 let delay = backoff.next(error.retry_delay());
                 status.report_waiting(problem.clone());
-                if warning_limiter.is_due(message, Instant::now()) {
+                if warning_limiter.is_due(message, clock::now()) {
                     tracing::warn!(
                         error = message,
                         %cause,

@@ -1,8 +1,8 @@
 //! Event positions and the headers that expose them.
 
 use std::fmt::Write;
-use std::time::SystemTime;
 
+use crate::clock;
 use crate::model::{Begin, Header, Lsn, Timestamp, Xid};
 
 /// An event's position in the WAL: its transaction and its index within that transaction.
@@ -37,7 +37,7 @@ impl Position {
         Self {
             begin: Begin {
                 final_lsn: lsn,
-                commit_time: SystemTime::now().into(),
+                commit_time: clock::wall_time().into(),
                 xid: Xid::NONE,
             },
             sequence: number,
@@ -46,7 +46,7 @@ impl Position {
 
     /// Returns the position of an event that has no place in the WAL, as of now.
     pub(crate) fn outside_wal() -> Self {
-        Self::outside_wal_at(SystemTime::now().into())
+        Self::outside_wal_at(clock::wall_time().into())
     }
 
     /// Like [`Self::outside_wal`], for an event that was written at a known time.

@@ -54,6 +54,26 @@ fn only_ack_window_creates_confirmed_lsn() {
 }
 
 #[test]
+fn relay_reads_only_the_replaceable_clock() {
+    for (file, text) in read_sources() {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let mut imports = code
+            .split(';')
+            .filter(|it| it.contains("use tokio::time::"));
+        let has_tokio_instant = imports.any(|it| it.contains("Instant"));
+        let calls: &[&str] = match has_tokio_instant {
+            true => &["SystemTime::now", "std::time::Instant::now"],
+            false => &["SystemTime::now", "Instant::now", ".elapsed()"],
+        };
+        let code = code.replace("tokio::time::Instant::now", "");
+        if file.starts_with("relay/") && !file.contains("/test") {
+            let call = calls.iter().find(|call| code.contains(*call));
+            assert_eq!(call, None, "{file} must use crate::clock");
+        }
+    }
+}
+
+#[test]
 fn only_kafka_sink_uses_rdkafka() {
     for (file, text) in read_sources() {
         let uses_rdkafka = text.contains("rdkafka::");

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use super::{Interruption, InterruptionKind};
+use crate::clock;
 use crate::ops::ConnectorStatus;
 use crate::ops::health::ConnectorHealthState;
 
@@ -13,7 +14,7 @@ impl ConnectorStatus {
     /// Updates the interruption history from the current health.
     pub(in crate::ops) fn update_interruptions(&self, now: Instant) {
         let (state, since) = self.health().state_since();
-        let wall_clock = SystemTime::now();
+        let wall_clock = clock::wall_time();
         let problem = self.health().check_ready(now).err();
         // An event may have been pending before the state changed.
         let oldest_age = self.health().oldest_age(now).unwrap_or_default();
@@ -34,7 +35,8 @@ impl ConnectorStatus {
             // Each retry of a failed connector briefly opens the stream.
             (ConnectorHealthState::Degraded(_), _)
                 if interruptions.current_kind() == Some(InterruptionKind::Failed)
-                    && since.elapsed().unwrap_or_default() < MAX_RETRY_DURATION =>
+                    && clock::wall_time().duration_since(since).unwrap_or_default()
+                        < MAX_RETRY_DURATION =>
             {
                 return;
             }

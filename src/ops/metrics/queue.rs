@@ -15,6 +15,7 @@ use super::names::{
 };
 use super::stranded::StrandedMetrics;
 use super::{Metrics, u64_to_f64, unix_seconds};
+use crate::clock;
 use crate::model::Cause;
 
 /// The backlog of a polled table.
@@ -137,7 +138,7 @@ impl QueueMetrics {
             rejected_rows: 0,
             oldest_pending_seconds: oldest,
             is_ours: is_owned,
-            seen: Some(Instant::now()),
+            seen: Some(clock::now()),
             ..*backlog
         };
     }

@@ -6,6 +6,7 @@ use metrics::{Counter, Gauge, counter, gauge, with_local_recorder};
 
 use super::names::{DELETED_ROWS, LAST_CLEANUP, OLDEST_ROW, TABLE_ROWS};
 use super::{Metrics, u64_to_f64, unix_seconds};
+use crate::clock;
 
 /// Metrics for an outbox table whose delivered rows are deleted.
 pub struct TableMetrics {
@@ -32,7 +33,7 @@ impl TableMetrics {
     /// Records the row count and the creation time of the oldest row, in Unix seconds.
     pub fn set_size(&self, rows: u64, oldest: Option<f64>) {
         self.rows.set(u64_to_f64(rows));
-        let age = |oldest: f64| (unix_seconds(SystemTime::now()) - oldest).max(0.0);
+        let age = |oldest: f64| (unix_seconds(clock::wall_time()) - oldest).max(0.0);
         let fallback = if rows == 0 { 0.0 } else { f64::NAN };
         self.oldest_row_age.set(oldest.map_or(fallback, age));
     }

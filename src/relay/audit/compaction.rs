@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow::Continue;
-use std::time::SystemTime;
 
 use super::ledger::NearMatch;
 use super::limits::{Limits, Omission};
@@ -12,6 +11,7 @@ use super::proof::{Digest, Evidence, hash};
 use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
 use super::verdict::Judge;
 use super::{read_error, unix_millis};
+use crate::clock;
 use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
 use crate::relay::replay::{Replay, Selection, StoredEvents};
@@ -80,7 +80,7 @@ pub(super) async fn find_superseded(
     })
     .await?;
     let omission = (!superseded.is_empty()).then_some(Omission::Memory);
-    let tombstones_since = unix_millis(SystemTime::now()) - TOMBSTONE_RETENTION_MS;
+    let tombstones_since = unix_millis(clock::wall_time()) - TOMBSTONE_RETENTION_MS;
     // Earlier records matter only for a row whose tombstone can have expired.
     let earliest = candidates
         .iter()

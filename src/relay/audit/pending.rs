@@ -1,13 +1,14 @@
 //! Determines which rows are still to be delivered.
 
 use std::ops::ControlFlow;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use tokio::time::sleep;
 
 use super::ledger::Ledger;
 use super::proof::Digest;
 use super::rows::id_column;
+use crate::clock;
 use crate::config::PostgresSettings;
 use crate::convert;
 use crate::model::{ErrorChain, Lsn};
@@ -53,7 +54,7 @@ impl<'c> Bookmark<'c> {
         let source = &config.source;
         let database = Database::connect(source).await?;
         let end = database.horizon(source).await?.log_end;
-        let started_at = Instant::now();
+        let started_at = clock::now();
         loop {
             let slot = database.slot_facts(&source.slot).await?;
             let Some(slot) = slot.filter(|slot| !slot.is_lost()) else {
@@ -67,7 +68,7 @@ impl<'c> Bookmark<'c> {
             if slot.confirmed_flush_lsn >= Some(end) {
                 return Ok(Self::Passed);
             }
-            if !slot.active || started_at.elapsed() >= CATCH_UP_TIME {
+            if !slot.active || clock::elapsed(started_at) >= CATCH_UP_TIME {
                 break;
             }
             sleep(POLL_INTERVAL).await;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::time::SystemTime;
 
 use super::ledger::{Entry, Ledger, Shard};
 use super::proof::Digest;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
+use crate::clock;
 use crate::convert;
 use crate::model::{OutgoingRecord, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, Failure};
@@ -243,7 +243,7 @@ pub(super) async fn survey(
     shard: &mut Shard,
 ) -> Result<(Survey, Ledger), Failure> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
-    let now = unix_millis(SystemTime::now());
+    let now = unix_millis(clock::wall_time());
     for_all_rows(rows, |row| {
         survey.rows += 1;
         match &row.output {

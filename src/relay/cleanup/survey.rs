@@ -1,9 +1,10 @@
 //! Scans an outbox table for its topics, size and oldest row, as rarely as possible.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use super::{CleanupTask, unix_millis};
+use crate::clock;
 use crate::model::Column;
 use crate::ops::TableMetrics;
 use crate::relay::audit::TIME_ZONE_MS;
@@ -77,7 +78,7 @@ impl<'a> Surveyor<'a> {
     ) -> Result<Vec<CleanupTable>, Failure> {
         let stream = self.database.stream_facts(&self.task.config.source).await?;
         let sizes = self.database.table_sizes(&stream.tables).await?;
-        let due_before = unix_millis(SystemTime::now() - self.interval);
+        let due_before = unix_millis(clock::wall_time() - self.interval);
         let mut tables = Vec::new();
         for (outbox, size) in stream.tables.into_iter().zip(sizes) {
             let relation = outbox.relation();
@@ -130,7 +131,7 @@ impl<'a> Surveyor<'a> {
         let event_time = self.task.config.router.timestamp_column.clone();
         let is_creation_time = event_time.is_none();
         let time_column = event_time.or_else(|| sole_timestamp_column(outbox));
-        let started_at = unix_millis(SystemTime::now());
+        let started_at = unix_millis(clock::wall_time());
         let groups = self
             .database
             .rows_by_route(outbox, &table.route_column, time_column.as_deref())

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use crate::clock;
 use crate::model::{Cause, Problem};
 
 /// The most recently observed problem between the producer and the brokers.
@@ -48,7 +49,7 @@ impl BrokerHealth {
     pub(crate) fn new(ack_timeout: Duration, previous_error: Option<Problem>) -> Self {
         let inherited_until = previous_error
             .is_some()
-            .then(|| Instant::now() + Self::INHERITED_ERROR_TTL);
+            .then(|| clock::now() + Self::INHERITED_ERROR_TTL);
         Self(Arc::new(SharedHealth {
             ack_timeout,
             state: Mutex::new(BrokerState {
@@ -91,7 +92,7 @@ impl BrokerHealth {
             });
         }
         // Keep the reason while an overdue event remains, because it refers to that event.
-        let is_recent = |event: &OldestEvent| event.since.elapsed() < self.0.ack_timeout;
+        let is_recent = |event: &OldestEvent| clock::elapsed(event.since) < self.0.ack_timeout;
         if has_received_ack && state.oldest.as_ref().is_none_or(is_recent) {
             state.reason = None;
             state.inherited_until = None;
@@ -101,7 +102,7 @@ impl BrokerHealth {
     /// Returns the oldest event if its acknowledgement is overdue.
     pub(crate) fn overdue(&self) -> Option<OldestEvent> {
         let oldest = self.state().oldest.clone();
-        oldest.filter(|event| event.since.elapsed() >= self.0.ack_timeout)
+        oldest.filter(|event| clock::elapsed(event.since) >= self.0.ack_timeout)
     }
 
     /// Sets the reason delivery is stalled, such as unresponsive brokers.
@@ -112,7 +113,7 @@ impl BrokerHealth {
     /// Records that the brokers responded to a probe.
     pub(crate) fn on_reachable(&self) {
         let mut state = self.state();
-        let is_unexpired = |until: Instant| until > Instant::now();
+        let is_unexpired = |until: Instant| until > clock::now();
         if state.oldest.is_none() && !state.inherited_until.is_some_and(is_unexpired) {
             self.set(&mut state, None);
         }

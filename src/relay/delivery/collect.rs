@@ -1,11 +1,12 @@
 //! Collection of delivery reports from the sink.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use tokio::task::yield_now;
 use tokio::time::{sleep, sleep_until};
 
 use super::Delivery;
+use crate::clock;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::SinkError;
@@ -103,7 +104,7 @@ impl Delivery {
     /// # Errors
     /// Fails if the sink is unusable: a record failed permanently, or the client had a fatal error.
     pub(crate) fn collect(&mut self) -> Result<(), Failure> {
-        self.last_polled = Instant::now();
+        self.last_polled = clock::now();
         self.batches.set_time(self.last_polled);
         self.sink.poll();
         self.reports.take(&mut self.report_buffer);
@@ -143,7 +144,7 @@ impl Delivery {
     /// Updates the metrics and the broker health status from the acknowledgement state.
     fn publish_status(&mut self) {
         let oldest = self.window.oldest_unacknowledged();
-        let now = SystemTime::now();
+        let now = clock::wall_time();
         let has_acknowledged = self
             .batches
             .on_acknowledged(oldest, now.into(), &self.status);

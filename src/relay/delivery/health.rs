@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::clock;
 use crate::model::{Cause, Problem, RateLimit};
 use crate::ops::{ConnectorStatus, Runbook};
 
@@ -84,7 +85,7 @@ impl<'c> DeliveryHealth<'c> {
     pub(crate) fn report(&mut self, stall_reason: Option<Problem>) {
         self.update(stall_reason);
         if self.needs_logging
-            && let Some(problem) = self.take_unlogged(Instant::now())
+            && let Some(problem) = self.take_unlogged(clock::now())
         {
             let problem = Runbook::refer(problem);
             tracing::warn!(cause = %problem.cause, "Not delivering: {problem}.");

@@ -1,7 +1,6 @@
 //! Opening, replacing and closing a delivery.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use tokio::task::JoinSet;
 
@@ -13,6 +12,7 @@ use super::broker_watch::watch_brokers;
 use super::exactly_once::FencedSink;
 use super::resume::ResumeHistory;
 use super::spans::Spans;
+use crate::clock;
 use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, Problem};
 use crate::ops::ConnectorStatus;
@@ -86,10 +86,10 @@ impl Delivery {
             pending: None,
             schema_wait: None,
             schemas: SchemaCache::default(),
-            last_polled: Instant::now(),
+            last_polled: clock::now(),
             empty_waits: 0,
             report_buffer: Vec::new(),
-            batches: Batches::new(Instant::now()),
+            batches: Batches::new(clock::now()),
             spans: Spans::new(status.tracer()),
             status,
             stall_reason: broker_health,
@@ -128,7 +128,7 @@ impl Delivery {
         self.suspects = previous.suspects;
         self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
         self.resume.set_oldest_in_flight(None);
-        self.batches = previous.batches.successor(Instant::now());
+        self.batches = previous.batches.successor(clock::now());
         self.size_limits = std::mem::take(&mut previous.size_limits);
         self.stuck = previous.stuck.take();
         self.window.idle_position(previous.checkpoint().position());

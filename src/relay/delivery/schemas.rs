@@ -5,6 +5,7 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::Delivery;
+use crate::clock;
 use crate::model::{Problem, RegisteredSchema, SchemaRequest};
 use crate::registry::{Access, RegistryClient, RegistryError};
 
@@ -21,7 +22,7 @@ impl Delivery {
         // A healthy registry responds within milliseconds, so start with short waits.
         self.empty_waits = 0;
         self.schema_wait = Some(SchemaWait {
-            since: Instant::now(),
+            since: clock::now(),
             reason: None,
         });
     }

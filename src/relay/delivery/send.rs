@@ -1,8 +1,7 @@
 //! Sending of records to the sink, with backpressure and poison event isolation.
 
-use std::time::Instant;
-
 use super::{DeferredRecord, Delivery, RowPosition, Suspects};
+use crate::clock;
 use crate::model::{ErrorClass, OutgoingRecord};
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
@@ -109,7 +108,7 @@ impl Delivery {
                     Some(DeferredRecord {
                         sequence,
                         topic: record.topic.into(),
-                        since: Instant::now(),
+                        since: clock::now(),
                     })
                 });
                 Ok(false)

@@ -1,9 +1,10 @@
 //! The connections, transactions and rows of the source, as a delivery tracks them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::resume::Continuity;
 use super::{Checkpoint, Delivery, Transaction};
+use crate::clock;
 use crate::model::{Begin, Lsn, Timestamp};
 use crate::relay::error::Failure;
 use crate::source::postgres::SystemIdentity;
@@ -23,7 +24,7 @@ impl Delivery {
 
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
     pub(crate) fn on_disconnected(&mut self) {
-        self.disconnected_at.get_or_insert_with(Instant::now);
+        self.disconnected_at.get_or_insert_with(clock::now);
         self.stuck = self.rejected.take().or(self.stuck.take());
         // If a record that did not fit into the sink's queue is resent, it gets a new number.
         if self.pending.take().is_some() {
@@ -39,7 +40,7 @@ impl Delivery {
     pub(crate) fn is_stuck_for(&mut self, duration: Duration) -> bool {
         let has_elapsed = self
             .disconnected_at
-            .is_some_and(|at| at.elapsed() >= duration);
+            .is_some_and(|at| clock::elapsed(at) >= duration);
         // A producer error, if any, is reported on the next connection.
         has_elapsed && self.collect().is_ok() && self.in_flight() > 0
     }

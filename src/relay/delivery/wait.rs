@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::{Delivery, DeliveryHealth, WaitStrategy};
+use crate::clock;
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
@@ -44,9 +45,9 @@ where
     F: AsyncFn(Option<Instant>) -> Result<(), Failure>,
 {
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
-        if Instant::now() >= *self.next_check {
+        if clock::now() >= *self.next_check {
             Box::pin((self.check)(delivery.oldest())).await?;
-            *self.next_check = Instant::now() + self.interval;
+            *self.next_check = clock::now() + self.interval;
         }
         self.wait.wait(delivery).await
     }

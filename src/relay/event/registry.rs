@@ -1,10 +1,11 @@
 //! Requests for schema IDs, which are retried for as long as the registry gives no verdict.
 
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use crate::clock;
 use crate::model::{Cause, ErrorClass, Problem, RegisteredSchema, SchemaRejection, SchemaRequest};
 use crate::ops::{ConnectorStatus, Runbook};
 use crate::relay::backoff::Backoff;
@@ -62,8 +63,8 @@ async fn retry(
             status.record_problem(ErrorClass::Retry, &Runbook::refer(reason.clone()));
         }
         delivery.on_registry_failure(reason);
-        let retry_at = Instant::now() + backoff.next(RetryDelay::Short).min(MAX_RETRY_DELAY);
-        while Instant::now() < retry_at {
+        let retry_at = clock::now() + backoff.next(RetryDelay::Short).min(MAX_RETRY_DELAY);
+        while clock::now() < retry_at {
             waiter.wait(delivery).await?;
         }
     }

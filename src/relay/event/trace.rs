@@ -1,9 +1,9 @@
 //! Starts an event's span, and reports invalid trace contexts.
 
 use std::borrow::Cow;
-use std::time::Instant;
 
 use super::ids::decode_id;
+use crate::clock;
 use crate::model::MESSAGE_ID_HEADER;
 use crate::ops::{ConnectorStatus, SpanMessage};
 use crate::relay::delivery::Spans;
@@ -21,7 +21,7 @@ pub(super) fn report_invalid_context(
         return;
     };
     status.metrics().invalid_trace_contexts.increment(1);
-    if let Some(count) = spans.warning_limit.check(Instant::now())
+    if let Some(count) = spans.warning_limit.check(clock::now())
         && let Some((id, outbox)) = translator.identify(event)
     {
         tracing::warn!(

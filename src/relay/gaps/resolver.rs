@@ -1,7 +1,6 @@
 //! The background task that audits open gaps while this process reads the slot.
 
 use std::collections::HashMap;
-use std::time::Instant;
 
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
@@ -10,6 +9,7 @@ use tracing::Instrument;
 use super::audit::{GapAudit, wait_until_auditable};
 use super::outcome::Outcome;
 use super::schedule::{MAX_ATTEMPTS, Schedule};
+use crate::clock;
 use crate::config::PostgresSettings;
 use crate::convert::STACK_BYTES;
 use crate::model::{Cause, ErrorChain, ErrorClass, GapAuditOptions, Problem};
@@ -53,7 +53,7 @@ impl Resolver {
             schedules.retain(|known, _| open.iter().any(|gap| key(gap) == *known));
             for gap in &open {
                 let schedule = schedules.entry(key(gap)).or_insert_with(Schedule::new);
-                if schedule.is_finished || schedule.due_at > Instant::now() {
+                if schedule.is_finished || schedule.due_at > clock::now() {
                     continue;
                 }
                 match self.resolve_on_thread(gap, schedule).await {
@@ -63,7 +63,7 @@ impl Resolver {
                         schedule.back_off();
                     }
                 }
-                schedule.due_at = Instant::now() + schedule.delays.peek();
+                schedule.due_at = clock::now() + schedule.delays.peek();
             }
         }
     }

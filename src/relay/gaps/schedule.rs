@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use super::audit::GapAudit;
 use super::outcome::Outcome;
+use crate::clock;
 use crate::model::{ErrorChain, ExponentialBackoff, scale_interval};
 use crate::relay::error::Failure;
 use crate::relay::log::gaps::Gap;
@@ -36,7 +37,7 @@ pub(super) struct Schedule {
 impl Schedule {
     pub(super) fn new() -> Self {
         Self {
-            due_at: Instant::now(),
+            due_at: clock::now(),
             delays: ExponentialBackoff::new(scale_interval(MIN_DELAY), MAX_DELAY),
             last_message: String::new(),
             has_open_attempt: false,

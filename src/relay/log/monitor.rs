@@ -19,6 +19,7 @@ use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
 use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
+use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, ErrorChain, ErrorClass, Finding, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
@@ -81,7 +82,7 @@ impl ServerMonitor {
             config: config.clone(),
             status: status.clone(),
             session: None,
-            connected_at: Instant::now(),
+            connected_at: clock::now(),
             stream: 0,
             warning_log: WarningLog::default(),
             table_problems: Vec::new(),
@@ -205,7 +206,7 @@ impl MonitorTask {
             return;
         };
         // Limit the reconnect rate, in case every new session is terminated immediately.
-        sleep(STANDBY_POLL_INTERVAL.saturating_sub(self.connected_at.elapsed())).await;
+        sleep(STANDBY_POLL_INTERVAL.saturating_sub(clock::elapsed(self.connected_at))).await;
         match self.connect(Some(old_session.server())).await {
             Ok(database) => self.on_connected(database).await,
             // Any other response means that the server accepts connections, and a connection
@@ -220,7 +221,7 @@ impl MonitorTask {
                         self.config.delivery.server_shutdown_grace.as_millis()
                     );
                 }
-                self.request_disconnect(stream, DisconnectReason::ShuttingDown(Instant::now()));
+                self.request_disconnect(stream, DisconnectReason::ShuttingDown(clock::now()));
             }
             Err(_) => {}
         }
@@ -236,7 +237,7 @@ impl MonitorTask {
     /// Stores the session and sets a statement timeout, so that lock waits also time out on the
     /// server.
     async fn on_connected(&mut self, database: Box<dyn SlotSession>) {
-        self.connected_at = Instant::now();
+        self.connected_at = clock::now();
         let result = database.limit_statements(CHECK_TIMEOUT / 2).await;
         self.session = result.is_ok().then_some(database);
     }
@@ -269,7 +270,7 @@ impl MonitorTask {
     /// relay reports an outage itself.
     async fn check(&mut self) {
         let stream = self.current_stream.borrow().number;
-        let started_at = Instant::now();
+        let started_at = clock::now();
         let result = timeout(CHECK_TIMEOUT, self.try_check()).await;
         let failure = match &result {
             Ok(Ok(())) => None,
@@ -293,10 +294,7 @@ impl MonitorTask {
                      Delivery will continue until then."
                 );
             }
-            self.request_disconnect_if_unset(
-                stream,
-                DisconnectReason::SmartShutdown(Instant::now()),
-            );
+            self.request_disconnect_if_unset(stream, DisconnectReason::SmartShutdown(clock::now()));
         }
         self.handle_check_result(result).await;
     }
@@ -394,7 +392,7 @@ impl MonitorTask {
             return Ok(());
         };
         let standbys = database.standbys(&self.config.source.slot).await?;
-        let stalled_slots = self.lagging_standbys.update(&standbys, Instant::now());
+        let stalled_slots = self.lagging_standbys.update(&standbys, clock::now());
         let stall_reason = findings::check_standbys(&standbys, &stalled_slots)
             .map(|finding| Problem::new(Cause::ReplicaLagging, finding.to_string()));
         self.stall_reason.send_replace(stall_reason);

@@ -1,6 +1,6 @@
 //! The loop that relays events from one replication connection to the broker.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::time::{sleep, sleep_until, timeout};
 
@@ -13,6 +13,7 @@ use super::relations::apply_relation;
 use super::skip_state::SkipState;
 use super::stream_wait::{StreamWait, wait_for_reports};
 use super::upstream::Upstream;
+use crate::clock;
 use crate::config::PoisonPolicy;
 use crate::model::{
     Cause, Lsn, Problem, RateLimit, Relation, RelationId, TableSelection, UnsentReason,
@@ -170,7 +171,7 @@ impl Pipeline<'_> {
             .report_while(self.delivery.confirmed(), backfill);
         let outcome = tokio::select! {
             outcome = self.status.alive_during(backfill) => outcome,
-            error = self.disconnect.wait(Some(Instant::now())) => Err(error),
+            error = self.disconnect.wait(Some(clock::now())) => Err(error),
             () = self.stop.requested() => Ok(()),
         };
         self.upstream.reset_idle_timer();
@@ -389,7 +390,7 @@ impl Pipeline<'_> {
             });
         }
         self.status.record_unsent(UnsentReason::Update, 1);
-        if let Some(count) = self.update_log_limit.check(Instant::now()) {
+        if let Some(count) = self.update_log_limit.check(clock::now()) {
             let message = format!(
                 "Rows in outbox table {table} were updated ({count} since the last report). Outbox tables \
                  must be insert-only; the updates will not be sent."

@@ -1,11 +1,10 @@
 //! The start of a stream that is delivered exactly once.
 
-use std::time::Instant;
-
 use super::disconnect::DisconnectSignal;
 use super::gaps::Stored;
 use super::prepare::PreparedStream;
 use super::upstream::Upstream;
+use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, ErrorChain};
 use crate::relay::delivery::exactly_once::{Divergence, Journal, WalJournal, WalOrigin};
@@ -92,7 +91,7 @@ pub(super) async fn fence(
     let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
     tokio::select! {
         outcome = fence => outcome?,
-        error = disconnect.wait(Some(Instant::now())) => return Err(error),
+        error = disconnect.wait(Some(clock::now())) => return Err(error),
         () = stop.requested() => return Err(Failure::Overdue),
     }
     upstream.reset_idle_timer();

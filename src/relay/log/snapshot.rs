@@ -1,9 +1,10 @@
 //! The initial snapshot, which sends the rows that predate the slot.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::first_start::{PendingSnapshot, persist_slot};
 use super::prepare::PreparedStream;
+use crate::clock;
 use crate::config::{DeliveryOptions, PoisonPolicy};
 use crate::model::{ErrorClass, Predicate, UnsentReason, quantity};
 use crate::ops;
@@ -141,7 +142,7 @@ impl InitialSnapshot<'_> {
             EventLocation::Snapshot,
             Some(snapshot.consistent_point()),
         );
-        let (mut last_logged_at, mut rows_read) = (Instant::now(), 0);
+        let (mut last_logged_at, mut rows_read) = (clock::now(), 0);
         let mut on_progress = |progress: ScanProgress<'_>| {
             *sent_rows = progress.rows_acknowledged;
             for _ in rows_read..progress.rows_read {
@@ -151,8 +152,8 @@ impl InitialSnapshot<'_> {
             let Some(table) = progress.table else {
                 return;
             };
-            if last_logged_at.elapsed() >= PROGRESS_INTERVAL {
-                last_logged_at = Instant::now();
+            if clock::elapsed(last_logged_at) >= PROGRESS_INTERVAL {
+                last_logged_at = clock::now();
                 tracing::info!(
                     "Snapshot: {} sent so far, currently reading {table}.",
                     quantity(progress.rows_acknowledged, "row", "rows")

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::findings;
+use crate::clock;
 use crate::model::{Finding, Lsn, SlotName};
 use crate::source::postgres::{Database, SourceError, Standbys};
 
@@ -55,7 +56,7 @@ pub async fn check_standby_lag(
     let mut standbys = database.standbys(slot).await?;
     let initial_positions = standbys.behind.clone();
     loop {
-        let stalled_slots = tracker.update(&standbys, Instant::now());
+        let stalled_slots = tracker.update(&standbys, clock::now());
         let finding = findings::check_standbys(&standbys, &stalled_slots);
         let have_advanced = !initial_positions
             .iter()

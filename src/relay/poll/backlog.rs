@@ -1,7 +1,8 @@
 //! The verdict on a table's undelivered rows, which `check` and `status` share.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::clock;
 use crate::config::{OnRefusal, Polling};
 use crate::model::{Finding, advice, quantity};
 use crate::ops::QueueMetrics;
@@ -32,10 +33,10 @@ impl BacklogReport {
             0 => 0,
             _ => session.rejected_rows(table).await?,
         };
-        let (mut scan, started) = (StrandedScan::new(), Instant::now());
+        let (mut scan, started) = (StrandedScan::new(), clock::now());
         let failure = loop {
             match scan.advance(session, table).await {
-                Ok(false) if started.elapsed() < SEARCH_TIME => {}
+                Ok(false) if clock::elapsed(started) < SEARCH_TIME => {}
                 result => break result.err().map(|error| failed_search(table, &error)),
             }
         };

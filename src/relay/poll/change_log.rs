@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::clock;
 use crate::model::{Finding, TableName, scale_interval};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(60);
@@ -15,7 +16,7 @@ pub(super) struct ChangeLog {
 impl ChangeLog {
     /// Logs the finding about a table's rows of this kind, or that it no longer applies.
     pub(super) fn report(&mut self, table: &TableName, kind: &str, finding: Option<Finding>) {
-        if self.accept(finding, Instant::now()) {
+        if self.accept(finding, clock::now()) {
             match &self.logged {
                 Some(finding) => tracing::warn!("{finding}."),
                 None => tracing::info!("Table {table} no longer has {kind} rows."),

@@ -15,6 +15,7 @@ use super::table_guard::TableGuard;
 use super::tables::CatalogWatch;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
+use crate::clock;
 use crate::config::{PoisonPolicy, Polling};
 use crate::model::{ErrorClass, Problem, scale_interval};
 use crate::ops;
@@ -79,9 +80,9 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 impl PollLoop<'_, '_> {
     pub(super) async fn run(mut self) -> Result<LoopExit, Failure> {
-        let mut next_mark = Instant::now();
+        let mut next_mark = clock::now();
         while !self.stop.is_requested() {
-            let started = Instant::now();
+            let started = clock::now();
             self.status.record_alive();
             self.delivery.tick();
             self.collect()?;
@@ -103,7 +104,7 @@ impl PollLoop<'_, '_> {
             if self.needs_fence() && self.tables.iter().all(|it| !it.share.is_empty()) {
                 return Ok(LoopExit::Claimed);
             }
-            let now = Instant::now();
+            let now = clock::now();
             if now >= self.next_metrics_refresh {
                 self.check_peers().await?;
                 self.refresh_metrics().await?;
@@ -161,7 +162,7 @@ impl PollLoop<'_, '_> {
             return false;
         };
         self.held_topics
-            .hold(&topic, self.delivery.stall_reason(), Instant::now());
+            .hold(&topic, self.delivery.stall_reason(), clock::now());
         true
     }
 
@@ -172,11 +173,11 @@ impl PollLoop<'_, '_> {
         self.unmarked.set_in_flight(self.delivery.in_flight());
         outcome?;
         if let Some(oldest) = self.delivery.oldest()
-            && oldest.max(self.last_reordering_check).elapsed() >= REORDERING_DELAY
+            && clock::elapsed(oldest.max(self.last_reordering_check)) >= REORDERING_DELAY
         {
             self.unmarked
                 .set_acknowledgements(&self.delivery.acknowledgements());
-            self.last_reordering_check = Instant::now();
+            self.last_reordering_check = clock::now();
         }
         let reports = [
             self.delivery.stall_reason(),
@@ -190,7 +191,7 @@ impl PollLoop<'_, '_> {
     }
 
     async fn refresh(&mut self) -> Result<(), Failure> {
-        if Instant::now() >= self.next_claim {
+        if clock::now() >= self.next_claim {
             self.claim().await?;
         }
         if let Some(journal) = self.delivery.row_journal()
@@ -202,7 +203,7 @@ impl PollLoop<'_, '_> {
             if self.tables.iter().all(PolledTable::has_nothing_to_read) {
                 self.held_topics.on_caught_up();
             }
-            let now = Instant::now();
+            let now = clock::now();
             let is_unmarked = |table, row: &_| self.unmarked.rows(table).contains(row);
             if self.held_topics.schedule_trials(now, is_unmarked) {
                 self.tables.iter_mut().for_each(|table| table.restart(now));
@@ -251,7 +252,7 @@ impl PollLoop<'_, '_> {
                 .await?;
         }
         // The interval starts now, so that a slow count leaves time for delivery.
-        self.next_metrics_refresh = Instant::now() + scale_interval(METRICS_INTERVAL);
+        self.next_metrics_refresh = clock::now() + scale_interval(METRICS_INTERVAL);
         if let Some(charge) = self.session.take_request_charge() {
             self.status.metrics().request_units.increment(charge.units);
             self.status
@@ -276,7 +277,7 @@ impl PollLoop<'_, '_> {
             () = self.stop.requested() => {}
             () = sleep_until(until.into()) => {}
             () = self.session.notified() => {
-                let now = Instant::now();
+                let now = clock::now();
                 self.tables.iter_mut().for_each(|table| table.backoff.on_notified(now));
                 if self.session.is_closed() {
                     // Force a query, which fails with the reason for the disconnect. In-flight rows
@@ -294,7 +295,7 @@ impl PollLoop<'_, '_> {
             self.collect()?;
             self.mark_and_send(true, None).await?;
             // An idle session would be taken for that of a frozen instance.
-            if self.delivery.in_flight() > 0 && Instant::now() >= self.next_metrics_refresh {
+            if self.delivery.in_flight() > 0 && clock::now() >= self.next_metrics_refresh {
                 self.refresh_metrics().await?;
             }
             if self.delivery.in_flight() == 0
@@ -319,7 +320,7 @@ impl PollLoop<'_, '_> {
 fn check_lock_time(holds_locks: bool, oldest: Option<Instant>) -> Result<(), Failure> {
     const MAX_LOCK_TIME: Duration = Duration::from_secs(30);
     match oldest {
-        Some(since) if holds_locks && since.elapsed() > MAX_LOCK_TIME => Err(DatabaseError::new(
+        Some(since) if holds_locks && clock::elapsed(since) > MAX_LOCK_TIME => Err(DatabaseError::new(
             ErrorClass::Retry,
             format!(
                 "the broker has not acknowledged rows for {} s, so their locks are being released",

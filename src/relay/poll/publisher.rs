@@ -1,6 +1,6 @@
 //! The lifecycle of a polling instance across successive sessions.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use uuid::Uuid;
 
@@ -8,6 +8,7 @@ use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, PollLoop};
 use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
+use crate::clock;
 use crate::config::{Instances, PollConfig};
 use crate::model::ErrorClass;
 use crate::relay::delivery::exactly_once::{Guarantee, Journal, RowJournal};
@@ -112,9 +113,9 @@ impl<'c> Publisher<'c> {
                 has_marked: &mut self.has_progressed,
                 has_working_mark: false,
                 holds_locks: false,
-                next_claim: Instant::now(),
-                next_metrics_refresh: Instant::now(),
-                last_reordering_check: Instant::now(),
+                next_claim: clock::now(),
+                next_metrics_refresh: clock::now(),
+                last_reordering_check: clock::now(),
             };
             match poll_loop.run().await {
                 Ok(LoopExit::Stopped) => return Ok(()),
@@ -179,7 +180,7 @@ impl<'c> Publisher<'c> {
             exactly_once.journal = Journal::Rows(Box::new(journal));
             session.make_marks_durable().await?;
         }
-        let now = Instant::now();
+        let now = clock::now();
         let tables = self.tables.list.iter_mut();
         tables.for_each(|table| table.restart(now));
         Ok(())
@@ -235,7 +236,7 @@ impl<'c> Publisher<'c> {
         unmarked.abandon_sent(outcome.suspect_indexes);
         // A row has another position when it is read again.
         self.producer.forget_suspects();
-        let now = Instant::now();
+        let now = clock::now();
         list.iter_mut().for_each(|table| table.restart(now));
     }
 

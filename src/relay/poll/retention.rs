@@ -2,9 +2,10 @@
 //!
 //! The number of expired rows is logged before the first deletion.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use super::outboxes::Planner;
+use crate::clock;
 use crate::config::{PollConfig, Settings};
 use crate::model::{ErrorClass, Finding, Severity, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
@@ -54,10 +55,10 @@ impl Retention {
         table: &TableMapping,
         metrics: &QueueMetrics,
     ) -> Result<(), Failure> {
-        let started = Instant::now();
+        let started = clock::now();
         while started >= self.next_run {
-            if started.elapsed() >= TIME_SLICE {
-                self.next_run = started + started.elapsed() * DUTY_CYCLE_DIVISOR;
+            if clock::elapsed(started) >= TIME_SLICE {
+                self.next_run = started + clock::elapsed(started) * DUTY_CYCLE_DIVISOR;
                 break;
             }
             let purge = match self.expired_count {
@@ -84,7 +85,7 @@ impl Retention {
             }
             self.resume_after = resume_after;
             if self.resume_after.is_none() && !self.log_expired_rows(table) {
-                metrics.record_cleanup(SystemTime::now());
+                metrics.record_cleanup(clock::wall_time());
                 self.next_run = started + scale_interval(INTERVAL);
             }
         }

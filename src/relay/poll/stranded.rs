@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::backlog::failed_search;
 use super::change_log::ChangeLog;
+use crate::clock;
 use crate::model::{ErrorClass, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::poll::{PollSession, StrandedRows, StrandedScan, TableMapping};
@@ -95,7 +96,7 @@ impl StrandedWatch {
                 is_partial: true,
                 ..self.rows()
             };
-            self.reset(Instant::now() + scale_interval(delay));
+            self.reset(clock::now() + scale_interval(delay));
             self.last_pass = Some(known);
             if is_transient {
                 return Err(error);
@@ -116,17 +117,17 @@ impl StrandedWatch {
         session: &dyn PollSession,
         table: &TableMapping,
     ) -> Result<(), DatabaseError> {
-        let started = Instant::now();
+        let started = clock::now();
         if self.next_newest < self.next_page {
             let mut scan = StrandedScan::new();
             if scan.advance(session, table).await? {
                 self.last_pass = Some(scan.rows.clone());
             }
             self.newest = scan.rows;
-            self.next_newest = Instant::now() + scale_interval(INTERVAL);
+            self.next_newest = clock::now() + scale_interval(INTERVAL);
         } else {
             let is_last = self.scan.advance(session, table).await?;
-            self.on_page(is_last, started.elapsed(), Instant::now());
+            self.on_page(is_last, clock::elapsed(started), clock::now());
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use super::backlog::dead_rows_finding;
 use super::backoff::PollBackoff;
@@ -12,6 +12,7 @@ use super::doubts::{DefaultMark, StoppedRow};
 use super::retention::Retention;
 use super::retry_scan::SLICE_ROWS;
 use super::stranded::{SearchBudget, StrandedWatch};
+use crate::clock;
 use crate::config::{Instances, PollConfig, Polling};
 use crate::convert;
 use crate::model::{Cause, KeySource, Problem, RelationId, Timestamp, quantity, scale_interval};
@@ -65,7 +66,7 @@ impl PolledTable {
         metrics: QueueMetrics,
         search_budget: SearchBudget,
     ) -> Self {
-        let (polling, now) = (config.polling, Instant::now());
+        let (polling, now) = (config.polling, clock::now());
         Self {
             share: share.unwrap_or_else(|| Share::unclaimed(mapping.relation().id)),
             logged_role: None,
@@ -229,11 +230,11 @@ impl PolledTable {
             blocked_keys: self.blocked.keys().collect(),
             held,
         };
-        let started = Instant::now();
+        let started = clock::now();
         let batch = session
             .read(&self.mapping, &self.share, &mut self.cursor, request)
             .await?;
-        self.metrics.record_read(started.elapsed());
+        self.metrics.record_read(clock::elapsed(started));
         Ok(self.on_read(batch))
     }
 
@@ -243,7 +244,7 @@ impl PolledTable {
             self.is_stale = true;
             return Vec::new();
         };
-        let (had_rows, now) = (!rows.is_empty(), Instant::now());
+        let (had_rows, now) = (!rows.is_empty(), clock::now());
         if had_rows {
             self.default_mark = DefaultMark::Trusted;
         }
@@ -318,7 +319,7 @@ impl PolledTable {
         let finding = dead_rows_finding(&self.mapping, dead, polling);
         self.dead_log.report(self.mapping.name(), "dead", finding);
         if self.share.is_empty() {
-            self.stranded.reset(Instant::now());
+            self.stranded.reset(clock::now());
         }
         self.record_stranded_rows();
         Ok(())
@@ -353,7 +354,7 @@ impl PolledTable {
 
     /// Continues the search for stranded rows and the deletion of expired ones, if they are due.
     pub(super) async fn maintain(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
-        if Instant::now() >= self.stranded.next_run() {
+        if clock::now() >= self.stranded.next_run() {
             self.stranded.run(session, &self.mapping).await?;
             self.record_stranded_rows();
         }
@@ -366,7 +367,7 @@ impl PolledTable {
     pub(super) fn on_claimed(&mut self, previous_size: usize, surplus: usize) {
         self.surplus = surplus;
         if self.share.size() > previous_size {
-            self.next_sweep = Instant::now();
+            self.next_sweep = clock::now();
         }
         self.log_role();
     }
@@ -377,7 +378,7 @@ impl PolledTable {
         session: &dyn PollSession,
         has_unmarked_rows: bool,
     ) -> Result<(), Failure> {
-        let now = Instant::now();
+        let now = clock::now();
         if self.surplus > 0 && !has_unmarked_rows {
             session.release(&mut self.share, self.surplus).await?;
             self.surplus = 0;
@@ -414,7 +415,7 @@ impl PolledTable {
             return;
         }
         match is_publishing && self.mapping.cleans_up() {
-            true => self.metrics.record_cleanup(SystemTime::now()),
+            true => self.metrics.record_cleanup(clock::wall_time()),
             false => self.metrics.clear_last_cleanup(),
         }
         let table = self.mapping.name();

@@ -8,6 +8,7 @@ use super::table::PolledTable;
 use super::table_guard::TableGuard;
 use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
+use crate::clock;
 use crate::config::PollConfig;
 use crate::model::{Cause, Finding, Problem, Severity, scale_interval};
 use crate::ops::ConnectorStatus;
@@ -48,8 +49,8 @@ impl CatalogWatch {
 
     /// Returns whether the tables must be inspected again.
     pub(super) async fn is_outdated(&mut self, session: &dyn PollSession) -> Result<bool, Failure> {
-        self.checked_at = Instant::now();
-        let is_retry_due = self.inspected_at.elapsed() >= scale_interval(PROBLEM_INTERVAL);
+        self.checked_at = clock::now();
+        let is_retry_due = clock::elapsed(self.inspected_at) >= scale_interval(PROBLEM_INTERVAL);
         Ok(self.problem.is_some() && is_retry_due
             || session.catalog_version().await? != self.version)
     }
@@ -126,7 +127,7 @@ impl PolledTables {
                 session.unregister(&mut removed.share).await?;
             }
         }
-        let now = Instant::now();
+        let now = clock::now();
         let watch = CatalogWatch {
             version,
             problem,

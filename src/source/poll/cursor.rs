@@ -1,10 +1,9 @@
 //! The read position of a polled table.
 
-use std::time::Instant;
-
 use super::numbered::{Frontier, NumberedRow, QueryResult, QueuedRow, RowQuery};
 use super::ordered::Pass;
 use super::{Batch, ReadRequest, RowId};
+use crate::clock;
 
 /// The state that a source keeps between reads of a table. The loop only resets it.
 #[derive(Debug, Default)]
@@ -43,7 +42,7 @@ impl Cursor {
     /// Takes the pass that the next read continues, or `None` if it starts at the beginning.
     pub(in crate::source) fn take_pass(&mut self) -> Option<Pass> {
         let pass = self.pass.take();
-        pass.filter(|pass| !pass.has_ended(Instant::now()))
+        pass.filter(|pass| !pass.has_ended(clock::now()))
     }
 
     pub(in crate::source) fn set_pass(&mut self, pass: Option<Pass>) {

@@ -11,6 +11,7 @@
 use std::time::{Duration, Instant};
 
 use super::{Batch, PolledRow, ReadRequest, RowHandle, RowId, TableMapping};
+use crate::clock;
 use crate::source::table::{InvalidRow, StoredRow};
 
 /// The time after which a pass ends, which bounds the delay of a row behind its position.
@@ -78,7 +79,7 @@ impl<'r> PassCollector<'r> {
             table,
             request,
             pass,
-            started: Instant::now(),
+            started: clock::now(),
             rows: Vec::new(),
             bytes: 0,
             received: 0,
@@ -134,14 +135,12 @@ impl<'r> PassCollector<'r> {
         let after = last
             .filter(|_| is_full && self.can_continue && !has_large_rows)
             .and_then(|row| self.table.position_of(row));
-        let duration = PASS_DURATION.max(self.started.elapsed() * FIRST_READ_FACTOR);
+        let duration = PASS_DURATION.max(clock::elapsed(self.started) * FIRST_READ_FACTOR);
         let pass = after.map(|after| Pass {
             after,
             horizon: self.pass.map_or(horizon, |pass| pass.horizon),
             open: Vec::new(),
-            ends: self
-                .pass
-                .map_or(Instant::now() + duration, |pass| pass.ends),
+            ends: self.pass.map_or(clock::now() + duration, |pass| pass.ends),
         });
         let batch = Batch::Rows {
             rows: self.rows,

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{PollSession, RowId, TableMapping};
+use crate::clock;
 use crate::model::{ErrorClass, Finding, MappingOptions, advice, quantity};
 use crate::source::DatabaseError;
 
@@ -174,11 +175,11 @@ impl StrandedScan {
         session: &dyn PollSession,
         table: &TableMapping,
     ) -> Result<bool, DatabaseError> {
-        let started = Instant::now();
+        let started = clock::now();
         let page = session
             .find_stranded_rows(table, self.next.as_ref(), self.scale)
             .await?;
-        self.on_page(page, started.elapsed())
+        self.on_page(page, clock::elapsed(started))
     }
 
     fn on_page(&mut self, page: StrandedPage, duration: Duration) -> Result<bool, DatabaseError> {

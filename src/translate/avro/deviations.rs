@@ -1,8 +1,7 @@
 //! Reports the members that a selected schema dropped, or matched by position.
 
-use std::time::Instant;
-
 use super::AvroSerializers;
+use crate::clock;
 use crate::model::RateLimit;
 use crate::translate::{Event, EventTranslator};
 
@@ -26,7 +25,7 @@ impl EventTranslator {
             let (dropped, renamed) = (&deviations.dropped, &deviations.renamed);
             dropped_count += dropped.count;
             if dropped.count > 0
-                && let Some(events) = limits.dropped.check(Instant::now())
+                && let Some(events) = limits.dropped.check(clock::now())
             {
                 warnings.push(format!(
                     "without {} of its {part}'s members, because the registry's schema has no field for them, \
@@ -36,7 +35,7 @@ impl EventTranslator {
                 ));
             }
             if renamed.count > 0
-                && let Some(events) = limits.renamed.check(Instant::now())
+                && let Some(events) = limits.renamed.check(clock::now())
             {
                 warnings.push(format!(
                     "with {} of its {part}'s members in a field of another name, matched by position, first at \

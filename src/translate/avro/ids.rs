@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::clock;
 use crate::convert::avro::{AvroSchema, SelectedSchema};
 use crate::model::{SchemaRejection, TopicName};
 
@@ -59,7 +60,7 @@ pub(super) struct SchemaIds {
 impl SchemaIds {
     pub(super) fn get(&self, key: &Key) -> Option<&Resolution> {
         let entry = self.entries.get(key)?;
-        let is_valid = entry.expiry.is_none_or(|expiry| Instant::now() < expiry);
+        let is_valid = entry.expiry.is_none_or(|expiry| clock::now() < expiry);
         is_valid.then_some(&entry.resolution)
     }
 
@@ -67,7 +68,7 @@ impl SchemaIds {
     /// registry may have a newer one.
     pub(super) fn expire_soon(&mut self, key: &Key) {
         if let Some(entry) = self.entries.get_mut(key) {
-            let expiry = Instant::now() + REJECTION_LIFETIME;
+            let expiry = clock::now() + REJECTION_LIFETIME;
             entry.expiry = Some(entry.expiry.map_or(expiry, |current| current.min(expiry)));
         }
     }
@@ -93,7 +94,7 @@ impl SchemaIds {
         };
         let entry = Entry {
             resolution,
-            expiry: lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)),
+            expiry: lifetime.and_then(|lifetime| clock::now().checked_add(lifetime)),
             size,
         };
         self.size += size;

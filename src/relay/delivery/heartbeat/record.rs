@@ -1,8 +1,9 @@
 //! Builds heartbeat records.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
+use crate::clock;
 use crate::config::{self, Settings};
 use crate::convert::{self, Data, Piece};
 use crate::model::{Header, TopicName};
@@ -100,7 +101,7 @@ impl HeartbeatRecord {
     }
 
     fn try_serialize(&mut self) -> Result<[Option<Vec<u8>>; 2], TranslationFailure> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = clock::wall_time().duration_since(UNIX_EPOCH);
         let millis = now.unwrap_or_default().as_millis();
         let time = convert::heartbeat::value_at(i64::try_from(millis).unwrap_or_default());
         let (avro, mut arena) = (&mut self.avro, Vec::new());

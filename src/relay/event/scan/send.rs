@@ -1,9 +1,9 @@
 //! Sends the rows of a scan, for a snapshot or a replay.
 
 use std::collections::VecDeque;
-use std::time::SystemTime;
 
 use super::{RowScan, ScannedRow};
+use crate::clock;
 use crate::model::{ErrorClass, Lsn, Problem, TableName};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, Checkpoint, WaitStrategy};
@@ -76,7 +76,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         mut on_rejected: Option<&mut dyn FnMut(&EventError)>,
     ) -> Result<(), Failure> {
         let mut skipped = 0;
-        self.sender.delivery.begin_rows(SystemTime::now().into())?;
+        self.sender.delivery.begin_rows(clock::wall_time().into())?;
         // The ack window bounds the records, but not their rows, which can be far larger. Rows and
         // records together get half the limit, because the driver also reads several rows ahead.
         let max_bytes = rows.limits.max_queue_bytes / 4;

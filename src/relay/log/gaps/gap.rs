@@ -1,10 +1,11 @@
 //! A gap, in the form in which it is stored.
 
 use std::ops::RangeInclusive;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::clock;
 use crate::config::{PoisonPolicy, PostgresSettings, Settings};
 use crate::model::{GapState, GapView, Lsn, TableName, Xid, short_digest};
 use crate::relay::recovery_command;
@@ -167,7 +168,7 @@ impl Gap {
     }
 
     pub(crate) fn has_expired(&self) -> bool {
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let now = clock::unix_time().as_secs();
         self.expires_at.is_some_and(|time| time <= now)
     }
 
@@ -178,8 +179,7 @@ impl Gap {
             earlier.absorb(period);
             period = earlier;
         }
-        period.expires_at =
-            Some((UNIX_EPOCH.elapsed().unwrap_or_default() + UNVERIFIED_LIFETIME).as_secs());
+        period.expires_at = Some((clock::unix_time() + UNVERIFIED_LIFETIME).as_secs());
         period.result = Some(AuditResult {
             missing: 0,
             summary: reason.to_owned(),

@@ -1,8 +1,7 @@
 //! The part of the polling loop that claims tables.
 
-use std::time::Instant;
-
 use super::PollLoop;
+use crate::clock;
 use crate::model::ErrorClass;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
@@ -25,7 +24,7 @@ impl PollLoop<'_, '_> {
         for ((table, size), surplus) in self.tables.iter_mut().zip(sizes).zip(surpluses) {
             table.on_claimed(size, surplus);
         }
-        let now = Instant::now();
+        let now = clock::now();
         self.next_claim = now + Activity::of(self.tables, now).claim_interval();
         Ok(())
     }

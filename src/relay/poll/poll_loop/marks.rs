@@ -6,11 +6,12 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::maybe_done;
 
 use super::PollLoop;
+use crate::clock;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::source::poll::{PollSession, RowHandle, Sharing, TableMapping};
@@ -25,9 +26,9 @@ struct Marks {
 
 async fn write_marks(session: &dyn PollSession, marks: &mut [Marks]) -> Result<(), Failure> {
     for marks in marks {
-        let started = Instant::now();
+        let started = clock::now();
         let count = session.mark_delivered(&marks.table, &marks.rows).await?;
-        marks.outcome = Some((count, started.elapsed()));
+        marks.outcome = Some((count, clock::elapsed(started)));
     }
     Ok(())
 }
@@ -143,7 +144,7 @@ impl PollLoop<'_, '_> {
             has_released_topic |= self.held_topics.on_delivered(id, &rows);
         }
         if has_released_topic {
-            let now = Instant::now();
+            let now = clock::now();
             self.tables.iter_mut().for_each(|table| table.restart(now));
         }
     }

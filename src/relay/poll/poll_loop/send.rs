@@ -2,12 +2,13 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Duration;
 
 use tracing::Level;
 
 use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
+use crate::clock;
 use crate::model::{ErrorClass, Problem, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
@@ -39,7 +40,7 @@ impl PollLoop<'_, '_> {
         // Use the creation time of the first (oldest) row for the whole batch.
         let written = table
             .created_at(first)?
-            .unwrap_or_else(|| SystemTime::now().into());
+            .unwrap_or_else(|| clock::wall_time().into());
         self.delivery.begin_rows(written)?;
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
@@ -202,7 +203,7 @@ impl PollLoop<'_, '_> {
                 );
             }
             attempts => {
-                table.blocked.on_rejected(row.id(), key, Instant::now());
+                table.blocked.on_rejected(row.id(), key, clock::now());
                 let attempt_note = attempts.map_or(String::new(), |attempts| {
                     format!(" (attempt {attempts} of {max_attempts})")
                 });
@@ -223,7 +224,7 @@ pub(super) fn topic_to_hold(
     is_in_the_way: bool,
 ) -> Option<String> {
     let (topic, since) = delivery.oldest_record()?;
-    let age = since.elapsed();
+    let age = clock::elapsed(since);
     let is_urgent = match held_topics.contains(topic) {
         true => is_in_the_way,
         false => delivery.stall_reason().is_some(),

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::QueryResult;
+use crate::clock;
 
 /// The row number up to which every row has been seen.
 ///
@@ -54,7 +55,7 @@ impl Frontier {
     pub fn advance(&mut self, result: &QueryResult) {
         let last = result.rows.last().map(|row| row.number);
         let transactions = result.ended_below..result.begun_below;
-        self.on_polled(last, result.is_full, &transactions, Instant::now());
+        self.on_polled(last, result.is_full, &transactions, clock::now());
     }
 
     /// Records a poll. The range of open transaction IDs extends from the oldest open ID to the
