@@ -23,6 +23,16 @@ pub(crate) fn wall_time() -> SystemTime {
     time + simulated.saturating_duration_since(real) - real.saturating_duration_since(simulated)
 }
 
+/// Waits for less than a timer can, by blocking the thread once other tasks have had their turn.
+pub(crate) async fn sleep_briefly(duration: Duration) {
+    // A paused clock advances only for timers.
+    if cfg!(test) {
+        return tokio::time::sleep(duration).await;
+    }
+    tokio::task::yield_now().await;
+    std::thread::sleep(duration);
+}
+
 /// Returns the time since the Unix epoch.
 pub(crate) fn unix_time() -> Duration {
     wall_time()

@@ -210,7 +210,7 @@ fn delivery(reader: &mut ConfigReader<'_>) -> Option<DeliveryOptions> {
     let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     /// The limit of Debezium's setting, which is a Java `int`. A larger value is a mistake.
     const MAX_QUEUE_SIZE: u64 = 2_147_483_647;
-    /// The upper limit, which corresponds to 24 MB of memory (rule R5).
+    /// The upper limit, which corresponds to 32 MB of memory (rule R5).
     const MAX_RESUME_TRANSACTIONS: u64 = 1_000_000;
     let events = reader
         .number("max.queue.size", 1..=MAX_QUEUE_SIZE)

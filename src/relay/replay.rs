@@ -28,6 +28,7 @@ use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
 use crate::relay::event::translation::build_translator;
 use crate::relay::event::{EventSender, PeekedRecord};
+use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::source::SourceOrigin;
 use crate::source::table::{RowCondition, RowSelection, Table, TableReader};
@@ -139,7 +140,7 @@ impl Replay {
         // A row that is read from its table has no WAL position.
         config.position_headers = false;
         Ok(Self {
-            translator: build_translator(&config, origin, &uuid::Uuid::now_v7().to_string())?,
+            translator: build_translator(&config, origin, &new_run_id().to_string())?,
             config,
             reader,
             tables,

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use tokio::task::yield_now;
 use tokio::time::{sleep, sleep_until};
 
 use super::Delivery;
@@ -36,7 +35,9 @@ impl Delivery {
         let delay = match (self.in_flight(), self.reports_before_commit()) {
             (0, _) if !self.has_transaction() => Self::IDLE_POLL_INTERVAL,
             (_, None) => Self::POLL_INTERVAL,
-            (_, Some(..=Self::LAST_REPORTS)) => return Self::wait_briefly().await,
+            (_, Some(..=Self::LAST_REPORTS)) => {
+                return clock::sleep_briefly(Self::SHORT_WAIT).await;
+            }
             (_, Some(_)) => Self::COMMIT_POLL_INTERVAL,
         };
         self.wait_for_report_or(sleep_until((self.last_polled + delay).into()))
@@ -57,13 +58,7 @@ impl Delivery {
             self.wait_for_report_or(sleep(Self::LONG_WAIT)).await;
             return;
         }
-        Self::wait_briefly().await;
-    }
-
-    /// Waits for less than a timer can. It yields first, so that other tasks on this thread can run.
-    async fn wait_briefly() {
-        yield_now().await;
-        std::thread::sleep(Self::SHORT_WAIT);
+        clock::sleep_briefly(Self::SHORT_WAIT).await;
     }
 
     /// Waits until the sink signals a report, the stall reason changes, or the delay elapses.

@@ -15,6 +15,7 @@ use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::relay::error::Failure;
 use crate::relay::event::{PeekedRecord, translation};
+use crate::relay::run_id::new_run_id;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
     Database, Inbound, KnownOutboxes, ReplicationStream, SlotCopy, SourceError, SourceOptions,
@@ -71,7 +72,7 @@ pub(in crate::relay) async fn peek_copy(
     on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
 ) -> Result<(), Failure> {
     let source = &config.source;
-    let mut translator = translation::translator(config, &uuid::Uuid::now_v7().to_string())?;
+    let mut translator = translation::translator(config, &new_run_id().to_string())?;
     let facts = database.stream_facts(source).await?;
     let outboxes = KnownOutboxes::from_outboxes(&facts.tables);
     translator.register_outboxes(outboxes.ids());

@@ -4,6 +4,7 @@ use crate::config::PollConfig;
 use crate::model::{Finding, advice};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::event::translation::build_translator;
+use crate::relay::run_id::new_run_id;
 use crate::source::poll::{EventColumns, EventPlanner, Inspection, PollSession, TableMapping};
 use crate::source::table::Table;
 use crate::translate::{EventTranslator, TranslateError};
@@ -26,7 +27,7 @@ impl PolledOutboxes {
     /// Fails if the database is unavailable or no table can be polled.
     pub(crate) async fn open(config: PollConfig<'_>) -> Result<Self, Failure> {
         let session = config.source.connect().await?;
-        let mut planner = Planner::new(config, &uuid::Uuid::now_v7().to_string())?;
+        let mut planner = Planner::new(config, &new_run_id().to_string())?;
         let Inspection { tables, findings } = session.inspect(config.polling, &mut planner).await?;
         match PreflightError::from_findings(&findings) {
             Some(error) if tables.is_empty() => Err(error.into()),

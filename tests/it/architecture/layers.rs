@@ -91,7 +91,8 @@ const RELAY_LAYERS: [&[&str]; 9] = [
 
 /// The layers of the shared submodules of `source`, highest first. All other submodules are
 /// database backends, which form one layer above these.
-const SOURCE_LAYERS: [&[&str]; 4] = [
+const SOURCE_LAYERS: [&[&str]; 5] = [
+    &["sql"],
     &["poll", "changes"],
     &["table"],
     &["heartbeat"],
