@@ -17,7 +17,8 @@
 //! - [`token`]: obtains access tokens for passwordless authentication.
 //! - [`config`]: builds a typed configuration from files and flags.
 //! - [`ops`]: provides logging, metrics, health checks and the HTTP API.
-//! - [`cli`]: implements the commands.
+//! - `driver`: implements the commands for each source.
+//! - [`cli`]: parses arguments and prints.
 //! - [`model`]: defines the types shared by all modules.
 //!
 //! ARCHITECTURE.md describes the allowed dependencies between modules, which

@@ -1,5 +1,8 @@
 //! Avro schemas and binary encoding, as in Confluent's and Apicurio's `AvroConverter`.
 //!
+//! No Avro crate is used, because a registry can identify a schema by its exact text, and
+//! `apache-avro` has no attributes on primitive types.
+//!
 //! An encoder appends the body of a key or value to a buffer, and returns the [`AvroSchema`] that
 //! the converter would register for it. It writes no schema ID and knows no registry. Equal schemas
 //! are usually the same `Arc`, and are cheap to hash and compare in any case.

@@ -1,5 +1,8 @@
 //! Java regular expressions, translated to run on `fancy_regex`.
 //!
+//! That engine has look-around and backreferences. A pattern that the two engines interpret
+//! differently is rewritten or rejected.
+//!
 //! - `scanner` tokenises a pattern.
 //! - `class` and `escape` parse character classes and escape sequences.
 //! - `translate` rewrites the pattern in `fancy_regex` syntax.

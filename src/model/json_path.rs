@@ -1,4 +1,6 @@
 //! Paths to fields of a JSON document, and access to the document without building a tree.
+//!
+//! A selected value therefore keeps its bytes, and a key equals the result of PostgreSQL's `#>>`.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,5 +1,7 @@
 //! Access control for the HTTP server.
 //!
+//! Reads need no token, so that probes and Kafka Connect clients work unchanged.
+//!
 //! - `hosts` recognises requests that a web page on another site has caused.
 //! - `token` holds the optional bearer token.
 //!

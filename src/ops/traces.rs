@@ -5,8 +5,8 @@
 //! - `queue` holds the ended spans, and drops those that do not fit.
 //! - `exporter` takes them from the queue on its own thread, and `client` sends them.
 //!
-//! The OpenTelemetry crates provide sampling, IDs, encoding and retries. ARCHITECTURE.md explains
-//! why their batch processor is not used.
+//! The OpenTelemetry crates provide sampling, IDs, encoding and retries. Only OTLP over HTTP is
+//! supported, because gRPC would need a second client. The relay never waits for the exporter.
 
 mod client;
 mod exporter;

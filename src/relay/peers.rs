@@ -1,4 +1,7 @@
 //! Tells a replica from another connector that uses the same slot or table (rule R17).
+//!
+//! A connector with another name and other tables or destinations is not ready, and does not take
+//! over. A lesser or unknown difference is a warning.
 
 use crate::model::{ConnectorIdentity, Finding, Severity, advice};
 

@@ -1,4 +1,7 @@
 //! Graceful shutdown requests.
+//!
+//! A clean shutdown waits until everything is acknowledged and reported, so it causes no duplicates
+//! (rule R4).
 
 use std::sync::OnceLock;
 use std::time::Duration;

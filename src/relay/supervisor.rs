@@ -1,4 +1,7 @@
 //! Runs a relay's attempts and retries them according to the error class (rule R9).
+//!
+//! An unknown producer error rewinds indefinitely, with backoff. After startup, a fatal error
+//! leaves the process running, and the attempt is repeated every 30 s.
 
 use std::time::Duration;
 

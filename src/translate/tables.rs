@@ -1,4 +1,8 @@
 //! Registers and classifies the tables that a stream describes.
+//!
+//! A table's schema comes from the stream, as of that point in the WAL (rule R6). Types are
+//! resolved by the stream's OID. Defaults and NOT NULL come from the current column of that name,
+//! once the transaction's own changes are visible.
 
 use super::omission::ForeignTable;
 use super::outbox_table::{OutboxTable, OutboxTableBuilder};

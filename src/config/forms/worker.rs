@@ -1,4 +1,8 @@
 //! Selects the Connect worker among the containers or resources of a file.
+//!
+//! A setting that cannot be determined is a value, not a failure (`Value::Unknown`). It is an error
+//! only if its option has an effect and nothing overrides it. If the file offers one candidate and
+//! nothing contradicts it, the value is `Value::Assumed`: a warning, and an error only for `adopt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

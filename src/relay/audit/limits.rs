@@ -1,4 +1,6 @@
 //! The limits of an audit that `run` starts by itself (rule R5).
+//!
+//! It is limited in rows, bytes, time and attempts, and what it omits is never proven.
 
 use std::fmt;
 

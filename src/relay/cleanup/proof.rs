@@ -1,5 +1,7 @@
 //! Matches a topic's records to rows to verify which rows were delivered.
 //!
+//! Each record proves the delivery of only one row (rule R13).
+//!
 //! The id alone is not enough: several rows can share an id, and a row can change after it is sent.
 
 use std::collections::HashMap;

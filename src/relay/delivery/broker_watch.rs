@@ -1,4 +1,7 @@
 //! Periodic probing of the brokers.
+//!
+//! They are probed every few seconds unless they are acknowledging records. A throttled broker is
+//! waited for, and reported as throttling (rule R10).
 
 use std::sync::Arc;
 use std::time::Duration;

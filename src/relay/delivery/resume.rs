@@ -1,4 +1,9 @@
 //! Deduplication of transactions that the source sends again (rules R3 and R4).
+//!
+//! The producer and the ack window survive a lost database connection, and a retransmitted
+//! transaction is recognised by its position, ID and commit time. After a permanent failure, the
+//! next producer skips the rows before the first unacknowledged record, even inside a transaction,
+//! unless the WAL has diverged. Only whole transactions are confirmed.
 
 use std::collections::VecDeque;
 use std::ops::Range;

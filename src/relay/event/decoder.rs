@@ -1,4 +1,6 @@
 //! Decodes the Avro keys and values of records, so that they can be shown or compared with rows.
+//!
+//! Audit and cleanup need no schema ID for a row: they compare its value with the decoded one.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

@@ -1,4 +1,7 @@
 //! Requests for schema IDs, which are retried for as long as the registry gives no verdict.
+//!
+//! A request runs on another thread, and the source waits for it as for an unavailable broker, so
+//! rules R1, R3, R5 and R11 hold unchanged.
 
 use std::pin::pin;
 use std::time::Duration;

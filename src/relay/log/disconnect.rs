@@ -1,4 +1,6 @@
 //! Decides when to close a healthy stream so that it does not block the server (rule R11).
+//!
+//! A regular SQL session detects a shutdown, or that commits would wait for the stream.
 
 use std::time::{Duration, Instant};
 

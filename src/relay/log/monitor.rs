@@ -1,4 +1,8 @@
 //! A background monitor for the PostgreSQL server, slot and publication.
+//!
+//! It repeats the startup checks every 10 s. If the slot, the publication or every outbox is
+//! unusable, delivery stops with a reason, and nothing is created, changed or confirmed until it is
+//! fixed (rule R8).
 
 mod catalog;
 mod facts_cache;

@@ -1,4 +1,7 @@
 //! The loop that relays events from one replication connection to the broker.
+//!
+//! One task decodes, routes, converts and sends, so commit order needs no locks (rule R3). While
+//! the ack window is full, it stops reading but still sends status updates (rule R5).
 
 use std::time::Duration;
 

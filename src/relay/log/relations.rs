@@ -1,5 +1,9 @@
 //! Passes the stream's table descriptions to the translator.
 //!
+//! A table that may have been the outbox blocks the stream until a setting resolves the ambiguity.
+//! Unrelated tables are skipped. A maintenance tool's work table is recognised only by its
+//! generated name, and is reported (rule R12).
+//!
 //! An outbox table is always registered under its configured name.
 
 use crate::model::{

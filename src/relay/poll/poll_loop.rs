@@ -1,4 +1,7 @@
 //! The loop of a polling session, which reads, sends and marks rows until a stop or an error.
+//!
+//! The database marks one batch while the next is being sent. If the connection is lost, a producer
+//! with rows in flight is closed, because another instance may now publish them.
 
 mod claims;
 mod committed;

@@ -1,4 +1,7 @@
 //! The producer's callbacks for delivery reports, errors, logs and statistics.
+//!
+//! Sequence numbers, not pointers, are passed through librdkafka, so an invalid delivery report
+//! causes an error instead of a crash.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,7 @@
 //! Partition selection and admission control for the first record of each partition.
+//!
+//! Partitioning matches the Java client. A producer sends its first record to each partition on its
+//! own, because until then the broker would accept records that follow a gap (rule R3).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,4 +1,7 @@
 //! The librdkafka configuration of the producer.
+//!
+//! `linger.ms` defaults to 0: events that are read together are sent together, and lingering does
+//! not drain a backlog faster.
 
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;

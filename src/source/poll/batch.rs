@@ -1,5 +1,10 @@
 //! Types exchanged between the polling loop and a source.
 //!
+//! Each row has a handle, an identity and a version, which the loop can only compare. The version
+//! is `xmin` on PostgreSQL, and a hash of the event's columns on SQL Server and Cosmos DB. A row
+//! that has changed stays pending. A mark that would leave its row pending is rolled back and stops
+//! delivery (rule R13).
+//!
 //! Row IDs are opaque to the loop, which can only compare and hash them.
 
 mod number_set;

@@ -1,4 +1,7 @@
 //! The limits of one batch of rows (rule R5).
+//!
+//! A batch ends with the row that reaches its limit, so no position advances past an unread row. An
+//! event that exceeds a limit is handled on its own.
 
 use super::StoredRow;
 

@@ -1,4 +1,9 @@
 //! The start of exactly-once delivery, and the decision to fall back to at least once.
+//!
+//! Only the holder of the slot, or of the locks of all polled tables, fences earlier producers. The
+//! producer ends with its database connection, and every failure leads back to this step. The
+//! position in Kafka only prevents duplicates: no event is lost if it is deleted, stale, or from
+//! another database (rule R7).
 
 use std::sync::Arc;
 

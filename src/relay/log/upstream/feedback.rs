@@ -1,4 +1,7 @@
 //! Scheduling of standby status updates.
+//!
+//! A silent server is probed, and the connection is abandoned after the server's own
+//! `wal_sender_timeout` (rule R10).
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! Guards on the state columns that a mapping detected by name does not use.
 //!
+//! Delivery stops at such a row, not at startup. The read that returns a row also judges it, so no
+//! change can come in between.
+//!
 //! Such a column is harmless while it has the value of a new row. Any other value puts the row in
 //! doubt: it may be delivered, abandoned or not yet due, so it is neither sent nor deleted.
 

@@ -1,4 +1,8 @@
 //! A minimal client for the PostgreSQL frontend/backend protocol.
+//!
+//! tokio-postgres cannot stream in both directions. This client also allows borrowed rows,
+//! cancellable reads and fixed session settings, so a role's `DateStyle` cannot change what is
+//! delivered.
 
 use std::ops::Range;
 

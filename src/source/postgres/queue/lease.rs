@@ -1,6 +1,9 @@
 //! Assigns parts of polled tables to instances using a lease table, for sessions that cannot hold
 //! locks.
 //!
+//! A transaction that stayed open to hold locks would take a connection from the application's pool
+//! and block the pooler's maintenance. The lease table has no lasting state.
+//!
 //! Each instance has one row, with its tables and the parts that it has claimed. A claim stays valid
 //! until its row is gone: an instance deletes the expired rows in the transaction in which it claims
 //! their parts. The holder's reads and marks are guarded by the existence of its row.

@@ -1,5 +1,7 @@
 //! Application locks (`sp_getapplock`), which are released when their session ends.
 //!
+//! The session that marks rows also holds the locks, so losing them prevents marks.
+//!
 //! Lock names are compared byte by byte and are scoped to one database.
 
 use tiberius::Row;
