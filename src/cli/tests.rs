@@ -100,6 +100,7 @@ fn help_lists_every_environment_variable() {
         "OUTBOXD_TEST_RARE_CHECKS",
         "OUTBOXD_TEST_LIMIT_DIVISOR",
         "OUTBOXD_TEST_REMOTE_CLIENTS",
+        "OUTBOXD_TEST_UPDATE_SNAPSHOTS",
         "AWS_MSK_IAM",
     ] {
         assert!(variables.remove(excluded), "{excluded}");

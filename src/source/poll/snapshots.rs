@@ -2,7 +2,7 @@
 //!
 //! Existing partial indexes must match the conditions for pending rows, and earlier releases must
 //! contend for the same locks. After a deliberate change, run the tests with
-//! `OUTBOXD_UPDATE_SNAPSHOTS=1` and review the difference.
+//! `OUTBOXD_TEST_UPDATE_SNAPSHOTS=1` and review the difference.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -166,7 +166,7 @@ impl Snapshot {
 
     pub(in crate::source) fn assert_matches(&self, file: &str) {
         let path = Path::new("tests/sql/snapshots").join(file);
-        if std::env::var_os("OUTBOXD_UPDATE_SNAPSHOTS").is_some() {
+        if std::env::var_os("OUTBOXD_TEST_UPDATE_SNAPSHOTS").is_some() {
             std::fs::write(&path, &self.text).unwrap();
         }
         let expected = std::fs::read_to_string(&path).unwrap();
