@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use crate::model::ExponentialBackoff;
 use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// A guard that cancels a blocking call when the future that awaits it is dropped.
@@ -13,6 +15,12 @@ impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
+}
+
+/// Returns the timeouts for the attempts of a blocking request. They grow, so that a cancellation
+/// is noticed soon but a slow broker can still answer.
+pub(super) const fn request_timeouts(first: Duration) -> ExponentialBackoff {
+    ExponentialBackoff::new(first, Duration::from_secs(8))
 }
 
 /// Runs `call` on another thread. It must return soon after its flag is set.

@@ -16,12 +16,11 @@ use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
 
 use super::access::{KafkaAuth, KafkaClientSettings};
+use super::blocking::request_timeouts;
 use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
 
 /// The interval between checks for errors reported by the client thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The limit up to which that interval grows while a connected broker is slow to answer.
-const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Information about a Kafka cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,7 +113,8 @@ pub(super) fn cancellable_metadata(
         },
     )?;
     let deadline = Instant::now() + timeout;
-    let mut request_timeout = POLL_INTERVAL;
+    let mut timeouts = request_timeouts(POLL_INTERVAL);
+    let mut request_timeout = timeouts.next_delay();
     loop {
         let error = match client.client().fetch_metadata(None, request_timeout) {
             Ok(metadata) => return Ok((metadata, client.context().reasons())),
@@ -128,8 +128,7 @@ pub(super) fn cancellable_metadata(
         // A late response is discarded. Without a connection, the error is a transport failure.
         if error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut) {
             let remaining = deadline.saturating_duration_since(Instant::now());
-            let limit = remaining.clamp(POLL_INTERVAL, MAX_REQUEST_TIMEOUT);
-            request_timeout = limit.min(request_timeout * 2);
+            request_timeout = timeouts.next_delay().min(remaining.max(POLL_INTERVAL));
         }
     }
 }

@@ -14,12 +14,10 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use super::cursor::{Cursor, Partition};
 use super::error::ReadError;
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
+use crate::sink::kafka::blocking::request_timeouts;
 use crate::sink::{ReadLimits, Span, TimeWindow};
 
-/// The timeout of a request's first attempt. It doubles up to [`MAX_ATTEMPT_TIMEOUT`], so that a
-/// cancellation is noticed soon but a slow broker can still answer.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The time after which a wait for an open transaction is logged.
 const OPEN_TRANSACTION_NOTICE_DELAY: Duration = Duration::from_secs(3);
@@ -260,19 +258,18 @@ impl Operation<'_> {
         mut request: impl FnMut(Duration) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
         let started_at = Instant::now();
-        let mut timeout = FIRST_ATTEMPT_TIMEOUT;
+        let mut timeouts = request_timeouts(FIRST_ATTEMPT_TIMEOUT);
         loop {
             self.check_cancelled()?;
             // Polling serves the token callback and discards old errors. Nothing is assigned.
             for consumer in [&self.consumers.committed, &self.consumers.uncommitted] {
                 while consumer.poll(Duration::from_millis(1)).is_some() {}
             }
-            match request(timeout) {
+            match request(timeouts.next_delay()) {
                 Err(error @ ReadError::Denied(_)) => return Err(error),
                 Err(_) if started_at.elapsed() < self.timeout => std::thread::sleep(RETRY_DELAY),
                 result => return result,
             }
-            timeout = MAX_ATTEMPT_TIMEOUT.min(timeout * 2);
         }
     }
 }
