@@ -3,7 +3,6 @@
 use outboxd::config::{self, Environment};
 use outboxd::ops::{ConnectorInfo, Monitor};
 use outboxd::relay::{self, ProcessMode, Stop};
-use outboxd::sink::SinkOptions;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -26,16 +25,13 @@ async fn edited_configuration_keeps_avro_mapping_and_transactions() {
     setup.set("outboxd.message.topic", &outbox.topic("fixed"));
     setup.set("outboxd.poll.due", "aggregate_id <> '2'");
     let overrides = [
-        "bootstrap.servers=replaced.invalid:9092".to_owned(),
+        format!("bootstrap.servers={}", outbox.kafka()),
         format!("group.id={}", outbox.database.name),
     ];
     let file = setup.write_connector_file();
     let loaded = config::load(&file, None, &overrides, &Environment::default());
     let mut config = loaded.unwrap().config.into_postgres().unwrap();
-    let SinkOptions::Kafka(kafka) = &mut config.sink else {
-        panic!("the sink is not Kafka");
-    };
-    kafka.bootstrap_servers = outbox.kafka().to_owned();
+    config.router.placements[0].name = "edited".to_owned();
     outbox.insert("claim", 2).await;
 
     let shutdown = CancellationToken::new();
@@ -51,12 +47,12 @@ async fn edited_configuration_keeps_avro_mapping_and_transactions() {
     };
     let config = config.into();
     let run = Box::pin(relay::run(&config, &stop, &status, ProcessMode::Alone));
-    let (result, ()) = tokio::join!(run, stop_once_marked);
-    result.unwrap();
+    tokio::join!(async { run.await.unwrap() }, stop_once_marked);
 
     let records = isolation::read_committed(outbox.kafka(), &outbox.topic("fixed"));
     let keys = registry.deserialize(&records).into_iter().map(|it| it.0);
     assert_eq!(Vec::from_iter(keys), [json!("1")]);
+    assert_eq!(records[0].header("edited").as_deref(), Some("t"));
     let positions = exactly_once::position_topic(&outbox.database);
     assert!(!isolation::read_committed(outbox.kafka(), &positions).is_empty());
 }
