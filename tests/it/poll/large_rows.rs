@@ -14,7 +14,7 @@ const RANDOM_KEY_COLUMNS: &str = "id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
 /// Returns how often the server has fetched a value that is stored out of line.
 async fn count_fetches(table: &ConventionalTable) -> u64 {
     // A session reports its statistics when it ends.
-    let sql = "SELECT idx_scan::text FROM pg_stat_all_tables JOIN pg_class ON relid = reltoastrelid
+    let sql = "SELECT max(idx_scan)::text FROM pg_stat_all_tables JOIN pg_class ON relid = reltoastrelid
          WHERE oid = 'outbox'::regclass AND NOT EXISTS (SELECT FROM pg_stat_activity
              WHERE datname = current_database() AND pid <> pg_backend_pid() AND usename IS NOT NULL)";
     let count = eventually("the other sessions end", async || {
