@@ -40,7 +40,7 @@ impl PolledTables {
     /// Fails if the database is unavailable or no table can be polled.
     pub async fn open(config: PolledConfig<'_>) -> Result<(PolledDatabase, Self), RelayError> {
         let database = config.connect().await?;
-        let polled_tables = Self::look(&database, config, "").await?;
+        let polled_tables = Box::pin(Self::look(&database, config, "")).await?;
         match PreflightError::from_findings(&polled_tables.findings) {
             Some(error) if polled_tables.tables.is_empty() => Err(error.into()),
             _ => Ok((database, polled_tables)),

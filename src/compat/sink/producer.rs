@@ -14,6 +14,7 @@ use crate::sink::{
 };
 
 /// An open sink.
+#[allow(clippy::large_enum_variant, reason = "the variants are released")]
 pub enum Sink {
     /// Kafka or a Kafka-compatible broker.
     Kafka(KafkaSink),

@@ -10,6 +10,8 @@ use crate::relay::event::PeekedRecord;
 use crate::source::changes::SourcePosition;
 use crate::translate::Position;
 
+type Visitor<'v> = dyn FnMut(Result<PeekedRecord, String>, &SourcePosition) -> ControlFlow<()> + 'v;
+
 /// Invokes the callback for each pending event, with its record (or the reason it cannot be sent)
 /// and its transaction's position, until the callback returns `Break`. Does not store a position.
 ///
@@ -17,7 +19,7 @@ use crate::translate::Position;
 /// Fails if the log cannot be read.
 pub(crate) async fn peek_pending_changes(
     config: &dyn ChangeConfig,
-    visit: &mut dyn FnMut(Result<PeekedRecord, String>, &SourcePosition) -> ControlFlow<()>,
+    visit: &mut Visitor<'_>,
 ) -> Result<(), Failure> {
     let (mut session, mut preflight) = Preflight::connect(config).await?;
     ensure_readable(&preflight.findings)?;
