@@ -156,6 +156,7 @@ impl ConnectorStatus {
         loop {
             self.record_alive();
             tokio::select! {
+                biased;
                 result = &mut future => return result,
                 () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
             }

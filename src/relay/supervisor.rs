@@ -78,6 +78,7 @@ async fn run_attempt<'c>(
     // Boxed because this future contains the relay's entire state.
     let mut attempt = Box::pin(relay.attempt(&stop));
     tokio::select! {
+        biased;
         outcome = &mut attempt => outcome,
         () = status.wait_for_change(desired_state) => {
             stop.request();
@@ -102,6 +103,7 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
         config.name
     );
     tokio::select! {
+        biased;
         () = stop.requested() => return,
         () = status.alive_during(status.wait_for_change(desired_state)) => {}
     }
@@ -201,6 +203,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             }
         };
         tokio::select! {
+            biased;
             () = stop.requested() => {
                 relay.shutdown().await;
                 return Ok(relay);

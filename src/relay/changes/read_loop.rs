@@ -102,11 +102,12 @@ impl ChangeReadLoop<'_, '_> {
                 next_ping = Instant::now() + scale_interval(PING_INTERVAL);
             }
             tokio::select! {
-                () = self.delivery.wait_for_report_eagerly() => {}
+                biased;
                 () = self.stop.overdue() => {
                     self.store().await?;
                     return Err(Failure::Overdue);
                 }
+                () = self.delivery.wait_for_report_eagerly() => {}
             }
         }
     }

@@ -110,6 +110,7 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
         let RunContext { config, status, .. } = self.context;
         let open_future = Box::pin(self.open());
         let (mut session, preflight, start) = tokio::select! {
+            biased;
             result = status.alive_during(open_future) => result?,
             () = stop.requested() => return Ok(()),
         };

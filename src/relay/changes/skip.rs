@@ -114,6 +114,7 @@ pub(crate) async fn skip_changes(
     request: ChangeSkipRequest,
 ) -> Result<usize, ChangeSkipError> {
     let targets = tokio::select! {
+        biased;
         targets = Box::pin(find_targets(config, &request)) => targets,
         () = stop.requested() => return Err(ChangeSkipError::Interrupted),
     };

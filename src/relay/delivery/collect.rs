@@ -64,6 +64,7 @@ impl Delivery {
     /// Waits until the sink signals a report, the stall reason changes, or the delay elapses.
     async fn wait_for_report_or(&self, delay: impl Future<Output = ()>) {
         tokio::select! {
+            biased;
             () = self.reports.notified() => {}
             () = self.stall_reason.changed() => {}
             () = delay => {}

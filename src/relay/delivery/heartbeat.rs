@@ -87,6 +87,7 @@ impl HeartbeatTask {
             }
         };
         tokio::select! {
+            biased;
             () = cancel.cancelled() => {}
             () = heartbeat_loop => {}
         }

@@ -77,6 +77,7 @@ async fn probe(sink: &mut dyn SinkProducer) -> Result<(), Problem> {
     let mut polls = interval(POLL_INTERVAL);
     loop {
         tokio::select! {
+            biased;
             result = &mut request => return result,
             _ = polls.tick() => sink.poll(),
         }

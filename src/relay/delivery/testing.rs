@@ -146,6 +146,7 @@ impl TestRun {
         };
         let run = async {
             tokio::select! {
+                biased;
                 result = relay => result.map(drop),
                 never = script => never,
             }

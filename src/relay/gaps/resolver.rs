@@ -80,6 +80,7 @@ impl Resolver {
             let result = runtime.and_then(|runtime| {
                 runtime.block_on(async {
                     tokio::select! {
+                        biased;
                         result = Box::pin(resolver.resolve(gap, &mut schedule)).instrument(span) => result,
                         () = sender.closed() => Err(Failure::Overdue),
                     }

@@ -77,6 +77,7 @@ impl DisconnectSignal {
                 }
             };
             tokio::select! {
+                biased;
                 () = expiry => return Failure::ServerGoing,
                 Ok(()) = observations.changed() => {}
             }

@@ -134,6 +134,7 @@ pub(crate) async fn persist_slot(
             last_message = message;
         }
         tokio::select! {
+            biased;
             () = sleep(SLOT_RETRY_INTERVAL) => {}
             () = stop.requested() => return Err(Failure::Overdue),
         }

@@ -187,6 +187,7 @@ impl MonitorTask {
                 }
             };
             tokio::select! {
+                biased;
                 is_ended_by_server = session_end => self.on_session_ended(is_ended_by_server).await,
                 Some(request) = request_rx.recv() => self.handle_request(request).await,
                 Ok(()) = self.current_stream.changed() => {
@@ -196,7 +197,11 @@ impl MonitorTask {
                     }
                     self.poll_standbys().await;
                 }
-                _ = checks.tick() => self.check().await,
+                _ = checks.tick() => {
+                    self.check().await;
+                    // A slow check would otherwise always be due, and no standby would be polled.
+                    checks.reset();
+                }
                 _ = standby_polls.tick() => self.poll_standbys().await,
             }
         }

@@ -173,6 +173,7 @@ impl Pipeline<'_> {
             .upstream
             .report_while(self.delivery.confirmed(), backfill);
         let outcome = tokio::select! {
+            biased;
             outcome = self.status.alive_during(backfill) => outcome,
             error = self.disconnect.wait(Some(clock::now())) => Err(error),
             () = self.stop.requested() => Ok(()),
@@ -426,6 +427,7 @@ impl Pipeline<'_> {
         let confirmed = self.delivery.confirmed();
         let close_stream = self.upstream.finish(inbound, confirmed);
         tokio::select! {
+            biased;
             outcome = close_stream => Ok(outcome?),
             () = self.stop.overdue() => Err(Failure::Overdue),
             () = sleep(self.response_timeout) => Err(Failure::Silent {

@@ -90,6 +90,7 @@ pub(super) async fn fence(
     });
     let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
     tokio::select! {
+        biased;
         outcome = fence => outcome?,
         error = disconnect.wait(Some(clock::now())) => return Err(error),
         () = stop.requested() => return Err(Failure::Overdue),
@@ -110,6 +111,7 @@ pub(super) async fn before_snapshot(
     }
     recall_guarantee(producer, config, prepared);
     tokio::select! {
+        biased;
         outcome = status.alive_during(Box::pin(producer.test_guarantee(status))) => outcome?,
         () = stop.requested() => return Err(Failure::Overdue),
     }

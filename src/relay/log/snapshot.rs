@@ -71,6 +71,7 @@ impl InitialSnapshot<'_> {
         };
         let start_snapshot = Box::pin(rows.begin(source, status));
         let snapshot = tokio::select! {
+            biased;
             result = status.alive_during(start_snapshot) => result?,
             () = self.stop.requested() => return Err(Failure::Overdue),
         };

@@ -132,6 +132,7 @@ impl Upstream {
         tokio::pin!(work);
         loop {
             tokio::select! {
+                biased;
                 outcome = &mut work => return outcome.map_err(Into::into),
                 () = tokio::time::sleep_until(self.due_at(confirmed)) => {
                     self.report_if_due(confirmed).await?;

@@ -276,9 +276,7 @@ impl PollLoop<'_, '_> {
             .filter(|at| *at > started)
             .fold(until, Instant::min);
         tokio::select! {
-            () = self.delivery.wait_for_report() => {}
-            () = self.stop.requested() => {}
-            () = sleep_until(until.into()) => {}
+            biased;
             () = self.session.notified() => {
                 let now = clock::now();
                 self.tables.iter_mut().for_each(|table| table.backoff.on_notified(now));
@@ -288,6 +286,9 @@ impl PollLoop<'_, '_> {
                     self.next_metrics_refresh = now;
                 }
             }
+            () = self.delivery.wait_for_report() => {}
+            () = self.stop.requested() => {}
+            () = sleep_until(until.into()) => {}
         }
     }
 
@@ -311,8 +312,9 @@ impl PollLoop<'_, '_> {
                 return Ok(self.session.deregister().await?);
             }
             tokio::select! {
-                () = self.delivery.wait_for_report_eagerly() => {}
+                biased;
                 () = self.stop.overdue() => return Err(Failure::Overdue),
+                () = self.delivery.wait_for_report_eagerly() => {}
             }
         }
     }

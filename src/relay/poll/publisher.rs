@@ -75,6 +75,7 @@ impl<'c> Publisher<'c> {
             has_started: self.has_started,
         }));
         tokio::select! {
+            biased;
             result = status.alive_during(inspection) => result.map(Some),
             () = stop.requested() => Ok(None),
         }
@@ -128,6 +129,7 @@ impl<'c> Publisher<'c> {
                 Ok(LoopExit::Claimed) => {
                     status.set_starting();
                     tokio::select! {
+                        biased;
                         outcome = status.alive_during(Box::pin(self.fence(session))) => outcome?,
                         () = stop.requested() => return Ok(()),
                     }
@@ -294,6 +296,7 @@ impl<'c> Relay<'c> for Publisher<'c> {
             Ok::<_, Failure>(session)
         });
         let session = tokio::select! {
+            biased;
             result = self.context.status.alive_during(connect) => result?,
             () = stop.requested() => return Ok(()),
         };

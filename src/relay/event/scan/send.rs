@@ -135,6 +135,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             ..
         } = &mut self.sender;
         tokio::select! {
+            biased;
             row = status.alive_during(rows.next(translator)) => row,
             () = waiter.stop.requested() => Err(Failure::Overdue),
         }
@@ -219,6 +220,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         } = &mut self.sender.waiter;
         health.report(Some(reason));
         tokio::select! {
+            biased;
             () = status.alive_during(tokio::time::sleep(self.backoff.next(delay))) => Ok(()),
             () = stop.requested() => Err(Failure::Overdue),
         }

@@ -40,6 +40,7 @@ impl WalConnector<'_> {
                 self.status,
             );
             let mut prepared = tokio::select! {
+                biased;
                 prepared = self.status.alive_during(preflight) => prepared?,
                 () = stop.requested() => return Ok(()),
             };
@@ -60,6 +61,7 @@ impl WalConnector<'_> {
             Ok::<_, Failure>(start.await?)
         };
         let (stream, inbound, system) = tokio::select! {
+            biased;
             result = self.status.alive_during(start_stream) => result?,
             () = stop.requested() => return Ok(()),
         };
