@@ -1,6 +1,8 @@
 //! Counts and samples the undelivered rows of a polled table.
 
-use super::database::first_value;
+use std::str::FromStr;
+
+use super::database::TextRow;
 use super::{QueueSql, SqlDatabase};
 use crate::source::poll::{Backlog, TableMapping};
 
@@ -40,12 +42,37 @@ pub(in crate::source) async fn count<D: SqlDatabase>(
     let rows = database
         .fetch("counting pending rows in the outbox table", &query)
         .await?;
-    table.set_created_offset(first_value(&rows, 3).unwrap_or_default());
-    Ok(Backlog {
-        pending: first_value(&rows, 0).unwrap_or_default(),
-        dead: first_value(&rows, 1).unwrap_or_default(),
-        oldest: first_value::<f64>(&rows, 2).unwrap_or_default().max(0.0) / 1000.0,
-    })
+    let (backlog, offset) = parse_backlog(&rows).map_err(|it| unreadable::<D>(table, it))?;
+    table.set_created_offset(offset);
+    Ok(backlog)
+}
+
+/// Returns the backlog and the time zone's offset, or the name of a value that is not a number.
+fn parse_backlog(rows: &[TextRow]) -> Result<(Backlog, i64), &'static str> {
+    let age = match rows.first().and_then(|row| row.get(2)) {
+        // No row is pending, or the oldest has no creation time.
+        Some(None) => Some(0.0),
+        _ => first_value::<f64>(rows, 2).filter(|age| !age.is_nan()),
+    };
+    let backlog = Backlog {
+        pending: first_value(rows, 0).ok_or("number of pending rows")?,
+        dead: first_value(rows, 1).ok_or("number of dead rows")?,
+        oldest: age.ok_or("age of the oldest row")?.max(0.0) / 1000.0,
+    };
+    Ok((backlog, first_value(rows, 3).ok_or("time zone offset")?))
+}
+
+/// Parses a value of the first row.
+fn first_value<T: FromStr>(rows: &[TextRow], index: usize) -> Option<T> {
+    rows.first()?.get(index)?.as_ref()?.parse().ok()
+}
+
+fn unreadable<D: SqlDatabase>(table: &TableMapping, value: &str) -> D::Error {
+    D::unusable(format!(
+        "the backlog of {} is unknown, because the database did not return a number for the \
+         {value}; check that no proxy alters query results",
+        table.name()
+    ))
 }
 
 /// See [`PollSession::rejected_rows`](crate::source::poll::PollSession::rejected_rows).
@@ -61,7 +88,7 @@ pub(in crate::source) async fn count_rejected<D: SqlDatabase>(
     let rows = database
         .fetch("counting rejected rows in the outbox table", &query)
         .await?;
-    Ok(first_value(&rows, 0).unwrap_or_default())
+    first_value(&rows, 0).ok_or_else(|| unreadable::<D>(table, "number of rejected rows"))
 }
 
 /// Returns up to `limit` keys that have dead rows.
@@ -95,4 +122,35 @@ pub(in crate::source) async fn distinct_values<D: SqlDatabase>(
         .fetch("sampling values from the outbox table", &query)
         .await?;
     Ok(rows.into_iter().flatten().flatten().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn value_that_is_not_a_number_is_not_taken_for_zero() {
+        let parse = |row: &str| {
+            let values = row
+                .split(' ')
+                .map(|it| (it != "NULL").then(|| it.to_owned()));
+            parse_backlog(&[values.collect()])
+                .map(|(it, offset)| (it.pending, it.dead, it.oldest, offset))
+        };
+        assert_eq!(parse("3 1 1500 -60"), Ok((3, 1, 1.5, -60)));
+        assert_eq!(parse("0 0 NULL 0"), Ok((0, 0, 0.0, 0)));
+        assert_eq!(parse("1 0 -20 0"), Ok((1, 0, 0.0, 0)));
+        for row in [
+            "x 0 0 0",
+            "NULL 0 0 0",
+            "1 x 0 0",
+            "1 0 1,5 0",
+            "1 0 NaN 0",
+            "1 0 0 x",
+            "1 0",
+        ] {
+            assert!(parse(row).is_err(), "{row}");
+        }
+        assert!(parse_backlog(&[]).is_err());
+    }
 }

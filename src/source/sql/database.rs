@@ -1,17 +1,10 @@
 //! The statements that the shared queue code asks a database to run.
 
-use std::str::FromStr;
-
 use super::{Dialect, QueueSql};
 use crate::source::poll::TableMapping;
 
 /// The values of a result row, as text.
 pub(in crate::source) type TextRow = Vec<Option<String>>;
-
-/// Parses a value of the first row.
-pub(super) fn first_value<T: FromStr>(rows: &[TextRow], index: usize) -> Option<T> {
-    rows.first()?.get(index)?.as_ref()?.parse().ok()
-}
 
 /// An update or deletion that must take rows out of a state.
 pub(in crate::source) struct Change {
