@@ -6,11 +6,11 @@
 //! - `ack` determines which `checkpoint` may be confirmed.
 //! - `resume` tracks the transactions sent on earlier connections.
 //! - `exactly_once` writes records and their position in Kafka transactions.
-//! - `poison` isolates a rejected record, and `dead_letter` builds its replacement.
+//! - `isolation` finds and remembers a rejected event, and `dead_letter` builds its replacement.
 //! - `broker_watch` and `broker_health` monitor the brokers.
 //! - `standby_check` probes them for an instance that has no producer yet.
 //! - `producer` keeps what one delivery passes on to the next.
-//! - `health` reports whether events can be delivered, and `stuck` remembers a rejected event.
+//! - `health` reports whether events can be delivered.
 //! - `spans` ends the spans of acknowledged records.
 //! - `wait` waits for the broker, and `schemas` requests schema IDs.
 
@@ -24,8 +24,8 @@ pub(super) mod dead_letter;
 pub(super) mod exactly_once;
 mod health;
 pub(super) mod heartbeat;
+mod isolation;
 mod lifecycle;
-pub(super) mod poison;
 mod producer;
 pub(super) mod resume;
 pub(super) mod schemas;
@@ -33,7 +33,6 @@ pub(super) mod send;
 mod spans;
 pub(super) mod standby_check;
 mod stream;
-mod stuck;
 #[cfg(test)]
 pub(super) mod testing;
 #[cfg(test)]
@@ -57,16 +56,15 @@ use ack::AckWindow;
 use batches::Batches;
 use broker_health::BrokerHealth;
 use exactly_once::ExactlyOnce;
-use poison::{RowPosition, Suspects};
+use isolation::{Isolation, RowPosition};
 use resume::ResumeHistory;
 use schemas::SchemaWait;
-use stuck::StuckEvent;
 
 pub(super) use checkpoint::{Checkpoint, Transaction};
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
 pub(super) use producer::{DeliveryOutcome, Producer};
-pub(super) use send::WaitStrategy;
+pub(super) use send::{Sent, WaitStrategy};
 pub(super) use spans::Spans;
 pub(super) use wait::{BrokerWait, CheckedWait};
 
@@ -86,7 +84,7 @@ pub(super) struct Delivery {
     limits: DeliveryOptions,
     sink: Box<dyn SinkProducer>,
     /// Present if the sink writes in transactions.
-    pub(super) exactly_once: Option<Box<ExactlyOnce>>,
+    exactly_once: Option<Box<ExactlyOnce>>,
     size_limits: SizeLimits,
     reports: Arc<Reports>,
     window: AckWindow<Checkpoint>,
@@ -107,14 +105,7 @@ pub(super) struct Delivery {
     pub(super) spans: Spans,
     status: ConnectorStatus,
     stall_reason: BrokerHealth,
-    /// The event that is ending the current attempt.
-    rejected: Option<StuckEvent>,
-    /// The event that ended an earlier attempt, until it is delivered.
-    stuck: Option<StuckEvent>,
-    /// Records to send one at a time, so that a failure identifies the rejected record.
-    suspects: Option<Suspects>,
-    /// Whether a record has been enqueued for the current row message.
-    is_sent: bool,
+    isolation: Isolation,
     /// The task that monitors the brokers. It stops when the producer is dropped.
     _broker_watch: JoinSet<()>,
     /// The checkpoint at the last update of the metrics.
@@ -130,10 +121,9 @@ impl Delivery {
         self.batches.tick(clock::now());
     }
 
-    /// Returns the range of records that contains the rejected one.
-    pub(super) fn suspects(&self) -> Option<Suspects> {
-        let (first, last) = self.resume.in_flight_range(self.suspect_indexes())?;
-        Some(Suspects { first, last })
+    /// Returns the first and the last of the rows that may have been rejected.
+    fn suspects(&self) -> Option<(RowPosition, RowPosition)> {
+        self.resume.in_flight_range(self.suspect_indexes())
     }
 
     /// Returns the records that may have been rejected, as indexes among those in flight.
@@ -146,11 +136,6 @@ impl Delivery {
         let index = |number: &u64| usize::try_from(number.saturating_sub(oldest)).unwrap_or(0);
         let rejected = exactly_once.rejected();
         rejected.map_or(0..1, |it| index(it.start())..index(it.end()) + 1)
-    }
-
-    /// Returns whether a record has been enqueued for the current row message.
-    pub(super) fn is_sent(&self) -> bool {
-        self.is_sent
     }
 
     /// Returns the number of row messages handled in the open transaction.
@@ -173,17 +158,16 @@ impl Delivery {
         Problem::most_urgent([
             self.stall_reason.reason(),
             self.schema_wait.as_ref().and_then(|it| it.reason.clone()),
-            self.stuck.as_ref().map(|it| it.reason.clone()),
+            self.isolation.reason(),
         ])
     }
 
     /// Records that the current row's event ends this attempt. Later attempts report the reason
     /// until its transaction is confirmed.
     pub(super) fn on_rejected(&mut self, reason: Problem) {
-        let commit = self
-            .row_position()
-            .map(|position| position.transaction.commit);
-        self.rejected = commit.map(|commit| StuckEvent::new(reason, commit));
+        if let Some(row) = self.row_position() {
+            self.isolation.block(row, reason);
+        }
     }
 
     /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.

@@ -212,8 +212,7 @@ impl Replay {
     ) -> Result<(), Failure> {
         let config = &self.config;
         self.reader.release_locks().await?;
-        let mut delivery =
-            Delivery::open(&config.sink, &config.delivery, status.clone(), None).await?;
+        let mut delivery = Delivery::open(&config.sink, &config.delivery, status.clone()).await?;
         let sender = EventSender {
             delivery: &mut delivery,
             translator: &mut self.translator,

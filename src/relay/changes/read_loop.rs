@@ -217,7 +217,8 @@ impl ChangeReadLoop<'_, '_> {
             let position = Position::outside_wal_at(*committed);
             sender
                 .send(&event, position, EventLocation::ChangeTable)
-                .await?;
+                .await?
+                .check()?;
         }
         self.delivery.mark_handled();
         at.index += 1;

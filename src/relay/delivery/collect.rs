@@ -81,7 +81,7 @@ impl Delivery {
         work: impl Future<Output = T>,
     ) -> Result<T, Failure> {
         let mut work = std::pin::pin!(work);
-        while self.exactly_once.is_some() && self.in_flight() > 0 || self.has_transaction() {
+        while self.is_transactional() && self.in_flight() > 0 || self.has_transaction() {
             tokio::select! {
                 biased;
                 output = &mut work => return Ok(output),
@@ -126,8 +126,7 @@ impl Delivery {
         }
         self.resume
             .set_oldest_in_flight(self.window.oldest_unacknowledged());
-        let confirmed = self.checkpoint().position();
-        self.stuck.take_if(|stuck| stuck.is_resolved(confirmed));
+        self.isolation.on_confirmed(self.checkpoint().position());
         self.publish_status();
         let failure = match (self.sink.terminal_failure(), &self.exactly_once) {
             (None, _) => return Ok(()),

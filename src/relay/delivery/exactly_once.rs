@@ -17,16 +17,17 @@ mod wal;
 mod wal_position;
 mod writer;
 
+use std::any::Any;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 pub(crate) use rows::{RowHistory, RowJournal};
-pub(super) use start::FencedSink;
 pub(crate) use start::Guarantee;
 pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
 pub(crate) use writer::{Writer, namesake_warning};
 
 use super::Delivery;
+use super::lifecycle::OpenSink;
 use crate::model::{Cause, ErrorClass, OutgoingRecord, Sequence};
 use crate::relay::error::Failure;
 use crate::sink::{
@@ -40,21 +41,48 @@ const FORMAT_FIELD: &str = "outboxd_format";
 const FORMAT: u64 = 1;
 
 /// What a source has sent, from which the position is built.
-pub(crate) enum Journal {
-    /// The source has not provided its journal yet, and must not send anything.
-    None,
-    Wal(Box<WalJournal>),
-    Rows(Box<RowJournal>),
+pub(crate) trait Journal: Any + Send + Sync {
+    /// Records that the current row's record, or its dead letter, was accepted for sending.
+    fn on_sent(&mut self, topic: &str);
+
+    /// Records that the brokers rejected the current row's record.
+    fn on_last_rejected(&mut self) {}
+
+    /// Returns the position after the last record that was sent, which the caller must store.
+    fn capture_position(&mut self) -> Option<Vec<u8>>;
+
+    /// Returns whether a position must be stored even if no record is sent.
+    fn is_position_outdated(&self) -> bool {
+        false
+    }
+
+    /// Returns whether rows were skipped that are not yet known to have been delivered. No position
+    /// may be confirmed then.
+    fn is_tentative(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the source sends a row at the same position when it sends it again.
+    fn has_stable_positions(&self) -> bool;
 }
 
-impl Journal {
-    fn is_position_outdated(&self) -> bool {
-        matches!(self, Self::Rows(journal) if journal.is_position_outdated())
+/// The journal until the source has provided its own, before which it must not send anything.
+struct NoJournal;
+
+impl Journal for NoJournal {
+    fn on_sent(&mut self, _: &str) {}
+
+    fn capture_position(&mut self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn has_stable_positions(&self) -> bool {
+        false
     }
 }
 
 /// The transactional side of a [`Delivery`].
-pub(crate) struct ExactlyOnce {
+pub(super) struct ExactlyOnce {
     transactions: Transactions,
     control: Box<dyn TransactionControl>,
     /// The request, from which a replacement of this producer starts.
@@ -63,7 +91,7 @@ pub(crate) struct ExactlyOnce {
     stored: StoredValue,
     /// The position in the current transaction.
     sealed: Vec<u8>,
-    pub(crate) journal: Journal,
+    journal: Box<dyn Journal>,
 }
 
 struct SinkClient<'c> {
@@ -73,7 +101,7 @@ struct SinkClient<'c> {
     guarantee: &'c Guarantee,
     stored: &'c mut StoredValue,
     sealed: &'c mut Vec<u8>,
-    journal: &'c mut Journal,
+    journal: &'c mut dyn Journal,
 }
 
 impl Client for SinkClient<'_> {
@@ -90,11 +118,7 @@ impl Client for SinkClient<'_> {
     }
 
     fn capture_position(&mut self) -> Result<(), SinkError> {
-        let position = match self.journal {
-            Journal::None => None,
-            Journal::Wal(journal) => journal.position(),
-            Journal::Rows(journal) => Some(journal.capture_position()),
-        };
+        let position = self.journal.capture_position();
         let missing = || "the source has not reported its position".to_owned();
         *self.sealed = position.ok_or_else(|| restart(missing()))?;
         self.guarantee.writer.sign(self.sealed);
@@ -148,7 +172,7 @@ impl ExactlyOnce {
             guarantee: &self.guarantee,
             stored: &mut self.stored,
             sealed: &mut self.sealed,
-            journal: &mut self.journal,
+            journal: &mut *self.journal,
         };
         (&mut self.transactions, client)
     }
@@ -163,11 +187,7 @@ impl ExactlyOnce {
     ) -> Result<(), SinkError> {
         let (transactions, mut client) = self.split(sink, reports);
         transactions.enqueue(&mut client, sequence, record, is_suspect)?;
-        match &mut self.journal {
-            Journal::None => {}
-            Journal::Wal(journal) => journal.on_sent(),
-            Journal::Rows(journal) => journal.on_sent(record.topic),
-        }
+        self.journal.on_sent(record.topic);
         Ok(())
     }
 
@@ -209,11 +229,6 @@ impl ExactlyOnce {
         self.transactions.rejected()
     }
 
-    /// Returns the last position that is known to be committed.
-    pub(crate) fn stored_position(&self) -> Option<&[u8]> {
-        self.stored.value.as_deref()
-    }
-
     /// Opens a producer that continues the journal, after the only uncommitted record was rejected.
     ///
     /// # Errors
@@ -221,18 +236,19 @@ impl ExactlyOnce {
     pub(super) async fn replace(
         &mut self,
         options: &Arc<dyn SinkDriver>,
-    ) -> Result<FencedSink, Failure> {
-        let fenced = self.guarantee.start(options).await?;
-        let Some(mut fenced) = fenced.filter(|it| it.exactly_once.stored == self.stored) else {
-            let reason = "the stored position has changed".to_owned();
-            return Err(SinkError::Refused(restart(reason)).into());
-        };
-        let mut journal = std::mem::replace(&mut self.journal, Journal::None);
-        if let Journal::Rows(journal) = &mut journal {
-            journal.on_last_rejected();
+    ) -> Result<OpenSink, Failure> {
+        if let Some(mut fenced) = self.guarantee.start(options).await?
+            && let Some(next) = fenced
+                .exactly_once
+                .as_mut()
+                .filter(|it| it.stored == self.stored)
+        {
+            self.journal.on_last_rejected();
+            std::mem::swap(&mut self.journal, &mut next.journal);
+            return Ok(fenced);
         }
-        fenced.exactly_once.journal = journal;
-        Ok(fenced)
+        let reason = "the stored position has changed".to_owned();
+        Err(SinkError::Refused(restart(reason)).into())
     }
 
     /// Aborts the open transaction, if possible.
@@ -242,20 +258,26 @@ impl ExactlyOnce {
 }
 
 impl Delivery {
-    /// Returns the journal if events from the WAL are delivered exactly once.
-    pub(crate) fn wal_journal(&mut self) -> Option<&mut WalJournal> {
-        match &mut self.exactly_once.as_mut()?.journal {
-            Journal::Wal(journal) => Some(journal),
-            Journal::None | Journal::Rows(_) => None,
-        }
+    /// Returns whether records are written in transactions.
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.exactly_once.is_some()
     }
 
-    /// Returns the journal if polled rows are delivered exactly once.
-    pub(crate) fn row_journal(&mut self) -> Option<&mut RowJournal> {
-        match &mut self.exactly_once.as_mut()?.journal {
-            Journal::Rows(journal) => Some(journal),
-            Journal::None | Journal::Wal(_) => None,
+    /// Gives a transactional delivery the journal that `resume` creates from the stored position.
+    pub(crate) fn start_journal<J: Journal>(
+        &mut self,
+        resume: impl FnOnce(Option<&[u8]>) -> Result<J, Failure>,
+    ) -> Result<(), Failure> {
+        if let Some(exactly_once) = &mut self.exactly_once {
+            exactly_once.journal = Box::new(resume(exactly_once.stored.value.as_deref())?);
         }
+        Ok(())
+    }
+
+    /// Returns the journal to the loop that has started it.
+    pub(crate) fn journal<J: Journal>(&mut self) -> Option<&mut J> {
+        let journal: &mut dyn Any = &mut *self.exactly_once.as_mut()?.journal;
+        journal.downcast_mut()
     }
 
     /// Returns whether a Kafka transaction is in progress, or is due because of an outdated position.
@@ -265,9 +287,19 @@ impl Delivery {
             .is_some_and(|it| it.transactions.is_active() || it.journal.is_position_outdated())
     }
 
-    /// See [`WalJournal::is_tentative`].
-    pub(super) fn is_tentative(&mut self) -> bool {
-        self.wal_journal().is_some_and(|it| it.is_tentative())
+    /// See [`Journal::is_tentative`].
+    pub(super) fn is_tentative(&self) -> bool {
+        self.exactly_once
+            .as_ref()
+            .is_some_and(|it| it.journal.is_tentative())
+    }
+
+    /// Returns whether the next delivery can continue this one's isolation. It must, because a
+    /// transactional delivery ends with every attempt.
+    pub(super) fn passes_on_isolation(&self) -> bool {
+        self.exactly_once
+            .as_ref()
+            .is_some_and(|it| it.journal.has_stable_positions())
     }
 }
 

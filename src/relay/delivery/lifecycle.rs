@@ -1,17 +1,18 @@
 //! Opening, replacing and closing a delivery.
 
+use std::mem::{replace, take};
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
-use super::Delivery;
 use super::ack::{AckWindow, Limits};
 use super::batches::Batches;
 use super::broker_health::BrokerHealth;
 use super::broker_watch::watch_brokers;
-use super::exactly_once::FencedSink;
+use super::exactly_once::ExactlyOnce;
 use super::resume::ResumeHistory;
 use super::spans::Spans;
+use super::{Delivery, Isolation};
 use crate::clock;
 use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, Problem};
@@ -20,53 +21,82 @@ use crate::relay::error::Failure;
 use crate::sink::{DeliveryFailure, Reports, SinkDriver, SinkError, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
 
+/// A producer that has not sent anything yet.
+pub(super) struct OpenSink {
+    pub(super) sink: Box<dyn SinkProducer>,
+    pub(super) reports: Arc<Reports>,
+    /// Present if the producer writes in transactions, and has fenced its predecessors.
+    pub(super) exactly_once: Option<Box<ExactlyOnce>>,
+}
+
+impl OpenSink {
+    /// Opens a producer that uses no transactions.
+    pub(super) async fn open(options: &Arc<dyn SinkDriver>) -> Result<Self, SinkError> {
+        options.ready().await?;
+        let reports = Arc::new(Reports::default());
+        Ok(Self {
+            sink: options.open(Arc::clone(&reports))?,
+            reports,
+            exactly_once: None,
+        })
+    }
+
+    /// Closes the sink unused.
+    pub(super) async fn close(self) {
+        // The sink is the last owner of the client, whose threads are stopped when it is closed.
+        drop(self.exactly_once);
+        self.sink.close().await;
+    }
+}
+
+/// What a delivery takes over from its predecessors.
+#[derive(Default)]
+pub(super) struct Inheritance {
+    /// The reason the last one was discarded, which is reported until a record is acknowledged.
+    pub(super) reason: Option<Problem>,
+    /// The rows that are not sent again.
+    pub(super) history: Option<ResumeHistory>,
+    /// The known schema IDs, which let delivery resume while the registry is unavailable.
+    pub(super) schemas: SchemaCache,
+    pub(super) isolation: Isolation,
+}
+
 impl Delivery {
+    /// Opens a delivery that has no predecessor.
     pub(crate) async fn open(
         options: &Arc<dyn SinkDriver>,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
-        previous_error: Option<Problem>,
     ) -> Result<Self, SinkError> {
-        options.ready().await?;
-        let reports = Arc::new(Reports::default());
-        let sink = options.open(Arc::clone(&reports))?;
+        let sink = OpenSink::open(options).await?;
         Ok(Self::new(
-            (sink, reports),
+            sink,
             options,
             limits,
             status,
-            previous_error,
+            Inheritance::default(),
         ))
     }
 
-    /// Creates a delivery whose records are acknowledged when their transaction is committed.
-    pub(super) fn transactional(
-        fenced: FencedSink,
+    pub(super) fn new(
+        OpenSink {
+            sink,
+            reports,
+            exactly_once,
+        }: OpenSink,
         options: &Arc<dyn SinkDriver>,
         limits: &DeliveryOptions,
         status: ConnectorStatus,
-        previous_error: Option<Problem>,
+        Inheritance {
+            reason,
+            history,
+            schemas,
+            isolation,
+        }: Inheritance,
     ) -> Self {
-        let sink = (fenced.sink, fenced.reports);
-        Self {
-            exactly_once: Some(fenced.exactly_once),
-            // One transaction is read while another is committed, whose records need no memory.
-            window: AckWindow::new(Limits {
-                events: limits.max_queue_size.saturating_mul(2),
-                bytes: limits.max_queue_bytes,
-            }),
-            ..Self::new(sink, options, limits, status, previous_error)
-        }
-    }
-
-    fn new(
-        (sink, reports): (Box<dyn SinkProducer>, Arc<Reports>),
-        options: &Arc<dyn SinkDriver>,
-        limits: &DeliveryOptions,
-        status: ConnectorStatus,
-        previous_error: Option<Problem>,
-    ) -> Self {
-        let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, previous_error);
+        let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, reason);
+        // One transaction is read while another is committed, whose records need no memory.
+        let queues = if exactly_once.is_some() { 2 } else { 1 };
         let mut broker_watch = JoinSet::new();
         if let Some(probe) = sink.probe() {
             broker_watch.spawn(watch_brokers(probe, broker_health.clone()));
@@ -75,17 +105,17 @@ impl Delivery {
             options: options.clone(),
             limits: *limits,
             sink,
-            exactly_once: None,
+            exactly_once,
             size_limits: SizeLimits::default(),
             reports,
             window: AckWindow::new(Limits {
-                events: limits.max_queue_size,
+                events: limits.max_queue_size.saturating_mul(queues),
                 bytes: limits.max_queue_bytes,
             }),
-            resume: ResumeHistory::new(limits.resume_transactions),
+            resume: history.unwrap_or_else(|| ResumeHistory::new(limits.resume_transactions)),
             pending: None,
             schema_wait: None,
-            schemas: SchemaCache::default(),
+            schemas,
             last_polled: clock::now(),
             empty_waits: 0,
             report_buffer: Vec::new(),
@@ -93,10 +123,7 @@ impl Delivery {
             spans: Spans::new(status.tracer()),
             status,
             stall_reason: broker_health,
-            rejected: None,
-            stuck: None,
-            suspects: None,
-            is_sent: false,
+            isolation,
             _broker_watch: broker_watch,
             last_reported: Confirmed::default(),
             disconnected_at: None,
@@ -115,22 +142,21 @@ impl Delivery {
     }
 
     pub(super) async fn reopen(&mut self, reason: Problem) -> Result<(), Failure> {
-        let (status, reason) = (self.status.clone(), Some(reason));
-        let (options, limits) = (&self.options, &self.limits);
-        let replacement = match &mut self.exactly_once {
-            None => Self::open(options, limits, status, reason).await?,
-            Some(exactly_once) => {
-                let fenced = status.alive_during(Box::pin(exactly_once.replace(options)));
-                Self::transactional(fenced.await?, options, limits, status.clone(), reason)
+        let status = self.status.clone();
+        let sink = match &mut self.exactly_once {
+            None => OpenSink::open(&self.options).await?,
+            Some(it) => {
+                status
+                    .alive_during(Box::pin(it.replace(&self.options)))
+                    .await?
             }
         };
-        let mut previous = std::mem::replace(self, replacement);
-        self.suspects = previous.suspects;
-        self.resume = std::mem::replace(&mut previous.resume, ResumeHistory::new(0));
         self.resume.set_oldest_in_flight(None);
+        let inheritance = self.take_inheritance(Some(reason));
+        let replacement = Self::new(sink, &self.options, &self.limits, status, inheritance);
+        let mut previous = replace(self, replacement);
         self.batches = previous.batches.successor(clock::now());
-        self.size_limits = std::mem::take(&mut previous.size_limits);
-        self.stuck = previous.stuck.take();
+        self.size_limits = take(&mut previous.size_limits);
         self.window.idle_position(previous.checkpoint().position());
         if previous.window.in_transaction() {
             self.window.begin()?;
@@ -139,11 +165,26 @@ impl Delivery {
         Ok(())
     }
 
-    /// Removes the history of what the broker has acknowledged, for the next producer.
-    pub(super) fn take_acknowledged_history(&mut self) -> Option<ResumeHistory> {
-        let mut history = std::mem::replace(&mut self.resume, ResumeHistory::new(0));
-        history.rewind();
-        (!self.window.has_doubtful_acknowledgements() && !self.is_tentative()).then_some(history)
+    fn take_inheritance(&mut self, reason: Option<Problem>) -> Inheritance {
+        Inheritance {
+            reason,
+            history: Some(replace(&mut self.resume, ResumeHistory::new(0))),
+            schemas: take(&mut self.schemas),
+            isolation: take(&mut self.isolation),
+        }
+    }
+
+    /// Returns what remains valid once the source starts again from the confirmed position: the
+    /// history only as far as the broker has acknowledged it (rule R3).
+    pub(super) fn rewind(&mut self, reason: Option<Problem>) -> Inheritance {
+        self.resume.rewind();
+        if !self.passes_on_isolation() {
+            self.isolation = Isolation::default();
+        }
+        let is_doubtful = self.window.has_doubtful_acknowledgements() || self.is_tentative();
+        let mut inheritance = self.take_inheritance(reason);
+        inheritance.history.take_if(|_| is_doubtful);
+        inheritance
     }
 
     /// Closes the producer. Undelivered records are discarded and will be read again.

@@ -6,35 +6,25 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::exactly_once::{FencedSink, Guarantee};
-use super::lifecycle::limit_batch_size;
-use super::{Checkpoint, Delivery, ResumeHistory, StuckEvent, Suspects};
+use super::exactly_once::Guarantee;
+use super::isolation::RowPosition;
+use super::lifecycle::{Inheritance, OpenSink, limit_batch_size};
+use super::{Checkpoint, Delivery};
 use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{SinkDriver, SinkError};
-use crate::translate::avro::SchemaCache;
 
 /// The owner of the current [`Delivery`] and of the state that its replacement inherits.
 pub(crate) struct Producer {
     delivery: Option<Delivery>,
     /// The configured options, plus the batch size limits learned from rejections.
     options: Arc<dyn SinkDriver>,
-    /// The reason the last delivery was discarded. Its replacement reports this reason until the
-    /// broker acknowledges a record.
-    rewind_reason: Option<Problem>,
-    /// The rows that closed deliveries have completed. The next one does not send them again.
-    history: Option<ResumeHistory>,
-    /// The known schema IDs, which let delivery resume while the registry is unavailable.
-    schemas: SchemaCache,
     /// The request for exactly-once delivery, unless there is none or it has fallen back.
     guarantee: Option<Guarantee>,
-    /// The records that the next delivery must send one at a time.
-    suspects: Option<Suspects>,
-    /// The rejected event of the last transactional delivery from the WAL, which ends with every
-    /// attempt.
-    stuck: Option<StuckEvent>,
+    /// What the next delivery takes over.
+    inheritance: Inheritance,
 }
 
 /// The final state of a delivery.
@@ -68,12 +58,8 @@ impl Producer {
         Self {
             delivery: None,
             options: options.clone(),
-            rewind_reason: None,
-            history: None,
-            schemas: SchemaCache::default(),
             guarantee: None,
-            suspects: None,
-            stuck: None,
+            inheritance: Inheritance::default(),
         }
     }
 
@@ -110,14 +96,9 @@ impl Producer {
         limits: &DeliveryOptions,
         status: &ConnectorStatus,
     ) -> Result<(), Failure> {
-        let Some(fenced) = self.start_guarantee(status).await? else {
-            return Ok(());
-        };
-        let reason = self.rewind_reason.clone();
-        let mut delivery =
-            Delivery::transactional(fenced, &self.options, limits, status.clone(), reason);
-        self.hand_over(&mut delivery);
-        self.delivery = Some(delivery);
+        if let Some(fenced) = self.start_guarantee(status).await? {
+            self.delivery = Some(self.hand_over(fenced, limits, status));
+        }
         Ok(())
     }
 
@@ -135,7 +116,7 @@ impl Producer {
     async fn start_guarantee(
         &mut self,
         status: &ConnectorStatus,
-    ) -> Result<Option<FencedSink>, Failure> {
+    ) -> Result<Option<OpenSink>, Failure> {
         self.close().await;
         let Some(guarantee) = &mut self.guarantee else {
             return Ok(None);
@@ -149,18 +130,18 @@ impl Producer {
         Ok(fenced)
     }
 
-    /// Passes on what the closed deliveries have left.
-    fn hand_over(&mut self, delivery: &mut Delivery) {
-        delivery.schemas = self.schemas.clone();
-        if let Some(history) = self.history.take() {
-            delivery.resume = history;
+    /// Creates a delivery from what the closed ones have left.
+    fn hand_over(
+        &mut self,
+        sink: OpenSink,
+        limits: &DeliveryOptions,
+        status: &ConnectorStatus,
+    ) -> Delivery {
+        let mut inheritance = std::mem::take(&mut self.inheritance);
+        if let Some(reason) = &inheritance.reason {
+            inheritance.isolation.block_on_suspects(reason);
         }
-        delivery.suspects = self.suspects.take();
-        // Acknowledgements for the other suspects say nothing about the rejected one.
-        let commit = delivery.suspects.map(|it| it.last.transaction.commit);
-        let stuck = self.rewind_reason.take().zip(commit);
-        let stuck = stuck.map(|(reason, commit)| StuckEvent::new(reason, commit));
-        delivery.stuck = self.stuck.take().or(stuck);
+        Delivery::new(sink, &self.options, limits, status.clone(), inheritance)
     }
 
     pub(crate) fn options(&self) -> &Arc<dyn SinkDriver> {
@@ -179,12 +160,8 @@ impl Producer {
         let delivery = match self.delivery.take() {
             Some(delivery) => delivery,
             None => {
-                let rewind_reason = self.rewind_reason.clone();
-                let open_future =
-                    Delivery::open(&self.options, limits, status.clone(), rewind_reason);
-                let mut delivery = status.alive_during(open_future).await?;
-                self.hand_over(&mut delivery);
-                delivery
+                let sink = status.alive_during(OpenSink::open(&self.options)).await?;
+                self.hand_over(sink, limits, status)
             }
         };
         Ok(self.delivery.insert(delivery))
@@ -200,7 +177,7 @@ impl Producer {
     }
 
     pub(crate) fn set_rewind_reason(&mut self, reason: Problem) {
-        self.rewind_reason = Some(reason);
+        self.inheritance.reason = Some(reason);
     }
 
     /// Closes the delivery because `error` leaves the outcome of its records unknown (rule R3).
@@ -208,10 +185,13 @@ impl Producer {
         let delivery = self.delivery.take()?;
         let mut outcome = DeliveryOutcome::new(&delivery);
         if outcome.in_flight > 0 {
-            self.rewind_reason.get_or_insert_with(|| error.to_problem());
+            self.inheritance
+                .reason
+                .get_or_insert_with(|| error.to_problem());
         }
+        let mut suspects = None;
         if error.has_poison_record_in_flight() {
-            self.suspects = delivery.suspects();
+            suspects = delivery.suspects();
             outcome.suspect_indexes = delivery.suspect_indexes();
             if let Some((guarantee, exactly_once)) =
                 self.guarantee.as_mut().zip(delivery.exactly_once.as_ref())
@@ -225,7 +205,7 @@ impl Producer {
                 quantity(count, "record", "records"),
             );
         }
-        self.retire(delivery).await;
+        self.retire(delivery, suspects).await;
         if let Failure::Sink(SinkError::Refused(failure)) = error {
             limit_batch_size(&mut self.options, failure).await;
         }
@@ -247,7 +227,7 @@ impl Producer {
         let failure = match &collect_result {
             Err(drain_error) => drain_error,
             Ok(()) if !error.preserves_producer() => error,
-            Ok(()) if delivery.in_flight() == 0 && delivery.exactly_once.is_none() => {
+            Ok(()) if delivery.in_flight() == 0 && !delivery.is_transactional() => {
                 return Some(DeliveryOutcome::new(delivery));
             }
             Ok(()) => return self.close().await,
@@ -275,27 +255,30 @@ impl Producer {
     pub(crate) async fn close(&mut self) -> Option<DeliveryOutcome> {
         let delivery = self.delivery.take()?;
         let outcome = DeliveryOutcome::new(&delivery);
-        self.retire(delivery).await;
+        self.retire(delivery, None).await;
         Some(outcome)
     }
 
     /// Closes the delivery and forgets what was sent, because the source's positions have changed.
     pub(crate) async fn reset(&mut self) {
         self.close().await;
-        self.history = None;
+        self.inheritance.history = None;
         self.forget_suspects();
     }
 
     /// Keeps the next delivery from isolating records by their positions in the source.
     pub(crate) fn forget_suspects(&mut self) {
-        self.suspects = None;
+        self.inheritance.isolation.search(None);
     }
 
-    async fn retire(&mut self, mut delivery: Delivery) {
-        self.history = delivery.take_acknowledged_history();
-        if delivery.wal_journal().is_some() {
-            self.stuck = delivery.rejected.take().or(delivery.stuck.take());
-            self.suspects = self.suspects.or(delivery.suspects);
+    async fn retire(
+        &mut self,
+        mut delivery: Delivery,
+        suspects: Option<(RowPosition, RowPosition)>,
+    ) {
+        self.inheritance = delivery.rewind(self.inheritance.reason.take());
+        if suspects.is_some() {
+            self.inheritance.isolation.search(suspects);
         }
         delivery.close().await;
     }

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::poison::RowPosition;
+use super::isolation::RowPosition;
 use super::{Checkpoint, Transaction};
 use crate::model::Sequence;
 use crate::source::postgres::SystemIdentity;

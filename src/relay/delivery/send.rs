@@ -1,6 +1,6 @@
 //! Sending of records to the sink, with backpressure and poison event isolation.
 
-use super::{DeferredRecord, Delivery, RowPosition, Suspects};
+use super::{DeferredRecord, Delivery, RowPosition};
 use crate::clock;
 use crate::model::{ErrorClass, OutgoingRecord};
 use crate::relay::error::Failure;
@@ -11,6 +11,26 @@ use crate::sink::SinkError;
 pub(crate) trait WaitStrategy {
     /// Waits until delivery reports have been collected or other work is due.
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure>;
+}
+
+/// What became of an event that was not refused.
+#[must_use]
+pub(crate) enum Sent {
+    /// It has no record.
+    Omitted,
+    Enqueued,
+    /// Its record is in flight, but the wait for the acknowledgement has failed.
+    Interrupted(Failure),
+}
+
+impl Sent {
+    /// Fails if the caller must not send further events.
+    pub(crate) fn check(self) -> Result<(), Failure> {
+        match self {
+            Self::Omitted | Self::Enqueued => Ok(()),
+            Self::Interrupted(error) => Err(error),
+        }
+    }
 }
 
 impl Delivery {
@@ -30,13 +50,13 @@ impl Delivery {
     /// Passes a record to the sink, waiting for capacity as long as necessary.
     ///
     /// # Errors
-    /// Returns [`Failure::Unsendable`] if this record is rejected. Earlier records are
-    /// unaffected, and another record can be sent in place of this one.
+    /// The record is not in flight. Returns [`Failure::Unsendable`] if it is rejected: earlier
+    /// records are then unaffected, and another record can be sent in place of this one.
     pub(crate) async fn send(
         &mut self,
         record: &OutgoingRecord<'_>,
         waiter: &mut impl WaitStrategy,
-    ) -> Result<(), Failure> {
+    ) -> Result<Sent, Failure> {
         let size = record.size();
         let is_isolated = self.is_isolating();
         while is_isolated && self.has_earlier_in_flight() || !self.try_enqueue(size, record)? {
@@ -48,19 +68,20 @@ impl Delivery {
                 Err(Failure::Sink(SinkError::Refused(failure)))
                     if failure.class() == ErrorClass::Poison =>
                 {
-                    self.replace_producer(&failure).await?;
-                    return Err(Failure::Unsendable(failure));
+                    return match self.replace_producer(&failure).await {
+                        Ok(()) => Err(Failure::Unsendable(failure)),
+                        Err(error) => Ok(Sent::Interrupted(error)),
+                    };
                 }
                 Err(error) => {
-                    // The record is in flight, regardless of why the wait ended, and the caller
-                    // must see that it was sent.
+                    // The record is in flight, so the next connection must not send it again.
                     self.resume.mark_handled();
-                    return Err(error);
+                    return Ok(Sent::Interrupted(error));
                 }
             }
         }
         self.on_sent();
-        Ok(())
+        Ok(Sent::Enqueued)
     }
 
     /// Enqueues the record if there is capacity for it.
@@ -96,7 +117,6 @@ impl Delivery {
                 self.batches.on_enqueued(sequence, record.topic);
                 self.resume.on_enqueued(sequence);
                 self.spans.on_enqueued(sequence);
-                self.is_sent = true;
                 failpoint::maybe_crash(CrashPoint::AfterEnqueue);
                 if failpoint::acknowledges_on_enqueue() {
                     self.window.acknowledge(sequence)?;
@@ -126,10 +146,8 @@ impl Delivery {
     /// Returns whether each record must be acknowledged before the next is sent, so that a rejected
     /// record can be identified.
     fn is_isolating(&self) -> bool {
-        match (&self.suspects, self.row_position()) {
-            (Some(suspects), Some(position)) => suspects.contains(position),
-            _ => false,
-        }
+        self.row_position()
+            .is_some_and(|row| self.isolation.is_suspect(row))
     }
 
     /// Returns whether any record before the current one is unacknowledged.
@@ -138,27 +156,23 @@ impl Delivery {
         self.window.in_flight() > usize::from(self.pending.is_some())
     }
 
-    /// Updates the suspect range after the current row's record has been sent (and acknowledged, if
-    /// it was isolated).
     fn on_sent(&mut self) {
-        if let (Some(suspects), Some(position)) = (&self.suspects, self.resume.row_position())
-            && suspects.ends_by(position)
-        {
-            self.suspects = None;
+        if let Some(row) = self.row_position() {
+            self.isolation.on_sent(row);
         }
     }
 
     /// Sends the next `rows` rows one at a time, so that a rejected row can be identified.
     pub(crate) fn isolate_next(&mut self, rows: usize) {
-        self.suspects = self.row_position().map(|first| {
+        let suspects = self.row_position().map(|first| {
             let row = first.row + rows as u64;
-            let last = RowPosition { row, ..first };
-            Suspects { first, last }
+            (first, RowPosition { row, ..first })
         });
+        self.isolation.search(suspects);
     }
 
     /// Stops sending records one at a time.
     pub(crate) fn end_isolation(&mut self) {
-        self.suspects = None;
+        self.isolation.search(None);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::resume::Continuity;
-use super::{Checkpoint, Delivery, Transaction};
+use super::{Checkpoint, Delivery, Isolation, Transaction};
 use crate::clock;
 use crate::model::{Begin, Lsn, Timestamp};
 use crate::relay::error::Failure;
@@ -16,8 +16,7 @@ impl Delivery {
         let continuity = self.resume.on_connected(system);
         if continuity != Continuity::Continues {
             self.window.forget_positions();
-            self.suspects = None;
-            self.stuck = None;
+            self.isolation = Isolation::default();
         }
         continuity
     }
@@ -25,7 +24,6 @@ impl Delivery {
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
     pub(crate) fn on_disconnected(&mut self) {
         self.disconnected_at.get_or_insert_with(clock::now);
-        self.stuck = self.rejected.take().or(self.stuck.take());
         // If a record that did not fit into the sink's queue is resent, it gets a new number.
         if self.pending.take().is_some() {
             self.window.withdraw_last();
@@ -74,7 +72,6 @@ impl Delivery {
         self.window.begin()?;
         self.batches.begin(commit_time);
         self.resume.begin(identity);
-        self.is_sent = false;
         self.status.record_transaction(identity.xid.0);
         Ok(())
     }
@@ -93,7 +90,6 @@ impl Delivery {
     /// Marks the current row message as handled, whether or not a record was sent for it.
     pub(crate) fn mark_handled(&mut self) {
         self.resume.mark_handled();
-        self.is_sent = false;
     }
 
     /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
@@ -104,9 +100,7 @@ impl Delivery {
             end
         };
         self.window.commit(confirmable)?;
-        if let Some(stuck) = &mut self.stuck {
-            stuck.on_commit(end);
-        }
+        self.isolation.on_commit(end);
         self.resume.commit();
         self.resume.on_received(end);
         Ok(())

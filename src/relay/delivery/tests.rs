@@ -39,9 +39,7 @@ fn options() -> Arc<dyn SinkDriver> {
 
 async fn open_delivery() -> Delivery {
     let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
-    Delivery::open(&options(), &LIMITS, status, None)
-        .await
-        .unwrap()
+    Delivery::open(&options(), &LIMITS, status).await.unwrap()
 }
 
 /// Puts one event in flight, in a transaction that ends at `end`.
@@ -125,8 +123,8 @@ async fn next_producer_continues_after_the_acknowledged_prefix() {
     assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
     acknowledge(delivery, 0).unwrap();
     acknowledge(delivery, 2).unwrap();
-    let suspects = delivery.suspects().unwrap();
-    assert_eq!((suspects.first.row, suspects.last.row), (1, 3));
+    let (first, last) = delivery.suspects().unwrap();
+    assert_eq!((first.row, last.row), (1, 3));
     producer.close().await;
 
     let delivery = producer.open(&LIMITS, &status).await.unwrap();

@@ -3,7 +3,7 @@
 use crate::config::PoisonPolicy;
 use crate::model::TopicName;
 use crate::ops;
-use crate::relay::delivery::{Delivery, WaitStrategy};
+use crate::relay::delivery::{Delivery, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::relay::event::registry::wait_for_schema;
 use crate::relay::event::trace::{report_invalid_context, start_span};
@@ -24,15 +24,16 @@ impl<M: WaitStrategy> EventSender<'_, M> {
     /// Sends an event, or a dead letter in its place.
     ///
     /// # Errors
-    /// Returns [`Failure::Event`] if neither can be sent. All earlier events have been enqueued.
+    /// Neither is in flight. Returns [`Failure::Event`] if they were refused, in which case all
+    /// earlier events have been enqueued.
     pub(crate) async fn send(
         &mut self,
         event: &Event<'_>,
         position: Position,
         location: EventLocation,
-    ) -> Result<(), Failure> {
+    ) -> Result<Sent, Failure> {
         if failpoint::withholds_event() {
-            return Ok(());
+            return Ok(Sent::Omitted);
         }
         let mut traceparent = String::new();
         let result = match self.translator.translate(event, position) {
@@ -49,7 +50,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         };
         let Some(result) = result else {
             self.on_omitted(event);
-            return Ok(());
+            return Ok(Sent::Omitted);
         };
         if self.translator.is_tracing() {
             report_invalid_context(
@@ -63,7 +64,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         match result {
             Ok(true) => {
                 self.on_sent(event);
-                Ok(())
+                Ok(Sent::Enqueued)
             }
             Ok(false) | Err(SendFailure::Unresolved(_)) => {
                 Box::pin(self.wait_and_send(event, position, location)).await
@@ -79,7 +80,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         event: &Event<'_>,
         position: Position,
         location: EventLocation,
-    ) -> Result<(), Failure> {
+    ) -> Result<Sent, Failure> {
         loop {
             let mut traceparent = String::new();
             let result = match self.translator.translate(event, position) {
@@ -94,10 +95,11 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 Err(cause) => Err(cause.into()),
             };
             match result {
-                Ok(()) => {
+                Ok(Sent::Enqueued) => {
                     self.on_sent(event);
-                    return Ok(());
+                    return Ok(Sent::Enqueued);
                 }
+                Ok(sent) => return Ok(sent),
                 Err(SendFailure::Unresolved(schema)) => {
                     // Each connection has a new translator, and an earlier one may have asked.
                     if self.translator.avro().use_cache(&self.delivery.schemas) {
@@ -114,7 +116,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             }
         }
         self.on_omitted(event);
-        Ok(())
+        Ok(Sent::Omitted)
     }
 
     fn on_omitted(&mut self, event: &Event<'_>) {
@@ -137,7 +139,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         location: EventLocation,
         failure: SendFailure,
-    ) -> Result<(), Failure> {
+    ) -> Result<Sent, Failure> {
         // No record refers to the span, so it is discarded.
         self.delivery.spans.next = None;
         let error = unsent::to_event_error(self.translator, event, location, failure);
@@ -170,27 +172,30 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         mut error: Box<EventError>,
         topic: &TopicName,
-    ) -> Result<(), Failure> {
+    ) -> Result<Sent, Failure> {
         let mut dead_letter = unsent::build_dead_letter(self.translator, event, position, &error)?;
-        let outcome = loop {
+        let sent = loop {
             let headers = dead_letter.headers();
             let record = dead_letter.record(topic, &headers);
             let result = self.delivery.send(&record, &mut self.waiter).await;
             match result {
-                Ok(()) => break Ok(()),
+                // Even if the wait was interrupted, the letter can arrive in place of the event.
+                Ok(sent) => break sent,
                 Err(Failure::Unsendable(failure)) => {
                     if !failure.is_too_large() || !dead_letter.drop_largest() {
                         error.why = EventRejection::with_dead_letter(error.why, failure);
                         return Err(error.into());
                     }
                 }
-                // The wait was interrupted. If the letter still arrives, the event is not read again.
-                Err(error) if self.delivery.is_sent() => break Err(error),
                 Err(error) => return Err(error),
             }
         };
         self.status.record_dead_letter();
-        let tense = if outcome.is_ok() { "was" } else { "is being" };
+        let tense = if matches!(sent, Sent::Enqueued) {
+            "was"
+        } else {
+            "is being"
+        };
         tracing::warn!(
             "Event {} from {}, {}, {tense} sent to dead-letter topic {topic}{}: {}.",
             error.event,
@@ -199,6 +204,6 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             dead_letter.describe_dropped(),
             error.why
         );
-        outcome
+        Ok(sent)
     }
 }

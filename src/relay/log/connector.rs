@@ -179,7 +179,7 @@ impl<'c> Relay<'c> for WalConnector<'c> {
             return;
         }
         delivery.on_disconnected();
-        if delivery.exactly_once.is_some() {
+        if delivery.is_transactional() {
             // Another instance may take the slot, and would fence this producer.
             self.gaps.on_abandoned(confirmed);
             self.producer.close().await;

@@ -23,6 +23,7 @@ use crate::model::{
 };
 use crate::ops;
 use crate::relay::delivery::ack::ProtocolViolation;
+use crate::relay::delivery::exactly_once::WalJournal;
 use crate::relay::delivery::{Checkpoint, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
@@ -164,7 +165,7 @@ impl Pipeline<'_> {
     /// Publishes new outboxes and sends their rows. The stream is not read meanwhile, so their
     /// streamed events follow, and no other instance can take the slot.
     async fn backfill(&mut self) -> Result<(), Failure> {
-        if self.delivery.exactly_once.is_some() {
+        if self.delivery.is_transactional() {
             // An open Kafka transaction would block consumers for the whole time.
             self.drain().await?;
         }
@@ -221,7 +222,7 @@ impl Pipeline<'_> {
                 // Before PostgreSQL 14.19, 15.14, 16.10 and 17.6, confirming that would move the
                 // slot back.
                 if keepalive.wal_end >= self.start_lsn {
-                    if let Some(journal) = self.delivery.wal_journal() {
+                    if let Some(journal) = self.delivery.journal::<WalJournal>() {
                         journal.on_keepalive(keepalive.wal_end)?;
                     }
                     self.delivery.on_keepalive(keepalive.wal_end);
@@ -263,7 +264,7 @@ impl Pipeline<'_> {
     /// Starts a transaction, or a non-transactional message with this content.
     fn begin(&mut self, begin: Begin, content: &[u8]) -> Result<(), Failure> {
         self.transaction = Some(Position { begin, sequence: 0 });
-        if let Some(journal) = self.delivery.wal_journal() {
+        if let Some(journal) = self.delivery.journal::<WalJournal>() {
             journal.begin(begin, content);
             if let Some(range) = journal.proven_range() {
                 self.gaps.on_proven(range);
@@ -278,7 +279,7 @@ impl Pipeline<'_> {
     fn commit(&mut self, end: Lsn) -> Result<(), Failure> {
         let transaction = self.transaction.take();
         self.upstream.on_position(end);
-        if let Some(journal) = self.delivery.wal_journal() {
+        if let Some(journal) = self.delivery.journal::<WalJournal>() {
             journal.commit(end);
         }
         self.delivery.commit(Checkpoint::Wal(end))?;
@@ -312,7 +313,7 @@ impl Pipeline<'_> {
         failpoint::maybe_crash(CrashPoint::AfterDecode);
         let is_counted = events::is_counted(&self.translator, &message)?;
         let is_message = matches!(message, Message::Logical(_));
-        let proof = match self.delivery.wal_journal() {
+        let proof = match self.delivery.journal::<WalJournal>() {
             Some(journal) => journal.on_row(lsn, is_message)?.then_some(journal.proof),
             None => None,
         };
@@ -463,7 +464,7 @@ impl Pipeline<'_> {
             },
         };
         let location = EventLocation::from_position(position);
-        sender.send(event, position, location).await
+        sender.send(event, position, location).await?.check()
     }
 
     /// Returns whether this is the event that `outboxd skip` targets.

@@ -7,7 +7,7 @@ use super::upstream::Upstream;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, ErrorChain};
-use crate::relay::delivery::exactly_once::{Divergence, Journal, WalJournal, WalOrigin};
+use crate::relay::delivery::exactly_once::{Divergence, WalJournal, WalOrigin};
 use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::Failure;
 use crate::relay::supervisor::RunContext;
@@ -51,17 +51,15 @@ impl Resumption {
         delivery: &mut Delivery,
         origin: WalOrigin,
     ) -> Result<(), Failure> {
-        if let Some(exactly_once) = &mut delivery.exactly_once {
-            let stored = exactly_once.stored_position();
-            let journal = WalJournal::resume(origin, stored, &mut self.divergence)?;
-            exactly_once.journal = Journal::Wal(Box::new(journal));
-        }
-        Ok(())
+        delivery.start_journal(|stored| WalJournal::resume(origin, stored, &mut self.divergence))
     }
 
     /// Remembers it if the stream that has ended did not find the stored position.
     pub(super) fn on_stream_end(&mut self, delivery: &mut Delivery) {
-        if let Some(divergence) = delivery.wal_journal().and_then(|it| it.divergence()) {
+        if let Some(divergence) = delivery
+            .journal::<WalJournal>()
+            .and_then(|it| it.divergence())
+        {
             self.divergence = Some(divergence);
         }
     }

@@ -22,6 +22,7 @@ use crate::clock;
 use crate::config::{PoisonPolicy, Polling};
 use crate::model::{ErrorClass, Problem, scale_interval};
 use crate::ops;
+use crate::relay::delivery::exactly_once::RowJournal;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
@@ -197,7 +198,7 @@ impl PollLoop<'_, '_> {
         if clock::now() >= self.next_claim {
             self.claim().await?;
         }
-        if let Some(journal) = self.delivery.row_journal()
+        if let Some(journal) = self.delivery.journal::<RowJournal>()
             && self.tables.iter().all(PolledTable::has_read_every_row)
         {
             journal.on_caught_up();

@@ -11,7 +11,7 @@ use super::tables::{CatalogWatch, InspectionContext, PolledTables};
 use crate::clock;
 use crate::config::{Instances, PollConfig};
 use crate::model::ErrorClass;
-use crate::relay::delivery::exactly_once::{Guarantee, Journal, RowJournal};
+use crate::relay::delivery::exactly_once::{Guarantee, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::Failure;
@@ -161,7 +161,10 @@ impl<'c> Publisher<'c> {
 
     /// Returns whether a migration has invalidated the IDs of rows that were sent exactly once.
     fn has_untracked_rows(&mut self) -> bool {
-        let journal = self.producer.current().and_then(|it| it.row_journal());
+        let journal = self
+            .producer
+            .current()
+            .and_then(|it| it.journal::<RowJournal>());
         let mut rows = journal
             .into_iter()
             .flat_map(|journal| RowJournal::unmarked(journal));
@@ -176,10 +179,8 @@ impl<'c> Publisher<'c> {
             self.has_started &= self.producer.has_fenced() || error.class() != ErrorClass::Fatal;
             return Err(error);
         }
-        let delivery = self.producer.current();
-        if let Some(exactly_once) = delivery.and_then(|it| it.exactly_once.as_mut()) {
-            let journal = RowJournal::resume(exactly_once.stored_position())?;
-            exactly_once.journal = Journal::Rows(Box::new(journal));
+        if let Some(delivery) = self.producer.current() {
+            delivery.start_journal(RowJournal::resume)?;
             session.make_marks_durable().await?;
         }
         let now = clock::now();

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use foldhash::{HashMap, HashSet};
 use serde::{Deserialize, Serialize};
 
-use super::{FORMAT, parse_own_position, refusal};
+use super::{FORMAT, Journal, parse_own_position, refusal};
 use crate::model::{RelationId, short_digest};
 use crate::relay::error::Failure;
 use crate::source::poll::{RowDigest, RowHandle, RowId};
@@ -156,14 +156,6 @@ impl RowJournal {
         }
     }
 
-    /// Records that the current row's record, or its dead letter, was accepted for sending.
-    pub(super) fn on_sent(&mut self, topic: &str) {
-        if self.last_topic.0 != topic {
-            self.last_topic = (topic.to_owned(), short_digest(topic));
-        }
-        self.list_current_row(self.last_topic.1);
-    }
-
     fn list_current_row(&mut self, topic: [u8; 4]) {
         if let Some(CurrentRow {
             key,
@@ -173,13 +165,6 @@ impl RowJournal {
         {
             self.inherited.remove(&digest);
             self.unmarked.insert(key, (digest, Sent { topic, version }));
-        }
-    }
-
-    /// Records that the brokers rejected the current row's record.
-    pub(super) fn on_last_rejected(&mut self) {
-        if let Some(row) = &self.current {
-            self.unmarked.remove(&row.key);
         }
     }
 
@@ -211,13 +196,31 @@ impl RowJournal {
     pub(crate) fn on_caught_up(&mut self) {
         self.is_position_outdated |= !std::mem::take(&mut self.inherited).is_empty();
     }
+}
 
-    pub(super) fn is_position_outdated(&self) -> bool {
+impl Journal for RowJournal {
+    fn on_sent(&mut self, topic: &str) {
+        if self.last_topic.0 != topic {
+            self.last_topic = (topic.to_owned(), short_digest(topic));
+        }
+        self.list_current_row(self.last_topic.1);
+    }
+
+    fn on_last_rejected(&mut self) {
+        if let Some(row) = &self.current {
+            self.unmarked.remove(&row.key);
+        }
+    }
+
+    fn has_stable_positions(&self) -> bool {
+        false
+    }
+
+    fn is_position_outdated(&self) -> bool {
         self.is_position_outdated
     }
 
-    /// Returns the position after the last record that was sent, which the caller must store.
-    pub(super) fn capture_position(&mut self) -> Vec<u8> {
+    fn capture_position(&mut self) -> Option<Vec<u8>> {
         self.is_position_outdated = false;
         let mut inherited: Vec<_> = self.inherited.iter().collect();
         inherited.sort_unstable_by_key(|(_, (rank, _))| *rank);
@@ -235,7 +238,7 @@ impl RowJournal {
             outboxd_topics: STANDARD.encode(topics.as_flattened()),
             outboxd_versions: STANDARD.encode(versions.as_flattened()),
         };
-        serde_json::to_vec(&position).unwrap_or_default()
+        serde_json::to_vec(&position).ok()
     }
 }
 

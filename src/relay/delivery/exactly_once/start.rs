@@ -11,12 +11,13 @@ use foldhash::HashSet;
 use serde_json::json;
 
 use super::transactions::Transactions;
-use super::{ExactlyOnce, Journal, Writer, is_own_position, namesake_warning, refusal, restart};
+use super::{ExactlyOnce, NoJournal, Writer, is_own_position, namesake_warning, refusal, restart};
 use crate::config::{PollConfig, PostgresSettings, Settings, SourceSettings};
+use crate::relay::delivery::lifecycle::OpenSink;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{
-    PositionTopic, Reports, SinkDriver, SinkError, SinkProducer, StoredValue, TransactionControl,
+    PositionTopic, Reports, SinkDriver, SinkError, StoredValue, TransactionControl,
     TransactionOptions, TransactionSetupError, TransactionalSink,
 };
 
@@ -32,22 +33,6 @@ pub(crate) struct Guarantee {
     pub(in crate::relay::delivery) was_provided: bool,
     /// Whether the next producer tries each topic on its own, to find the one that is refused.
     pub(in crate::relay::delivery) distrusts_topics: bool,
-}
-
-/// A sink whose producer has fenced its predecessors.
-pub(in crate::relay::delivery) struct FencedSink {
-    pub(in crate::relay::delivery) sink: Box<dyn SinkProducer>,
-    pub(in crate::relay::delivery) reports: Arc<Reports>,
-    pub(in crate::relay::delivery) exactly_once: Box<ExactlyOnce>,
-}
-
-impl FencedSink {
-    /// Closes the sink unused.
-    pub(in crate::relay::delivery) async fn close(self) {
-        // The sink is the last owner of the client, whose threads are stopped when it is closed.
-        drop(self.exactly_once);
-        self.sink.close().await;
-    }
 }
 
 impl Guarantee {
@@ -91,7 +76,7 @@ impl Guarantee {
     pub(in crate::relay::delivery) async fn start(
         &mut self,
         options: &Arc<dyn SinkDriver>,
-    ) -> Result<Option<FencedSink>, Failure> {
+    ) -> Result<Option<OpenSink>, Failure> {
         let Ok(broker) = options.transactions() else {
             return Ok(None);
         };
@@ -109,7 +94,10 @@ impl Guarantee {
                         "Delivering exactly once, with transactional ID {id} and the position in topic {topic}."
                     );
                 }
-                let position = sink.exactly_once.stored_position();
+                let position = sink
+                    .exactly_once
+                    .as_ref()
+                    .and_then(|it| it.stored.value.as_deref());
                 if position.is_some_and(|it| self.writer.is_foreign(it)) {
                     tracing::warn!("{}.", namesake_warning(topic, id));
                 }
@@ -129,7 +117,7 @@ impl Guarantee {
     async fn open(
         &self,
         broker: &dyn TransactionalSink,
-    ) -> Result<Result<FencedSink, TransactionSetupError>, SinkError> {
+    ) -> Result<Result<OpenSink, TransactionSetupError>, SinkError> {
         let reports = Arc::new(Reports::default());
         let (sink, mut client) = broker.open_transactional(&self.options, reports.clone())?;
         let (mut topics, stored) = match self.prepare(&mut *client).await {
@@ -152,12 +140,12 @@ impl Guarantee {
             },
             stored,
             sealed: Vec::new(),
-            journal: Journal::None,
+            journal: Box::new(NoJournal),
         });
-        Ok(Ok(FencedSink {
+        Ok(Ok(OpenSink {
             sink,
             reports,
-            exactly_once,
+            exactly_once: Some(exactly_once),
         }))
     }
 

@@ -14,8 +14,8 @@ use std::ops::RangeInclusive;
 
 use openssl::sha::sha256;
 
-use super::restart;
 use super::wal_position::{self, DebeziumFields, MessageType, OwnFields, StoredPosition};
+use super::{Journal, restart};
 use crate::model::{Begin, Lsn, UnsentReason, Xid};
 use crate::relay::error::Failure;
 use crate::sink::SinkError;
@@ -215,11 +215,6 @@ impl WalJournal {
         }
     }
 
-    /// Records that the current row's record, or its dead letter, was accepted for sending.
-    pub(super) fn on_sent(&mut self) {
-        self.sent = self.transaction.map(|transaction| (transaction, self.row));
-    }
-
     /// Ends the transaction.
     pub(crate) fn commit(&mut self, end: Lsn) {
         self.complete = self.record.take().unwrap_or(self.complete);
@@ -254,12 +249,6 @@ impl WalJournal {
         Ok(())
     }
 
-    /// Returns whether rows were skipped that are not yet known to have been delivered. No position
-    /// may be confirmed then.
-    pub(crate) fn is_tentative(&self) -> bool {
-        matches!(self.skip, Skip::Until { has_skipped, .. } if has_skipped)
-    }
-
     /// Returns what the next stream must know if this one did not find the stored position.
     pub(crate) fn divergence(&self) -> Option<Divergence> {
         self.has_diverged.then(|| Divergence {
@@ -268,9 +257,22 @@ impl WalJournal {
             history: Vec::new(),
         })
     }
+}
 
-    /// Returns the position after the last record that was sent.
-    pub(super) fn position(&self) -> Option<Vec<u8>> {
+impl Journal for WalJournal {
+    fn on_sent(&mut self, _: &str) {
+        self.sent = self.transaction.map(|transaction| (transaction, self.row));
+    }
+
+    fn is_tentative(&self) -> bool {
+        matches!(self.skip, Skip::Until { has_skipped, .. } if has_skipped)
+    }
+
+    fn has_stable_positions(&self) -> bool {
+        true
+    }
+
+    fn capture_position(&mut self) -> Option<Vec<u8>> {
         let (Transaction { begin, checksum }, row) = self.sent?;
         let own = OwnFields {
             system_id: self.origin.system.system_id.clone(),

@@ -6,7 +6,7 @@ use super::{RowScan, ScannedRow};
 use crate::clock;
 use crate::model::{ErrorClass, Lsn, Problem, TableName};
 use crate::relay::backoff::Backoff;
-use crate::relay::delivery::{BrokerWait, Checkpoint, WaitStrategy};
+use crate::relay::delivery::{BrokerWait, Checkpoint, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::EventSender;
 use crate::sink::{RetryDelay, SinkError};
@@ -144,10 +144,12 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     async fn send_row(&mut self, row: ScannedRow) -> Result<(), Failure> {
         self.sender.delivery.tick();
         let outcome = self.send_event(&row).await;
+        let is_omitted = matches!(outcome, Ok(Sent::Omitted));
+        let outcome = outcome.and_then(Sent::check);
         if outcome.is_err() {
             self.release_acknowledged();
         }
-        if outcome.is_err() || self.sender.delivery.is_sent() {
+        if !is_omitted {
             self.in_flight_bytes += row.row.size();
             self.in_flight.push_back(row);
         }
@@ -155,7 +157,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         outcome
     }
 
-    async fn send_event(&mut self, row: &ScannedRow) -> Result<(), Failure> {
+    async fn send_event(&mut self, row: &ScannedRow) -> Result<Sent, Failure> {
         let position = match self.snapshot {
             Some(lsn) => Position::in_snapshot(lsn, row.number),
             None => Position::outside_wal(),

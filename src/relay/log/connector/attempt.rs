@@ -101,9 +101,9 @@ impl WalConnector<'_> {
         let continuity = delivery.on_connected(system.clone());
         if let Some(reason) = continuity.break_reason() {
             self.progress.reset();
-            let consequence = match delivery.exactly_once {
-                Some(_) => "position in Kafka",
-                None => "slot's position; events delivered after that position will be sent again",
+            let consequence = match delivery.is_transactional() {
+                true => "position in Kafka",
+                false => "slot's position; events delivered after that position will be sent again",
             };
             tracing::warn!(
                 "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the \

@@ -11,7 +11,7 @@ use crate::source::DatabaseError;
 impl PollLoop<'_, '_> {
     /// Returns whether rows may be read only after the producer has been replaced.
     pub(super) fn needs_fence(&self) -> bool {
-        self.is_exactly_once && self.delivery.exactly_once.is_none()
+        self.is_exactly_once && !self.delivery.is_transactional()
     }
 
     /// Rebalances the shares. This also detects a lost claim.

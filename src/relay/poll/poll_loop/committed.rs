@@ -3,7 +3,7 @@
 use super::PollLoop;
 use crate::config::PoisonPolicy;
 use crate::model::{TopicName, UnsentReason, quantity};
-use crate::relay::delivery::exactly_once::RowHistory;
+use crate::relay::delivery::exactly_once::{RowHistory, RowJournal};
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::source::poll::{PolledRow, RowHasher};
@@ -35,7 +35,10 @@ impl PollLoop<'_, '_> {
         table: &PolledTable,
         row: &PolledRow,
     ) -> Result<bool, Failure> {
-        let (digest, journal) = (batch.hasher.digest(row)?, self.delivery.row_journal());
+        let (digest, journal) = (
+            batch.hasher.digest(row)?,
+            self.delivery.journal::<RowJournal>(),
+        );
         let is_unmarked = match journal.map(|it| it.on_row(table.id(), &row.handle, digest)) {
             None | Some(RowHistory::Unlisted) => false,
             Some(RowHistory::Committed) => true,
@@ -50,7 +53,7 @@ impl PollLoop<'_, '_> {
             PoisonPolicy::Stop => None,
         };
         let topics = topic.as_deref().into_iter().chain(dead_letter_topic);
-        let journal = self.delivery.row_journal();
+        let journal = self.delivery.journal::<RowJournal>();
         let is_skipped =
             journal.is_some_and(|it| it.skip_if_sent_to(topics.map(TopicName::as_str)));
         if is_skipped {
@@ -85,7 +88,7 @@ impl PollLoop<'_, '_> {
                 quantity(batch.count, "row", "rows"),
                 table.mapping.name()
             );
-        } else if let Some(journal) = self.delivery.row_journal() {
+        } else if let Some(journal) = self.delivery.journal::<RowJournal>() {
             journal.on_read_without_skip(table.id());
         }
     }

@@ -12,6 +12,7 @@ use futures_util::future::maybe_done;
 
 use super::PollLoop;
 use crate::clock;
+use crate::relay::delivery::exactly_once::RowJournal;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::source::poll::{PollSession, RowHandle, Sharing, TableMapping};
@@ -136,7 +137,7 @@ impl PollLoop<'_, '_> {
             self.has_working_mark |= count > 0;
             table.on_marked(&rows, count, duration);
             self.unmarked.on_marked(id, &rows);
-            if let Some(journal) = self.delivery.row_journal() {
+            if let Some(journal) = self.delivery.journal::<RowJournal>() {
                 let has_missed = count < rows.len() as u64;
                 rows.iter()
                     .for_each(|row| journal.on_marked(id, row.id(), has_missed));

@@ -10,7 +10,7 @@ use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
 use crate::clock;
 use crate::model::{ErrorClass, Problem, TopicName, quantity, scale_interval};
-use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, WaitStrategy};
+use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::held_topics::HeldTopics;
@@ -149,18 +149,18 @@ impl PollLoop<'_, '_> {
         };
         let outcome = sender.send(&event, position, EventLocation::Table).await;
         match &outcome {
-            _ if self.delivery.is_sent() => {
+            Ok(Sent::Enqueued | Sent::Interrupted(_)) => {
                 self.unmarked.on_sent(table.id(), row.handle.clone(), key);
+                if tracing::enabled!(target: SENT_LOG_TARGET, Level::DEBUG) {
+                    let id = self.translator.identify(&event).map(|(id, _)| id);
+                    tracing::debug!(target: SENT_LOG_TARGET, "Sent {}", id.unwrap_or_default());
+                }
             }
-            Ok(()) => self.unmarked.on_skipped(table.id(), row.handle.clone()),
+            Ok(Sent::Omitted) => self.unmarked.on_skipped(table.id(), row.handle.clone()),
             Err(_) => {}
         }
-        if self.delivery.is_sent() && tracing::enabled!(target: SENT_LOG_TARGET, Level::DEBUG) {
-            let id = self.translator.identify(&event).map(|(id, _)| id);
-            tracing::debug!(target: SENT_LOG_TARGET, "Sent {}", id.unwrap_or_default());
-        }
         self.delivery.mark_handled();
-        match outcome {
+        match outcome.and_then(Sent::check) {
             Err(Failure::Event(error)) => self.handle_rejection(table, row, key, &error).await,
             outcome => outcome,
         }

@@ -30,7 +30,7 @@ fn send(journal: &mut RowJournal, numbers: impl IntoIterator<Item = u32>) {
 }
 
 fn restart(journal: &mut RowJournal) -> RowJournal {
-    RowJournal::resume(Some(&journal.capture_position())).unwrap()
+    RowJournal::resume(Some(&journal.capture_position().unwrap())).unwrap()
 }
 
 fn recognised(journal: &mut RowJournal, numbers: impl Iterator<Item = u32>) -> Vec<u32> {
@@ -87,7 +87,7 @@ fn position_stays_small_and_keeps_the_newest_rows() {
         journal = restart(&mut journal);
         send(&mut journal, generation * 16_384..(generation + 1) * 16_384);
     }
-    assert!(journal.capture_position().len() < 880_000);
+    assert!(journal.capture_position().unwrap().len() < 880_000);
     assert!(
         recognised(&mut journal, 0..65_536)
             .into_iter()

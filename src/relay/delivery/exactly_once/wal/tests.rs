@@ -57,7 +57,7 @@ fn stream(journal: &mut WalJournal, wal: &[Tx], limit: usize) -> Result<Vec<usiz
                 if sent.len() == limit {
                     return Ok(sent);
                 }
-                journal.on_sent();
+                journal.on_sent("orders");
                 sent.push(index);
             }
             index += 1;
@@ -71,7 +71,7 @@ fn stream(journal: &mut WalJournal, wal: &[Tx], limit: usize) -> Result<Vec<usiz
 fn position_after(rows: usize) -> Vec<u8> {
     let mut journal = WalJournal::resume(origin(1, 500), None, &mut None).unwrap();
     stream(&mut journal, &wal(), rows).unwrap();
-    journal.position().unwrap()
+    journal.capture_position().unwrap()
 }
 
 /// Reconnects like the connector until a stream ends without an error, and returns what was sent.
@@ -266,10 +266,16 @@ fn row_at_the_end_of_a_message_is_not_taken_for_it() {
     let mut journal = WalJournal::resume(origin(1, 500), None, &mut None).unwrap();
     journal.begin(begin(tx), &[]);
     journal.on_row(Lsn::new(110), true).unwrap();
-    journal.on_sent();
+    journal.on_sent("orders");
     // The next process does not read messages.
     assert_eq!(
-        resume(&journal.position().unwrap(), &origin(1, 500), &wal(), &[]).len(),
+        resume(
+            &journal.capture_position().unwrap(),
+            &origin(1, 500),
+            &wal(),
+            &[]
+        )
+        .len(),
         8
     );
 }
@@ -289,8 +295,8 @@ fn non_transactional_message_is_identified_by_its_content() {
         |position: Option<&[u8]>| WalJournal::resume(origin(1, 500), position, &mut None).unwrap();
     let mut journal = open(None);
     read(&mut journal, b"first", 1);
-    journal.on_sent();
-    let position = journal.position();
+    journal.on_sent("orders");
+    let position = journal.capture_position();
     assert!(read(&mut open(position.as_deref()), b"first", 2));
     assert!(!read(&mut open(position.as_deref()), b"other", 2));
 }
@@ -340,7 +346,7 @@ fn proven_range_starts_where_the_slot_was_furthest() {
         origin.start = Lsn::new(start);
         let mut journal = WalJournal::resume(origin, Some(&position_after(3)), &mut None).unwrap();
         stream(&mut journal, &wal(), usize::MAX).unwrap();
-        let ranges = proven_ranges(&journal.position().unwrap(), start, &wal());
+        let ranges = proven_ranges(&journal.capture_position().unwrap(), start, &wal());
         assert_eq!(ranges, [None, None, Some((expected, 400))]);
     }
 }
