@@ -63,7 +63,7 @@ use schemas::SchemaWait;
 pub(super) use checkpoint::{Checkpoint, Transaction};
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
-pub(super) use producer::{DeliveryOutcome, Producer};
+pub(super) use producer::{DeliveryOutcome, Fencing, Producer};
 pub(super) use send::{Sent, WaitStrategy};
 pub(super) use spans::Spans;
 pub(super) use wait::{BrokerWait, CheckedWait};

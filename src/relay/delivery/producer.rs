@@ -27,6 +27,16 @@ pub(crate) struct Producer {
     inheritance: Inheritance,
 }
 
+/// Where a producer stands in the start of exactly-once delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fencing {
+    /// Events are delivered at least once.
+    Unneeded,
+    /// Nothing may be sent before [`Producer::fence`].
+    Pending,
+    Done,
+}
+
 /// The final state of a delivery.
 pub(crate) struct DeliveryOutcome {
     pub(crate) confirmed: Confirmed<Checkpoint>,
@@ -71,6 +81,14 @@ impl Producer {
     /// a new delivery, from [`Self::fence`].
     pub(crate) fn is_exactly_once(&self) -> bool {
         self.guarantee.is_some()
+    }
+
+    pub(crate) fn fencing(&self) -> Fencing {
+        match (&self.guarantee, &self.delivery) {
+            (None, _) => Fencing::Unneeded,
+            (_, Some(delivery)) if delivery.is_transactional() => Fencing::Done,
+            _ => Fencing::Pending,
+        }
     }
 
     /// Records that the source remembers exactly-once delivery, so that an unreadable position

@@ -13,7 +13,11 @@ use crate::source::poll::{RowHandle, RowId};
 const TRIAL_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct HeldTopics(BTreeMap<String, HeldTopic>);
+pub(super) struct HeldTopics {
+    topics: BTreeMap<String, HeldTopic>,
+    /// Whether all rows have the same topic, so that holding it would make room for nothing.
+    has_fixed_topic: bool,
+}
 
 #[derive(Debug)]
 struct HeldTopic {
@@ -32,17 +36,28 @@ enum Trial {
 }
 
 impl HeldTopics {
+    pub(super) fn new(has_fixed_topic: bool) -> Self {
+        Self {
+            has_fixed_topic,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn can_hold(&self) -> bool {
+        !self.has_fixed_topic
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.topics.is_empty()
     }
 
     pub(super) fn contains(&self, topic: &str) -> bool {
-        self.0.contains_key(topic)
+        self.topics.contains_key(topic)
     }
 
     /// Holds the topic's rows. A topic that is already held keeps its reason unless one is given.
     pub(super) fn hold(&mut self, topic: &str, reason: Option<Problem>, now: Instant) {
-        let held = self.0.entry(topic.to_owned()).or_insert(HeldTopic {
+        let held = self.topics.entry(topic.to_owned()).or_insert(HeldTopic {
             reason: Problem::new(
                 Cause::DestinationUnavailable,
                 format!("{topic} does not accept events; check that it exists and is not full"),
@@ -58,12 +73,15 @@ impl HeldTopics {
 
     /// Returns why the first topic is held.
     pub(super) fn reason(&self) -> Option<Problem> {
-        self.0.values().next().map(|held| held.reason.clone())
+        self.topics.values().next().map(|held| held.reason.clone())
     }
 
     /// Returns the route values whose rows must not be read.
     pub(super) fn routes(&self) -> Vec<&str> {
-        let topics = self.0.values().filter(|held| held.trial != Trial::Wanted);
+        let topics = self
+            .topics
+            .values()
+            .filter(|held| held.trial != Trial::Wanted);
         let routes = topics.flat_map(|held| &held.routes);
         routes.map(String::as_str).collect()
     }
@@ -76,7 +94,7 @@ impl HeldTopics {
         table: RelationId,
         row: &RowId,
     ) -> bool {
-        let Some(held) = self.0.get_mut(topic) else {
+        let Some(held) = self.topics.get_mut(topic) else {
             return true;
         };
         held.routes.insert(route.to_owned());
@@ -95,7 +113,7 @@ impl HeldTopics {
         mut is_unmarked: impl FnMut(RelationId, &RowId) -> bool,
     ) -> bool {
         let mut is_any_wanted = false;
-        for held in self.0.values_mut() {
+        for held in self.topics.values_mut() {
             match &held.trial {
                 Trial::NotBefore(time) if *time <= now => {
                     (held.trial, is_any_wanted) = (Trial::Wanted, true);
@@ -111,17 +129,17 @@ impl HeldTopics {
 
     /// Releases the topics whose trial is among these delivered rows. Returns whether there was one.
     pub(super) fn on_delivered(&mut self, table: RelationId, rows: &[RowHandle]) -> bool {
-        let count = self.0.len();
-        self.0.retain(|_, held| match &held.trial {
+        let count = self.topics.len();
+        self.topics.retain(|_, held| match &held.trial {
             Trial::InFlight(id, trial) => *id != table || rows.iter().all(|row| row.id() != trial),
             _ => true,
         });
-        self.0.len() < count
+        self.topics.len() < count
     }
 
     /// Forgets the topics for which no row was found, after every table has been read to its end.
     pub(super) fn on_caught_up(&mut self) {
-        self.0.retain(|_, held| held.trial != Trial::Wanted);
+        self.topics.retain(|_, held| held.trial != Trial::Wanted);
     }
 }
 

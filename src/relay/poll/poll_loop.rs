@@ -3,6 +3,7 @@
 //! The database marks one batch while the next is being sent. If the connection is lost, a producer
 //! with rows in flight is closed, because another instance may now publish them.
 
+mod action;
 mod claims;
 mod committed;
 mod marks;
@@ -23,14 +24,17 @@ use crate::config::{PoisonPolicy, Polling};
 use crate::model::{ErrorClass, Problem, scale_interval};
 use crate::ops;
 use crate::relay::delivery::exactly_once::RowJournal;
-use crate::relay::delivery::{Delivery, DeliveryHealth};
+use crate::relay::delivery::{Delivery, DeliveryHealth, Fencing};
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::sink::SinkError;
 use crate::source::DatabaseError;
 use crate::source::poll::PollSession;
 use crate::translate::EventTranslator;
+use action::{Action, MAX_LOCK_TIME, REORDERING_DELAY, State, next_action};
 use send::topic_to_hold;
+
+pub(super) use action::{Marking, Timers};
 
 /// The reason the loop ended without an error.
 pub(super) enum LoopExit {
@@ -55,36 +59,20 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) polling: &'t Polling,
     pub(super) catalog: &'t mut CatalogWatch,
     pub(super) held_topics: &'t mut HeldTopics,
-    /// Whether rows can have different topics.
-    pub(super) can_hold_topics: bool,
     pub(super) health: &'t mut DeliveryHealth<'c>,
     pub(super) stop: &'t Stop,
     pub(super) status: &'t ops::ConnectorStatus,
     pub(super) has_marked: &'t mut bool,
-    /// Whether events are delivered exactly once, which requires one instance for all tables.
-    pub(super) is_exactly_once: bool,
-    /// Whether this loop has marked a row.
-    pub(super) has_working_mark: bool,
-    /// Whether rows are locked (`outboxd.poll.instances=any`).
-    pub(super) holds_locks: bool,
-    /// The time of the next check for other instances.
-    pub(super) next_claim: Instant,
-    /// The time of the next refresh of the backlog metrics.
-    pub(super) next_metrics_refresh: Instant,
-    /// The time of the last search for rows that were acknowledged ahead of others.
-    pub(super) last_reordering_check: Instant,
+    pub(super) fencing: Fencing,
+    pub(super) marking: Marking,
+    pub(super) timers: Timers,
 }
 
-/// The maximum delay before a delivered row is marked, so that marks are batched at low volume.
-const MARK_DELAY: Duration = Duration::from_millis(20);
-/// The time for which an unacknowledged record can delay the marks of other keys.
-const REORDERING_DELAY: Duration = Duration::from_millis(250);
 /// The interval between refreshes of the backlog metrics.
 const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 impl PollLoop<'_, '_> {
     pub(super) async fn run(mut self) -> Result<LoopExit, Failure> {
-        let mut next_mark = clock::now();
         while !self.stop.is_requested() {
             let started = clock::now();
             self.status.record_alive();
@@ -94,7 +82,7 @@ impl PollLoop<'_, '_> {
                 return Ok(LoopExit::TopicHeld);
             }
             let activity = Activity::of(self.tables, started);
-            if started >= self.catalog.next_check(activity) && !self.holds_locks {
+            if started >= self.catalog.next_check(activity) && !self.marking.holds_locks() {
                 let check = self.catalog.is_outdated(self.session);
                 if self
                     .health
@@ -105,38 +93,33 @@ impl PollLoop<'_, '_> {
                 }
             }
             self.refresh().await?;
-            if self.needs_fence() && self.tables.iter().all(|it| !it.share.is_empty()) {
+            if self.fencing == Fencing::Pending && self.tables.iter().all(|it| !it.share.is_empty())
+            {
                 return Ok(LoopExit::Claimed);
             }
             let now = clock::now();
-            if now >= self.next_metrics_refresh {
+            if now >= self.timers.metrics {
                 self.check_peers().await?;
                 self.refresh_metrics().await?;
             }
-            let next = self.next_table(now);
-            let all_delivered = self.delivery.in_flight() == 0;
-            // Locks are kept until everything is marked.
-            let is_due = (next.is_some() || now >= next_mark) && !self.holds_locks;
-            let should_mark = (is_due || all_delivered) && self.has_rows_to_mark();
-            if self.holds_locks && all_delivered && !should_mark {
-                self.session.unlock_rows().await?;
-                self.holds_locks = false;
-                // Some work is done only while no locks are held, also during a long backlog.
-                continue;
-            }
-            check_lock_time(self.holds_locks, self.delivery.oldest())?;
-            if should_mark {
-                next_mark = now + MARK_DELAY;
-            }
-            if !should_mark && next.is_none() {
-                let until = if self.has_rows_to_mark() && !self.holds_locks {
-                    next_mark
-                } else {
-                    self.next_metrics_refresh
-                };
-                self.wait(started, until).await;
-                continue;
-            }
+            let (should_mark, next) = match next_action(&self.state(now), now) {
+                Action::Mark { read } => {
+                    self.timers.on_mark(now);
+                    (true, read)
+                }
+                Action::Read(table) => (false, Some(table)),
+                Action::Unlock => {
+                    self.session.unlock_rows().await?;
+                    self.marking = Marking::Unlocked;
+                    // Some work is done only while no locks are held, also during a long backlog.
+                    continue;
+                }
+                Action::AbandonLocks => return Err(expired_locks()),
+                Action::Wait(until) => {
+                    self.wait(started, until).await;
+                    continue;
+                }
+            };
             match self.mark_and_send(should_mark, next).await {
                 Err(Failure::Overdue) if self.stop.is_requested() => break,
                 Err(Failure::Sink(SinkError::Full)) if self.hold_topic(true) => {
@@ -148,21 +131,30 @@ impl PollLoop<'_, '_> {
         self.finish().await.map(|()| LoopExit::Stopped)
     }
 
+    fn state(&self, now: Instant) -> State {
+        State {
+            marking: self.marking,
+            timers: self.timers,
+            due_table: self.next_table(now),
+            has_rows_to_mark: self.has_rows_to_mark(),
+            in_flight: self.delivery.in_flight(),
+            oldest: self.delivery.oldest(),
+        }
+    }
+
     /// Returns whether the records in flight keep a table from being read.
     fn is_out_of_capacity(&self) -> bool {
         let lacks_capacity = |table: &PolledTable| {
             !table.is_readable() && self.unmarked.has_rows(table.id())
                 || self.delivery.capacity_for(table.fetch_size.rows()) == 0
         };
-        !self.held_topics.is_empty() && (self.holds_locks || self.tables.iter().any(lacks_capacity))
+        !self.held_topics.is_empty()
+            && (self.marking.holds_locks() || self.tables.iter().any(lacks_capacity))
     }
 
     /// Holds the topic of the oldest record if it does not accept events. Returns whether it did.
     fn hold_topic(&mut self, is_in_the_way: bool) -> bool {
-        let topic = self
-            .can_hold_topics
-            .then(|| topic_to_hold(self.delivery, self.held_topics, is_in_the_way));
-        let Some(topic) = topic.flatten() else {
+        let Some(topic) = topic_to_hold(self.delivery, self.held_topics, is_in_the_way) else {
             return false;
         };
         self.held_topics
@@ -177,11 +169,11 @@ impl PollLoop<'_, '_> {
         self.unmarked.set_in_flight(self.delivery.in_flight());
         outcome?;
         if let Some(oldest) = self.delivery.oldest()
-            && clock::elapsed(oldest.max(self.last_reordering_check)) >= REORDERING_DELAY
+            && clock::now() >= self.timers.reordering.max(oldest + REORDERING_DELAY)
         {
             self.unmarked
                 .set_acknowledgements(&self.delivery.acknowledgements());
-            self.last_reordering_check = clock::now();
+            self.timers.reordering = clock::now() + REORDERING_DELAY;
         }
         let reports = [
             self.delivery.stall_reason(),
@@ -195,7 +187,7 @@ impl PollLoop<'_, '_> {
     }
 
     async fn refresh(&mut self) -> Result<(), Failure> {
-        if clock::now() >= self.next_claim {
+        if clock::now() >= self.timers.claim {
             self.claim().await?;
         }
         if let Some(journal) = self.delivery.journal::<RowJournal>()
@@ -220,7 +212,7 @@ impl PollLoop<'_, '_> {
                 .watch_stall(self.session.stall_timeout(), refresh)
                 .await?;
             // An error would abort the transaction that holds the locks.
-            if table.is_readable() && !self.holds_locks {
+            if table.is_readable() && !self.marking.holds_locks() {
                 self.health
                     .watch_stall(self.session.stall_timeout(), table.maintain(self.session))
                     .await?;
@@ -233,7 +225,7 @@ impl PollLoop<'_, '_> {
     fn next_table(&self, now: Instant) -> Option<usize> {
         let is_ready = |(_, table): &(usize, &PolledTable)| {
             table.backoff.next() <= now
-                && !self.needs_fence()
+                && self.fencing != Fencing::Pending
                 && table.is_readable()
                 && self.delivery.capacity_for(table.fetch_size.rows()) > 0
                 && (!table.share.locks_rows() || !self.unmarked.has_rows(table.id()))
@@ -256,7 +248,7 @@ impl PollLoop<'_, '_> {
                 .await?;
         }
         // The interval starts now, so that a slow count leaves time for delivery.
-        self.next_metrics_refresh = clock::now() + scale_interval(METRICS_INTERVAL);
+        self.timers.metrics = clock::now() + scale_interval(METRICS_INTERVAL);
         if let Some(charge) = self.session.take_request_charge() {
             self.status.metrics().request_units.increment(charge.units);
             self.status
@@ -273,7 +265,7 @@ impl PollLoop<'_, '_> {
         let deadlines = self.tables.iter().flat_map(PolledTable::deadlines);
         let next_check = self.catalog.next_check(Activity::of(self.tables, started));
         let until = deadlines
-            .chain([next_check, self.next_claim])
+            .chain([next_check, self.timers.claim])
             .filter(|at| *at > started)
             .fold(until, Instant::min);
         tokio::select! {
@@ -284,7 +276,7 @@ impl PollLoop<'_, '_> {
                 if self.session.is_closed() {
                     // Force a query, which fails with the reason for the disconnect. In-flight rows
                     // are then withdrawn before another instance takes them over.
-                    self.next_metrics_refresh = now;
+                    self.timers.metrics = now;
                 }
             }
             () = self.delivery.wait_for_report() => {}
@@ -300,14 +292,14 @@ impl PollLoop<'_, '_> {
             self.collect()?;
             self.mark_and_send(true, None).await?;
             // An idle session would be taken for that of a frozen instance.
-            if self.delivery.in_flight() > 0 && clock::now() >= self.next_metrics_refresh {
+            if self.delivery.in_flight() > 0 && clock::now() >= self.timers.metrics {
                 self.refresh_metrics().await?;
             }
             if self.delivery.in_flight() == 0
                 && !self.has_rows_to_mark()
                 && !self.delivery.has_transaction()
             {
-                if self.holds_locks {
+                if self.marking.holds_locks() {
                     self.session.unlock_rows().await?;
                 }
                 return Ok(self.session.deregister().await?);
@@ -321,19 +313,10 @@ impl PollLoop<'_, '_> {
     }
 }
 
-/// Fails if row locks have been held for too long, because they block other sessions and vacuum.
-/// `oldest` is the time at which the oldest row in flight was sent.
-fn check_lock_time(holds_locks: bool, oldest: Option<Instant>) -> Result<(), Failure> {
-    const MAX_LOCK_TIME: Duration = Duration::from_secs(30);
-    match oldest {
-        Some(since) if holds_locks && clock::elapsed(since) > MAX_LOCK_TIME => Err(DatabaseError::new(
-            ErrorClass::Retry,
-            format!(
-                "the broker has not acknowledged rows for {} s, so their locks are being released",
-                MAX_LOCK_TIME.as_secs()
-            ),
-        )
-        .into()),
-        _ => Ok(()),
-    }
+fn expired_locks() -> Failure {
+    let message = format!(
+        "the broker has not acknowledged rows for {} s, so their locks are being released",
+        MAX_LOCK_TIME.as_secs()
+    );
+    DatabaseError::new(ErrorClass::Retry, message).into()
 }

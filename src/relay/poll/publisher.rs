@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::held_topics::HeldTopics;
-use super::poll_loop::{LoopExit, PollLoop};
+use super::poll_loop::{LoopExit, Marking, PollLoop, Timers};
 use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
 use crate::clock;
@@ -51,7 +51,7 @@ impl<'c> Publisher<'c> {
                 .with_guarantee(Guarantee::for_polling(config)),
             tables: PolledTables::default(),
             guard: TableGuard::new(config),
-            held_topics: HeldTopics::default(),
+            held_topics: HeldTopics::new(config.common.router.has_fixed_topic()),
             has_progressed: false,
             has_started: false,
         }
@@ -96,7 +96,7 @@ impl<'c> Publisher<'c> {
         let mut health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
         loop {
             let poll_loop = PollLoop {
-                is_exactly_once: self.producer.is_exactly_once(),
+                fencing: self.producer.fencing(),
                 session,
                 tables: &mut self.tables.list,
                 unmarked: &mut self.tables.unmarked,
@@ -107,16 +107,12 @@ impl<'c> Publisher<'c> {
                 polling: self.config.polling,
                 catalog: &mut catalog,
                 held_topics: &mut self.held_topics,
-                can_hold_topics: !config.router.has_fixed_topic(),
                 health: &mut health,
                 stop,
                 status,
                 has_marked: &mut self.has_progressed,
-                has_working_mark: false,
-                holds_locks: false,
-                next_claim: clock::now(),
-                next_metrics_refresh: clock::now(),
-                last_reordering_check: clock::now(),
+                marking: Marking::new(self.config.polling.sharing()),
+                timers: Timers::new(clock::now()),
             };
             match poll_loop.run().await {
                 Ok(LoopExit::Stopped) => return Ok(()),

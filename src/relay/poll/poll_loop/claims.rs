@@ -3,21 +3,18 @@
 use super::PollLoop;
 use crate::clock;
 use crate::model::ErrorClass;
+use crate::relay::delivery::Fencing;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::relay::poll::upkeep::Activity;
 use crate::source::DatabaseError;
 
 impl PollLoop<'_, '_> {
-    /// Returns whether rows may be read only after the producer has been replaced.
-    pub(super) fn needs_fence(&self) -> bool {
-        self.is_exactly_once && !self.delivery.is_transactional()
-    }
-
     /// Rebalances the shares. This also detects a lost claim.
     pub(super) async fn claim(&mut self) -> Result<(), Failure> {
         let sizes: Vec<usize> = self.tables.iter().map(|it| it.share.size()).collect();
-        let surpluses = match self.is_exactly_once && !self.claim_first_table().await? {
+        let needs_all_tables = self.fencing != Fencing::Unneeded;
+        let surpluses = match needs_all_tables && !self.claim_first_table().await? {
             true => vec![0; sizes.len()],
             false => self.claim_tables(|_| true).await?,
         };
@@ -25,7 +22,7 @@ impl PollLoop<'_, '_> {
             table.on_claimed(size, surplus);
         }
         let now = clock::now();
-        self.next_claim = now + Activity::of(self.tables, now).claim_interval();
+        self.timers.claim = now + Activity::of(self.tables, now).claim_interval();
         Ok(())
     }
 

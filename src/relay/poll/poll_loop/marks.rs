@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use futures_util::future::maybe_done;
 
-use super::PollLoop;
+use super::{Marking, PollLoop};
 use crate::clock;
 use crate::relay::delivery::exactly_once::RowJournal;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
-use crate::source::poll::{PollSession, RowHandle, Sharing, TableMapping};
+use crate::source::poll::{PollSession, RowHandle, TableMapping};
 
 /// The delivered rows of one table.
 struct Marks {
@@ -62,13 +62,8 @@ impl PollLoop<'_, '_> {
                 outcome: None,
             }));
         }
-        // No further row is sent until a mark is known to work. Row locks need a transaction of
-        // their own.
-        let can_overlap = self.has_working_mark && self.polling.sharing() != Sharing::Rows;
         let mut table = next.map(|index| self.tables.swap_remove(index));
-        let outcome = self
-            .run_concurrently(&mut marks, table.as_mut(), can_overlap)
-            .await;
+        let outcome = self.run_concurrently(&mut marks, table.as_mut()).await;
         self.tables.extend(table);
         self.on_marks_written(marks);
         outcome
@@ -78,8 +73,8 @@ impl PollLoop<'_, '_> {
         &mut self,
         marks: &mut [Marks],
         table: Option<&mut PolledTable>,
-        can_overlap: bool,
     ) -> Result<(), Failure> {
+        let can_overlap = self.marking == Marking::Overlapping;
         let timeout = self.session.stall_timeout();
         let mut write = pin!(maybe_done(Box::pin(write_marks(self.session, marks))));
         if !can_overlap {
@@ -115,7 +110,9 @@ impl PollLoop<'_, '_> {
         let read = table.read(self.session, limit, in_flight, self.held_topics.routes());
         let read = self.health.watch_stall(self.session.stall_timeout(), read);
         let rows = self.delivery.commit_during(read).await??;
-        self.holds_locks = table.share.locks_rows();
+        if table.share.locks_rows() {
+            self.marking = Marking::Locked;
+        }
         self.send_all(table, rows).await
     }
 
@@ -134,7 +131,7 @@ impl PollLoop<'_, '_> {
                 continue;
             };
             *self.has_marked = true;
-            self.has_working_mark |= count > 0;
+            self.marking = self.marking.after_mark(count);
             table.on_marked(&rows, count, duration);
             self.unmarked.on_marked(id, &rows);
             if let Some(journal) = self.delivery.journal::<RowJournal>() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tracing::Level;
 
 use super::committed::CommittedRows;
-use super::{METRICS_INTERVAL, PollLoop, check_lock_time};
+use super::{METRICS_INTERVAL, PollLoop, expired_locks};
 use crate::clock;
 use crate::model::{ErrorClass, Problem, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, Sent, WaitStrategy};
@@ -44,7 +44,10 @@ impl PollLoop<'_, '_> {
         self.delivery.begin_rows(written)?;
         // The keys with a row for a held topic. Later reads exclude them in the query.
         let mut held_keys = HashSet::new();
-        let mut committed = self.is_exactly_once.then(|| CommittedRows::new(table));
+        let mut committed = self
+            .delivery
+            .is_transactional()
+            .then(|| CommittedRows::new(table));
         for row in &rows {
             if let Some(committed) = &mut committed
                 && self.skip_if_committed(committed, table, row).await?
@@ -126,7 +129,7 @@ impl PollLoop<'_, '_> {
                 stop: self.stop,
                 status: self.status,
             },
-            next_check: &mut self.next_metrics_refresh,
+            next_check: &mut self.timers.metrics,
             interval: scale_interval(METRICS_INTERVAL),
             check: async |oldest| {
                 for table in self.tables.iter().chain([&*table]) {
@@ -134,7 +137,10 @@ impl PollLoop<'_, '_> {
                         .alive_during(table.measure_backlog(self.session))
                         .await?;
                 }
-                check_lock_time(self.holds_locks, oldest)
+                match self.marking.has_expired_locks(oldest, clock::now()) {
+                    true => Err(expired_locks()),
+                    false => Ok(()),
+                }
             },
         };
         let mut sender = EventSender {
@@ -144,7 +150,7 @@ impl PollLoop<'_, '_> {
             status: self.status,
             waiter: TopicWait {
                 wait,
-                held_topics: self.can_hold_topics.then_some(self.held_topics),
+                held_topics: self.held_topics,
             },
         };
         let outcome = sender.send(&event, position, EventLocation::Table).await;
@@ -223,7 +229,9 @@ pub(super) fn topic_to_hold(
     held_topics: &HeldTopics,
     is_in_the_way: bool,
 ) -> Option<String> {
-    let (topic, since) = delivery.oldest_record()?;
+    let (topic, since) = delivery
+        .oldest_record()
+        .filter(|_| held_topics.can_hold())?;
     let age = clock::elapsed(since);
     let is_urgent = match held_topics.contains(topic) {
         true => is_in_the_way,
@@ -236,16 +244,13 @@ pub(super) fn topic_to_hold(
 /// A wait strategy that gives up with [`SinkError::Full`] if it waits for a topic that can be held.
 struct TopicWait<'w, W> {
     wait: W,
-    held_topics: Option<&'w HeldTopics>,
+    held_topics: &'w HeldTopics,
 }
 
 impl<W: WaitStrategy> WaitStrategy for TopicWait<'_, W> {
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         self.wait.wait(delivery).await?;
-        match self
-            .held_topics
-            .and_then(|held| topic_to_hold(delivery, held, true))
-        {
+        match topic_to_hold(delivery, self.held_topics, true) {
             Some(_) => Err(SinkError::Full.into()),
             None => Ok(()),
         }
