@@ -97,6 +97,19 @@ pub(crate) struct Gap {
     pub(crate) expires_at: Option<u64>,
 }
 
+/// What a gap stands for. It is computed, because the stored fields must stay as they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum GapKind<'g> {
+    /// A period with an ordinary cause, such as a crash.
+    Precaution,
+    /// A period in which events could bypass the stream.
+    Bypass,
+    /// A bypass that continues because of this problem.
+    Ongoing(&'g str),
+    /// The rows that were written before outboxd published their tables.
+    Backfill(BackfillState),
+}
+
 /// The sending of the rows that were written before their tables were published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Backfill {
@@ -157,9 +170,18 @@ pub(super) fn routing_hash(config: &PostgresSettings) -> u32 {
 }
 
 impl Gap {
+    pub(super) fn kind(&self) -> GapKind<'_> {
+        match (self.backfill, &self.ongoing) {
+            (Some(backfill), _) => GapKind::Backfill(backfill.state),
+            (None, Some(problem)) => GapKind::Ongoing(problem),
+            (None, None) if self.is_tentative => GapKind::Precaution,
+            (None, None) => GapKind::Bypass,
+        }
+    }
+
     /// Returns whether no bypass was observed, so that only a proven loss is an error.
     pub(crate) fn is_precaution(&self) -> bool {
-        self.is_tentative && self.backfill.is_none()
+        self.kind() == GapKind::Precaution
     }
 
     /// Returns whether the gap's events may have been filtered or routed by other settings.
@@ -204,8 +226,7 @@ impl Gap {
     }
 
     pub(crate) fn has_backfill(&self, state: BackfillState) -> bool {
-        self.backfill
-            .is_some_and(|backfill| backfill.state == state)
+        self.kind() == GapKind::Backfill(state)
     }
 
     /// Returns whether the gap is only the progress of a process that was killed, given that every
@@ -213,11 +234,6 @@ impl Gap {
     pub(super) fn is_explained_by(&self, delivered: &RangeInclusive<Lsn>) -> bool {
         let is_within = |lsn: Option<u64>| lsn.is_some_and(|it| delivered.contains(&Lsn::new(it)));
         self.is_tentative && is_within(self.moved_from) && is_within(self.moved_to)
-    }
-
-    /// Returns whether the gap is only a period, so that another can be merged into it.
-    pub(super) fn is_plain(&self) -> bool {
-        self.ongoing.is_none() && self.backfill.is_none()
     }
 
     /// Lists the affected tables, unless there are too many.
@@ -284,7 +300,7 @@ impl Gap {
 
     pub(crate) fn view(&self, config: &PostgresSettings, is_stored: bool) -> GapView {
         let (id, cause) = (self.id, &self.cause);
-        if let Some(problem) = &self.ongoing {
+        if let GapKind::Ongoing(problem) = self.kind() {
             return GapView {
                 id,
                 state: GapState::Unknown,

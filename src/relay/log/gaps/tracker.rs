@@ -2,12 +2,15 @@
 
 mod checkpoint;
 mod outboxes;
+mod reader;
 
 pub(in crate::relay::log) use outboxes::Exclusion;
 use outboxes::Outboxes;
+use reader::{Anchor, Phase};
 
 use super::cause::{Suspicion, publication_change, slot_change};
-use super::gap::{Gap, Mark};
+use super::gap::{Gap, GapKind, Mark};
+use super::ledger::Ledger;
 use super::store::Stored;
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
@@ -52,26 +55,12 @@ pub(super) struct Tracker {
     /// Whether the last inspection found that no outbox's inserts are published.
     pub(super) is_unpublished: bool,
     pub(super) outboxes: Outboxes,
-    /// The highest id that this process has given to a gap.
-    last_id: u64,
-    /// Whether the role can write the publication's comment.
-    pub(super) can_store: bool,
-    /// The comment as last read or written.
-    pub(super) stored: Stored,
-    /// Gaps that are not in the comment.
-    pub(super) unstored: Vec<Gap>,
-    /// The unverified period, if the role cannot store it.
-    pub(super) unverified: Option<Gap>,
+    pub(super) ledger: Ledger,
     pub(super) streamed: Streamed,
     /// The first transaction whose events were streamed since the slot last moved.
     pub(super) first_xid: Option<Xid>,
-    /// The server process of the current or last stream.
-    backend_pid: Option<i32>,
     phase: Phase,
-    /// The last slot position that a relay accounts for.
-    pub(super) anchor: Option<SlotRecord>,
-    /// Whether this process is that relay.
-    is_anchor_own: bool,
+    anchor: Anchor,
     pub(super) fingerprint: Option<Fingerprint>,
     /// The newest mark that the slot has passed, and one that it has yet to pass.
     passed: Option<Mark>,
@@ -80,39 +69,33 @@ pub(super) struct Tracker {
     checkpoint_target: Option<u64>,
     /// The event that stopped the stream, which `outboxd skip` may then pass.
     pub(super) poison_event: Option<String>,
-    pub(super) has_read_comment: bool,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
-    #[default]
-    Idle,
-    Connecting,
-    Streaming,
 }
 
 impl Tracker {
     pub(super) fn gaps(&self) -> impl Iterator<Item = &Gap> {
-        let is_current = |gap: &&Gap| self.unstored.iter().all(|newer| newer.id != gap.id);
-        let stored = self.stored.gaps.open.iter().filter(is_current);
-        stored.chain(&self.unstored)
+        self.ledger.gaps()
+    }
+
+    /// Returns the last slot position that a relay accounts for.
+    pub(super) fn anchor(&self) -> Option<&SlotRecord> {
+        self.anchor.record()
     }
 
     pub(super) fn is_streaming(&self) -> bool {
-        self.phase == Phase::Streaming
+        matches!(self.phase, Phase::Streaming { .. })
     }
 
-    pub(super) fn on_connected(&mut self, backend_pid: i32) {
-        (self.phase, self.backend_pid) = (Phase::Streaming, Some(backend_pid));
+    pub(super) fn on_connected(&mut self, pid: i32) {
+        self.phase = Phase::Streaming { pid };
     }
 
     /// Records the end of an attempt. Everything before `confirmed` was acknowledged.
     pub(super) fn on_disconnected(&mut self, confirmed: Lsn) {
-        let was_reading = std::mem::take(&mut self.phase) != Phase::Idle && self.is_anchor_own;
-        if let Some(anchor) = self.anchor.as_mut().filter(|_| was_reading) {
-            anchor.confirmed = anchor.confirmed.max(confirmed);
-            anchor.is_last = true;
+        if !self.phase.is_idle() {
+            self.anchor.leave_at(confirmed);
         }
+        let last_pid = self.phase.pid();
+        self.phase = Phase::Idle { last_pid };
     }
 
     /// Excludes rows that cleanup has deleted, and therefore proven, from later statistics.
@@ -125,21 +108,10 @@ impl Tracker {
 
     /// Takes over what other processes have written since the comment was last read.
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
-        let is_first_read = !std::mem::replace(&mut self.has_read_comment, true);
-        self.can_store = can_store;
-        // A process that cannot write the comment must keep its gaps itself. So must one that finds
-        // the comment erased.
-        if !can_store || stored.gaps.checkpoint.is_none() && self.stored.gaps.checkpoint.is_some() {
-            self.unstored = self.gaps().cloned().collect();
-        }
-        if !can_store {
-            self.stored = Stored::default();
-            self.unstored
-                .extend(stored.gaps.open.into_iter().filter(|_| is_first_read));
+        let previous = self.ledger.load(stored, can_store);
+        let Some(Stored { record, gaps }) = self.ledger.stored() else {
             return;
-        }
-        let previous = std::mem::replace(&mut self.stored, stored);
-        let Stored { record, gaps } = &self.stored;
+        };
         let writer = self.settings.writer;
         let checkpoint = gaps.checkpoint.as_ref().filter(|checkpoint| {
             checkpoint.writer != writer && previous.gaps.checkpoint.as_ref() != Some(checkpoint)
@@ -157,13 +129,13 @@ impl Tracker {
         }
         if let Some(record) = record
             && (checkpoint.is_some() || previous.record.as_ref() != Some(record))
-            && self.phase == Phase::Idle
+            && self.phase.is_idle()
         {
             self.passed.get_or_insert_with(|| Mark {
                 xid: Some(record.oldest_running.0),
                 ..Mark::default()
             });
-            (self.anchor, self.is_anchor_own) = (Some(record.clone()), false);
+            self.anchor = Anchor::Other(record.clone());
             self.streamed.interrupt();
         }
     }
@@ -179,7 +151,7 @@ impl Tracker {
         let is_usable = |it: &&_| !self.is_unpublished && !self.has_unnoticed_removal(it);
         let publication = now.publication.as_ref().filter(is_usable);
         let Some(slot) = &now.slot else {
-            if self.anchor.is_none() {
+            if self.anchor().is_none() {
                 // No event can have been missed before the first start.
                 self.passed.get_or_insert_with(|| Mark::at(now, None));
                 let current = publication.map(|publication| publication.fingerprint.clone());
@@ -195,13 +167,15 @@ impl Tracker {
             xid: slot.catalog_xmin.map(|xid| xid.0),
             ..Mark::default()
         });
-        let is_own = slot.holder.is_some() && slot.holder == self.backend_pid;
-        let is_other_relay = slot.is_held_by_relay && !is_own && self.phase != Phase::Connecting;
+        let is_own = slot.holder.is_some() && slot.holder == self.phase.pid();
+        let is_other_relay =
+            slot.is_held_by_relay && !is_own && !matches!(self.phase, Phase::Connecting { .. });
         let is_reader = occasion != Occasion::Check || is_own && self.is_streaming();
         let (mut slot_gap, mut publication_gap, mut table_gaps) = (None, None, Vec::new());
         if let Occasion::Start { is_takeover } = occasion {
             slot_gap = self.check_slot(slot, now, is_takeover);
-            self.phase = Phase::Connecting;
+            let last_pid = self.phase.pid();
+            self.phase = Phase::Connecting { last_pid };
         }
         if is_other_relay {
             self.streamed.interrupt();
@@ -244,8 +218,12 @@ impl Tracker {
             if has_checked_tables {
                 self.update_known_tables();
             }
-            self.is_anchor_own = is_reader;
-            self.anchor = Some(SlotRecord {
+            let relay = if is_reader {
+                Anchor::Own
+            } else {
+                Anchor::Other
+            };
+            self.anchor = relay(SlotRecord {
                 confirmed: slot.confirmed,
                 oldest_running: Xid::NONE,
                 reads: now.reads.clone(),
@@ -262,7 +240,7 @@ impl Tracker {
         is_takeover: bool,
     ) -> Option<Gap> {
         let poison_event = self.poison_event.take();
-        let Some(known) = self.anchor.clone().filter(|_| !self.settings.drops_slot) else {
+        let Some(known) = self.anchor().cloned().filter(|_| !self.settings.drops_slot) else {
             self.streamed.resume(slot.confirmed);
             return None;
         };
@@ -277,7 +255,11 @@ impl Tracker {
         let is_other_system = known.reads.system != now.reads.system;
         let is_rewound = known.reads.since != now.reads.since
             && now.recovery_end.is_some_and(|end| end.offset() < since.lsn);
-        let since = match &self.stored.gaps.checkpoint {
+        let checkpoint = self
+            .ledger
+            .stored()
+            .and_then(|it| it.gaps.checkpoint.as_ref());
+        let since = match checkpoint {
             Some(stored) if is_rewound && !is_other_system => stored.mark.clone(),
             _ if is_rewound || is_other_system => Mark {
                 time: since.time,
@@ -290,11 +272,10 @@ impl Tracker {
             self.streamed = Streamed::default();
             self.streamed.resume(slot.confirmed);
         }
-        let checkpoint = self.stored.gaps.checkpoint.as_ref();
         let is_redirected =
             checkpoint.is_some_and(|old| old.destination != self.settings.destination);
         // Without the comment, `outboxd skip` cannot record that it moved the slot.
-        let skipped = poison_event.filter(|_| !self.can_store);
+        let skipped = poison_event.filter(|_| !self.ledger.can_store());
         let is_tentative = match suspicion? {
             Suspicion::Tentative if is_takeover || is_redirected => return None,
             Suspicion::Tentative => true,
@@ -366,33 +347,13 @@ impl Tracker {
         gap
     }
 
-    /// Returns an unused id for a gap that is detected at this time, in Unix milliseconds.
-    pub(super) fn allocate_id(&mut self, time: i64) -> u64 {
-        let highest = self
-            .gaps()
-            .chain(&self.stored.gaps.unverified)
-            .map(|gap| gap.id)
-            .fold(self.last_id, u64::max);
-        self.last_id = (highest + 1).max(time.unsigned_abs() / 1000);
-        self.last_id
-    }
-
-    /// Adds a gap, or replaces the one with the same id.
-    fn put(&mut self, gap: Gap) {
-        self.unstored.retain(|open| open.id != gap.id);
-        self.unstored.push(gap);
-    }
-
     /// Adds a gap that ends now, and returns it.
     fn open(&mut self, mut gap: Gap, now: &Observation) -> Gap {
-        gap.id = self.allocate_id(now.time);
+        gap.id = self.ledger.allocate_id(now.time);
         gap.system.clone_from(&now.reads.system);
         gap.until_xid = now.next_xid.0;
         // Rows that an open gap covers are not reported twice.
-        for open in self
-            .gaps()
-            .filter(|open| open.is_plain() && !open.is_tentative)
-        {
+        for open in self.gaps().filter(|open| open.kind() == GapKind::Bypass) {
             let covers = |table| open.covers(table) || !gap.covers(table);
             if open.system == gap.system
                 && self.tables.iter().all(|(_, table)| covers(table))
@@ -404,15 +365,13 @@ impl Tracker {
                 gap.since.xid = Some(open.until_xid);
             }
         }
-        let similar = self
-            .gaps()
-            .filter(|open| open.is_plain() && open.is_tentative == gap.is_tentative);
+        let similar = self.gaps().filter(|open| open.kind() == gap.kind());
         let limit = if gap.is_tentative { 1 } else { MAX_GAPS };
         if let Some(mut last) = similar.skip(limit - 1).last().cloned() {
             last.absorb(gap);
             gap = last;
         }
-        self.put(gap.clone());
+        self.ledger.put(gap.clone());
         gap
     }
 

@@ -16,13 +16,11 @@ impl Tracker {
         &self,
         occasion: Occasion,
     ) -> Option<(Checkpoint, SlotRecord)> {
-        let is_reader = occasion != Occasion::Check || self.is_streaming() && self.is_anchor_own;
-        let mark = self
-            .passed
-            .clone()
-            .filter(|_| is_reader && self.can_store)?;
-        let (Some(stored), Some(record)) = (&self.stored.gaps.checkpoint, &self.stored.record)
-        else {
+        let is_reader =
+            occasion != Occasion::Check || self.is_streaming() && self.anchor.own().is_some();
+        let mark = self.passed.clone().filter(|_| is_reader)?;
+        let comment = self.ledger.stored()?;
+        let (Some(stored), Some(record)) = (&comment.gaps.checkpoint, &comment.record) else {
             return self.checkpoint(mark);
         };
         let is_old = mark.time.zip(stored.mark.time);
@@ -39,12 +37,11 @@ impl Tracker {
         let is_due = stored.writer != self.settings.writer
             || record.is_last
             || self
-                .anchor
-                .as_ref()
+                .anchor()
                 .is_some_and(|now| now.reads.since != record.reads.since)
             || stored.fingerprint != self.fingerprint
             || has_other_tables
-            || !self.unstored.is_empty()
+            || !self.ledger.unstored.is_empty()
             || has_reached_target
             || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
         self.checkpoint(mark).filter(|_| is_due)
@@ -56,12 +53,12 @@ impl Tracker {
         now: &Observation,
     ) -> Option<(Checkpoint, SlotRecord)> {
         let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
-        let anchor = self.anchor.as_ref().filter(|_| self.is_anchor_own)?;
+        let anchor = self.anchor.own()?;
         // The server may not have noticed yet that the stream is closed.
-        let is_free = slot.holder.is_none() || slot.holder == self.backend_pid;
-        let mut stored = self.stored.record.iter();
+        let is_free = slot.holder.is_none() || slot.holder == self.phase.pid();
+        let mut stored = self.ledger.stored()?.record.iter();
         let is_stored = stored.any(|it| it.is_last && it.confirmed == anchor.confirmed);
-        if !is_free || !self.can_store || is_stored || slot.confirmed > anchor.confirmed {
+        if !is_free || is_stored || slot.confirmed > anchor.confirmed {
             return None;
         }
         let is_vouched =
@@ -82,7 +79,7 @@ impl Tracker {
     fn checkpoint(&self, mark: Mark) -> Option<(Checkpoint, SlotRecord)> {
         let record = SlotRecord {
             oldest_running: mark.xid.map_or(Xid::NONE, Xid),
-            ..self.anchor.clone()?
+            ..self.anchor()?.clone()
         };
         let checkpoint = Checkpoint {
             writer: self.settings.writer,

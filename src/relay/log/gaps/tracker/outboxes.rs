@@ -157,10 +157,10 @@ impl Tracker {
         };
         let has_grown = !added.is_empty();
         if ongoing.is_none() {
-            gap.id = self.allocate_id(now.time);
+            gap.id = self.ledger.allocate_id(now.time);
         }
         if self.gaps().all(|open| *open != gap) {
-            self.put(gap.clone());
+            self.ledger.put(gap.clone());
         }
         has_grown.then_some(gap)
     }
@@ -182,7 +182,7 @@ impl Tracker {
             ..ongoing.clone()
         };
         if remaining.is_empty() {
-            self.put(gap);
+            self.ledger.put(gap);
             return None;
         }
         self.open(gap, now);

@@ -115,7 +115,9 @@ impl Server {
         if let Some((checkpoint, record)) = due {
             (self.stored.gaps.checkpoint, self.stored.record) = (Some(checkpoint), Some(record));
             self.stored.gaps.open = process.gaps().cloned().collect();
-            (process.stored, process.unstored) = (self.stored.clone(), Vec::new());
+            process
+                .ledger
+                .on_saved(self.stored.clone(), &self.stored.gaps.open);
         }
     }
 

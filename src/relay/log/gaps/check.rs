@@ -1,0 +1,161 @@
+//! Observes the server for the tracker, and stores its checkpoints.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::gap::GapKind;
+use super::store::Checkpoint;
+use super::{Gaps, Occasion, Stored, Tracker};
+use crate::model::ErrorChain;
+use crate::source::postgres::{
+    Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
+    ignore_deferrable_error,
+};
+
+/// The timeout for storing the final position at shutdown.
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Gaps {
+    /// Observes the server, opens the gaps that this reveals, and stores what is due.
+    pub(in crate::relay::log) async fn check(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+    ) -> Result<(), SourceError> {
+        if self.retains_wal().is_none() {
+            // The outbox tables are not known yet.
+            return Ok(());
+        }
+        let (opened, has_publication) = loop {
+            let generation = self.0.generation.load(Ordering::Relaxed);
+            let mut now = self.observe(database).await?;
+            if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
+                sleep(STATS_DELAY).await;
+                now = self.observe(database).await?;
+            }
+            let has_fingerprint = self.tracker().fingerprint.is_some();
+            let predates_slot =
+                !has_fingerprint && !database.horizon(self.source()).await?.changed_since_slot;
+            let mut tracker = self.tracker();
+            if self.0.generation.load(Ordering::Relaxed) == generation {
+                self.0.generation.fetch_add(1, Ordering::Relaxed);
+                self.load(&mut tracker, &now);
+                let opened = tracker.observe(&now, occasion, predates_slot);
+                break (opened, now.publication.is_some());
+            }
+        };
+        for gap in opened.iter().filter(|gap| !gap.is_tentative) {
+            if let GapKind::Ongoing(problem) = gap.kind() {
+                tracing::warn!(
+                    "Gap {} opened: {}. The other outboxes are still delivered. {problem}",
+                    gap.id,
+                    gap.cause
+                );
+                continue;
+            }
+            tracing::warn!(
+                "Gap {} opened: {}. Delivery continues, and the outbox will be audited for that period.{}",
+                gap.id,
+                gap.cause,
+                match self.can_store() {
+                    true => String::new(),
+                    false => format!(
+                        " This role cannot store the gap. If outboxd exits before it logs the result, run: {}",
+                        gap.command(&self.0.config, false)
+                    ),
+                }
+            );
+        }
+        self.publish();
+        let due = self.tracker().due_checkpoint(occasion);
+        match due.filter(|_| has_publication) {
+            Some(checkpoint) => ignore_deferrable_error(self.save(database, checkpoint).await),
+            None => Ok(()),
+        }
+    }
+
+    async fn observe(&self, database: &dyn SlotSession) -> Result<Observation, SourceError> {
+        database.observe(self.source(), &self.table_ids()).await
+    }
+
+    /// Returns whether the slot looks unread although it has moved, which may only mean that the
+    /// statistics lag.
+    fn may_have_stale_reads(&self, now: &Observation) -> bool {
+        let comment = now
+            .publication
+            .as_ref()
+            .and_then(|it| it.comment.as_deref());
+        let record = Stored::parse(comment, &self.source().slot).record;
+        let known = record.or_else(|| self.tracker().anchor().cloned());
+        let positions = known.zip(now.slot.as_ref());
+        now.reads.transactions == 0
+            && positions.is_some_and(|(known, slot)| slot.confirmed > known.confirmed)
+    }
+
+    fn load(&self, tracker: &mut Tracker, now: &Observation) {
+        if let Some(publication) = &now.publication {
+            let stored = Stored::parse(publication.comment.as_deref(), &self.source().slot);
+            tracker.load(stored, publication.may_alter);
+        }
+    }
+
+    /// Stores a checkpoint, and the gaps that are not stored yet.
+    async fn save(
+        &self,
+        database: &dyn SlotSession,
+        (checkpoint, record): (Checkpoint, SlotRecord),
+    ) -> Result<(), SourceError> {
+        let gaps = self.tracker().ledger.unstored.clone();
+        let change = |stored: &mut Stored| {
+            let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
+            // A final position is wrong once another process has started.
+            if !record.is_last || writer.is_none_or(|writer| writer == checkpoint.writer) {
+                stored.gaps.checkpoint = Some(checkpoint.clone());
+                stored.record = Some(record.clone());
+            }
+            gaps.iter().for_each(|gap| stored.gaps.put(gap));
+        };
+        let stored = Stored::update(database, self.source(), change).await?;
+        self.tracker_for_change().ledger.on_saved(stored, &gaps);
+        self.publish();
+        Ok(())
+    }
+
+    /// Stores the position at which this process leaves the slot.
+    pub(in crate::relay::log) async fn save_final_position(&self) {
+        let write = async {
+            let database = self.connect().await?;
+            let now = self.observe(&*database).await?;
+            let checkpoint = {
+                let mut tracker = self.tracker_for_change();
+                self.load(&mut tracker, &now);
+                tracker.final_checkpoint(&now)
+            };
+            match checkpoint {
+                Some(checkpoint) => self.save(&*database, checkpoint).await,
+                None => Ok(()),
+            }
+        };
+        // Without a final position, the next process assumes a crash.
+        if let Ok(Err(error)) = timeout(FINAL_WRITE_TIMEOUT, write).await {
+            tracing::debug!(error = %ErrorChain(&error), "Could not store the slot's final position.");
+        }
+    }
+}
+
+/// Records that `outboxd skip` has moved the slot to this position, so that no gap opens.
+pub(in crate::relay::log) async fn record_skip(
+    database: &dyn SlotSession,
+    source: &SourceOptions,
+) -> Result<(), SourceError> {
+    let slot = database.slot_facts(&source.slot).await?;
+    let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
+    let change = |stored: &mut Stored| {
+        if let (Some(record), Some(position)) = (&mut stored.record, position) {
+            record.confirmed = position;
+        }
+    };
+    ignore_deferrable_error(Stored::update(database, source, change).await.map(drop))
+}

@@ -1,0 +1,62 @@
+//! Who reads the slot: the state of this process's stream, and the last position of any relay.
+
+use crate::model::Lsn;
+use crate::source::postgres::SlotRecord;
+
+/// The state of this process's stream, with the server process of the current or last one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Idle { last_pid: Option<i32> },
+    Connecting { last_pid: Option<i32> },
+    Streaming { pid: i32 },
+}
+
+impl Default for Phase {
+    fn default() -> Self {
+        Self::Idle { last_pid: None }
+    }
+}
+
+impl Phase {
+    pub(super) fn pid(self) -> Option<i32> {
+        match self {
+            Self::Idle { last_pid } | Self::Connecting { last_pid } => last_pid,
+            Self::Streaming { pid } => Some(pid),
+        }
+    }
+
+    pub(super) fn is_idle(self) -> bool {
+        matches!(self, Self::Idle { .. })
+    }
+}
+
+/// The last slot position that a relay accounts for.
+#[derive(Debug, Default)]
+pub(super) enum Anchor {
+    #[default]
+    None,
+    /// This process is that relay.
+    Own(SlotRecord),
+    Other(SlotRecord),
+}
+
+impl Anchor {
+    pub(super) fn record(&self) -> Option<&SlotRecord> {
+        match self {
+            Self::None => None,
+            Self::Own(record) | Self::Other(record) => Some(record),
+        }
+    }
+
+    pub(super) fn own(&self) -> Option<&SlotRecord> {
+        self.record().filter(|_| matches!(self, Self::Own(_)))
+    }
+
+    /// Records that this process has stopped reading. Everything before `confirmed` was acknowledged.
+    pub(super) fn leave_at(&mut self, confirmed: Lsn) {
+        if let Self::Own(record) = self {
+            record.confirmed = record.confirmed.max(confirmed);
+            record.is_last = true;
+        }
+    }
+}
